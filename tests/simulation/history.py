@@ -63,7 +63,7 @@ CARE_S = 15.0
 LEDGER_EVERY = 2  # histories: the offline verifier costs as much as all other rules together
 HOT = frozenset(
     {
-        *("extend_lease!", "observed", "commit_1?", "commit_1!", "call", "effect", "sent", "answer", "commit_2?"),
+        *("observed", "commit_1?", "commit_1!", "call", "effect", "sent", "answer", "commit_2?"),
         *("signals", "put_intents?", "put_intents!", "authorise_intents?", "authorise_intents!"),
         *("claim!", "events?", "events!", "playbook_step?", "playbook_step!", "playbook_end!"),
     }

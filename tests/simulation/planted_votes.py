@@ -73,8 +73,8 @@ class OwnYesCounts(OnVotes):
 
     def into(self, history: History) -> None:
 
-        def lenient(tx: Tx, configuration: Configuration) -> Configuration:
-            asked = as_asked(tx, configuration)
+        def lenient(tx: Tx, configuration: Configuration, about: str | None = None) -> Configuration:
+            asked = as_asked(tx, configuration, about)
             options = msgspec.structs.replace(asked.policy.options, allow_self_approval=True)
             return msgspec.structs.replace(asked, policy=dataclasses.replace(asked.policy, options=options))
 

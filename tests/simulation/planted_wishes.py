@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 __all__ = ["WISHES"]
 
 
-def only_files(_: Tx, configuration: Configuration) -> Configuration:
+def only_files(_: Tx, configuration: Configuration, _about: str | None = None) -> Configuration:
     return configuration
 
 

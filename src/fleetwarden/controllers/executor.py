@@ -120,14 +120,13 @@ class Executor:
         """
         if fence.token <= self._lost_token:
             raise Fenced(f"the {fence.cadence} lease has moved on")
-        prepared = self._store.read(lambda tx: tx.outbox.in_state(OutboxState.PREPARED))
-        ready = [one for one in prepared if not self._host or one.host in ("", self._host)]
-        if self.only_stops:
-            ready = [one for one in ready if one.request.kind == Kind.STOP]
         now = self._clock.monotonic()
+        with self._lock:
+            self._not_before = {seq: at for seq, at in self._not_before.items() if at > now}
+            taken = self._busy | self._not_before.keys()
+        ready = self._store.read(lambda tx: self._next(tx, taken))
         chosen = []
         with self._lock:
-            self._not_before = {one.seq: at for one in ready if (at := self._not_before.get(one.seq, 0.0)) > now}
             for record in ready:
                 full = len(self._busy) >= self._limits.parallel_max
                 if not full and record.seq not in self._busy and record.seq not in self._not_before:
@@ -136,6 +135,19 @@ class Executor:
         for record in chosen:
             self._runner(partial(self._guarded, record, fence))
         return len(chosen)
+
+    def _next(self, tx: Tx, taken: set[int]) -> list[OutboxRecord]:
+        """The oldest records beside `taken`: enough for every place, however many more wait behind them."""
+        ready: list[OutboxRecord] = []
+        after, limit = 0, self._limits.parallel_max + len(taken)
+        while True:
+            page = tx.outbox.prepared(self._host, after=after, limit=limit)
+            ready += [
+                one for one in page if one.seq not in taken and (one.request.kind == Kind.STOP or not self.only_stops)
+            ]
+            if len(page) < limit or len(ready) >= self._limits.parallel_max:
+                return ready
+            after = page[-1].seq
 
     def _guarded(self, record: OutboxRecord, fence: LeaseFence) -> None:
         """Nothing that goes wrong with one record may disturb another."""
@@ -160,11 +172,10 @@ class Executor:
 
     def execute(self, record: OutboxRecord, fence: LeaseFence) -> Recheck:
         """One record, from the last look to commit 2."""
-        asked = self._store.read(lambda tx: as_asked(tx, self._configuration.current()))
+        asked = self._store.read(lambda tx: as_asked(tx, self._configuration.current(), record.request.target))
         service = asked.fleet.services.get(record.request.target)
         actuator = self._actuator(record, service)
         plan = self._plan(record, service, actuator)
-        self._extend(fence, plan)
         beside = {} if service is None else self._look_beside(service, asked.fleet.services)
         observed = None if service is None else self._sightings.look_at(service)
         captured = self._capturing.before(record, service)
@@ -180,7 +191,7 @@ class Executor:
                 service=service,
                 observed=observed,
                 plan=plan,
-                configuration=as_asked(tx, self._configuration.current()),
+                configuration=as_asked(tx, self._configuration.current(), record.request.target),
                 freeze_file=freeze_file,
                 limits=self._limits.intents,
                 beside=beside,
@@ -223,18 +234,10 @@ class Executor:
             deadline_us=int(actuator.deadline_s(request, service) * SECOND),
             lateness_us=None if actuator.lateness_s is None else int(actuator.lateness_s * SECOND),
             final_if_acknowledged=actuator.acknowledged_is_final,
+            lease_us=int(self._limits.lease_ttl_s * SECOND),
             refusal=refusal,
             unready=self._unready(service.substrate),
         )
-
-    def _extend(self, fence: LeaseFence, plan: CallPlan) -> None:
-        """The lease must outlive the call: a long stop needs a longer lease than an idle pass."""
-        ttl = max(int(self._limits.lease_ttl_s * SECOND), plan.gap_us * 2 + plan.deadline_us)
-        held = self._store.transact(
-            "extend_lease", lambda tx: tx.leases.acquire(fence.cadence, fence.shard, fence.holder, ttl)
-        )
-        if held is None or held.token != fence.token:
-            raise Fenced(f"the {fence.cadence} lease has moved on")
 
     def _call(
         self,

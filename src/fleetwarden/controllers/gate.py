@@ -51,6 +51,7 @@ __all__ = [
     "Admission",
     "Answer",
     "Gate",
+    "busy_with",
     "draft_of",
     "file_approval",
     "held_until",
@@ -151,8 +152,9 @@ class Gate:
                 tx.leases.check(fence)
             if still is not None:
                 still(tx)
-            tx.executions.rebuild(tx.now() - REBUILD_SPAN)
+            tx.executions.rebuild((one.target for one in requests), tx.now() - REBUILD_SPAN)
             self.texts.keep(tx, configuration)
+            standing = Standing(tx, freeze_file)
             spent, answers = 0, []
             for request in requests:
                 if most is not None and spent >= most:
@@ -160,14 +162,16 @@ class Gate:
                         Admission(request=request, answer=Answer.DEFERRED, reason="this pass has done enough")
                     )
                     continue
-                one = self._admit_one(tx, configuration, freeze_file, request)
+                one = self._admit_one(tx, configuration, freeze_file, request, standing)
                 spent += one.answer in (Answer.PREPARED, Answer.QUEUED)
                 answers.append(one)
             return answers
 
         return run
 
-    def _admit_one(self, tx: Tx, configuration: Configuration, freeze_file: str, request: ActionRequest) -> Admission:
+    def _admit_one(
+        self, tx: Tx, configuration: Configuration, freeze_file: str, request: ActionRequest, standing: Standing
+    ) -> Admission:
         before = tx.decisions.by_key(request.key)
         if before is not None:
             return self._redelivered(tx, before, request)
@@ -177,7 +181,7 @@ class Gate:
             return Admission(request=request, answer=Answer.STALE, reason=stale)
         if (done := simulated_already(tx, configuration, request)) is not None:
             return Admission(request=request, answer=Answer.REPEATED, reason=done)
-        ruling = rule_on(tx, configuration, freeze_file, request)
+        ruling = rule_on(tx, configuration, freeze_file, request, standing=standing)
         waiting = _asked(tx, request)
         if ruling.verdict is Verdict.DENY:
             return self._deny(tx, request, ruling)
@@ -186,7 +190,9 @@ class Gate:
             return Admission(request=request, answer=Answer.WAITING, reason=reason, approval=waiting[-1])
         if self._claim is not None and (moved := self._claim(tx, request)) is not None:
             return Admission(request=request, answer=Answer.STALE, reason=moved)
-        decision = tx.decisions.append(draft_of(request, ruling))
+        draft = draft_of(request, ruling)
+        decision = tx.decisions.append(draft)
+        standing.note(draft)
         _tell_of_broken_glass(tx, decision)
         if ruling.verdict is Verdict.QUEUE_APPROVAL:
             return self._queue(tx, configuration, decision, ruling, waiting)
@@ -307,6 +313,7 @@ def rule_on(
         tx.now(),
         waives=waives,
         exclude_decision=exclude_decision,
+        targets_at_most=None if exclude_decision is None else standing.targets_at_most,
     )
     if ruling.verdict is Verdict.DENY or stands_for_intent(request):
         return ruling  # an intent's own steps ask the same of the contract, and let it wait for its window
@@ -340,8 +347,13 @@ def busy_reason(tx: Tx, request: ActionRequest) -> str | None:
     if request.kind not in ACTUATED_KINDS:
         return None  # somebody else's own kinds are asked this when they are claimed
     if (record := tx.outbox.open_of(request.target)) is not None:
-        return f"{record.id} ({record.request.kind}) of {request.target} is {_words(record)}"
+        return busy_with(record)
     return held_until(tx, request.target)
+
+
+def busy_with(record: OutboxRecord) -> str:
+    """An open record as the reason why its target waits."""
+    return f"{record.id} ({record.request.kind}) of {record.request.target} is {_words(record)}"
 
 
 def held_until(tx: Tx, target: str) -> str | None:

@@ -28,7 +28,7 @@ def hold(tx: Tx, request: ActionRequest, service: Service) -> Override | None:
     count, state = _asked(request, service)
     if count is None and state is None:
         return None
-    before = next((one for one in tx.service_overrides.standing() if one.service == request.target), None)
+    before = next(iter(tx.service_overrides.standing([request.target])), None)
     if before is not None and before.until is None:
         count = before.replicas if count is None else count
         state = before.state if state is None else state

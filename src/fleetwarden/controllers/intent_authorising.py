@@ -10,16 +10,17 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from fleetwarden.controllers.gate import Gate, busy_reason, stale_reason
+from fleetwarden.controllers.gate import Gate, busy_reason, busy_with, stale_reason
 from fleetwarden.controllers.intent_recheck import IntentFate, IntentLimits, end_intent, question
 from fleetwarden.controllers.rehearsal import rehearsed
+from fleetwarden.controllers.standing import Standing
 from fleetwarden.controllers.unit_recheck import Roomy
 from fleetwarden.controllers.wishes import as_asked
 from fleetwarden.domain.actions import ActionDecision, ActionRequest, Evidence, LeaseFence, OutboxRecord, Record
 from fleetwarden.domain.convergence import facts
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.lifecycles import IntentState
+from fleetwarden.domain.lifecycles import OPEN_RECORDS, IntentState
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Store, Tx
@@ -61,10 +62,9 @@ class IntentAuthorising:
 
         Raises Fenced, StoreUnavailable.
         """
-        waiting = self._store.read(lambda tx: tx.intents.in_state(IntentState.INTENT_ACCEPTED))
-        chosen = [one for one in waiting if one.intent.service in services]
+        busy, chosen = self._store.read(lambda tx: _accepted(tx, services))
         if not chosen:
-            return []
+            return busy
         freeze_file = self._configuration.freeze_file()
 
         def run(tx: Tx) -> list[Authorised]:
@@ -75,8 +75,8 @@ class IntentAuthorising:
             return self._all(tx, configuration, freeze_file, chosen, seen, most)
 
         if fence is None:
-            return rehearsed(self._store, run)
-        return self._store.transact("authorise_intents", run)
+            return busy + rehearsed(self._store, run)
+        return busy + self._store.transact("authorise_intents", run)
 
     def _all(
         self,
@@ -88,9 +88,9 @@ class IntentAuthorising:
         most: int,
     ) -> list[Authorised]:
         done: list[Authorised] = []
-        room = Roomy(tx, configuration.fleet)
+        room, standing, authorised = Roomy(tx, configuration.fleet), Standing(tx, freeze_file), 0
         for row in chosen:
-            if sum(one.record is not None for one in done) >= most:
+            if authorised >= most:
                 done.append(_answer(row, "deferred", "this pass has done enough"))
                 continue
             name = row.intent.service
@@ -111,12 +111,16 @@ class IntentAuthorising:
                 freeze_file=freeze_file,
                 limits=self._limits,
                 room=room,
+                standing=standing,
             )
             if found.fate is not IntentFate.GOES:
                 end_intent(tx, row, found)
                 done.append(_answer(row, found.fate, found.reason, until=found.until))
                 continue
             done.append(self._authorise(tx, row, decision, request))
+            authorised += 1
+            if decision.action_seq is not None:
+                standing.forget_uses()
         return done
 
     def _authorise(self, tx: Tx, row: IntentRow, decision: ActionDecision, request: ActionRequest) -> Authorised:
@@ -126,6 +130,20 @@ class IntentAuthorising:
         assert admitted.record is not None
         tx.intents.link(row, action_seq=admitted.record.seq)
         return _answer(row, IntentFate.GOES, decision.reason, record=admitted.record)
+
+
+def _accepted(tx: Tx, services: Mapping[str, Service]) -> tuple[list[Authorised], list[IntentRow]]:
+    """The accepted intents of these services: answers for those whose target is busy, and the others.
+
+    Every finished action wakes a pass.  It must not take the admission lock from the executor only to find that the
+    rest of a wave is authorised already.
+    """
+    rows = [one for one in tx.intents.in_state(IntentState.INTENT_ACCEPTED) if one.intent.service in services]
+    busy = {one.request.target: busy_with(one) for one in tx.outbox.in_state(*OPEN_RECORDS)} if rows else {}
+    return (
+        [_answer(one, IntentFate.WAITS, busy[one.intent.service]) for one in rows if one.intent.service in busy],
+        [one for one in rows if one.intent.service not in busy],
+    )
 
 
 def _answer(

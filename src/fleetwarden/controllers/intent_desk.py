@@ -67,7 +67,7 @@ class IntentDesk:
             tx.lock_admission(exclusive=True)
             configuration = as_asked(tx, self._configuration.current())
             tx.leases.check(fence)
-            tx.executions.rebuild(tx.now() - REBUILD_SPAN)
+            tx.executions.rebuild((wish.request.target for wish in wishes), tx.now() - REBUILD_SPAN)
             self._texts.keep(tx, configuration)
             one_by_one = Putting(
                 tx, configuration, freeze_file, fence, wishes, skew_s=self._skew_s, patience=self.patience

@@ -13,6 +13,7 @@ from enum import StrEnum
 from fleetwarden.controllers.gate import rule_on
 from fleetwarden.controllers.intent_moves import reject, supersede
 from fleetwarden.controllers.open_questions import evidence_gone
+from fleetwarden.controllers.standing import Standing
 from fleetwarden.controllers.unit_recheck import unit_refusal
 from fleetwarden.domain.actions import ActionRequest, Record, Verdict
 from fleetwarden.domain.contract.capacity import Room
@@ -65,10 +66,12 @@ def question(
     freeze_file: str,
     limits: IntentLimits,
     room: Callable[[], Room] | None = None,
+    standing: Standing | None = None,
 ) -> Questioned:
     """Whether this intent may be carried out now.
 
     `request`: the decided one, with the evidence of the look that `observed` is; `service` is as asked for now.
+    `room` and `standing`: for many intents of one transaction.
     """
     latest = tx.intents.latest(row.intent.service)
     if latest is None or (latest.seq, latest.intent.intent_id, latest.intent.revision) != (
@@ -93,7 +96,7 @@ def question(
         return old
     if (why := evidence_gone(tx, latest, limits.patience)) is not None:
         return Questioned(fate=IntentFate.WAITS, reason=why)
-    return _limits(tx, latest, request, service, observed, configuration, freeze_file, limits, room)
+    return _limits(tx, latest, request, service, observed, configuration, freeze_file, limits, room, standing)
 
 
 def end_intent(tx: Tx, row: IntentRow, found: Questioned) -> None:
@@ -122,6 +125,7 @@ def _limits(
     freeze_file: str,
     limits: IntentLimits,
     room: Callable[[], Room] | None,
+    standing: Standing | None,
 ) -> Questioned:
     """Cooldown, contract, policy: in this order, because the first two need no policy to be read."""
     assert service.scaling is not None
@@ -138,7 +142,9 @@ def _limits(
     if approval is not None and approval.status is not ApprovalState.GRANTED:
         return Questioned(fate=IntentFate.REJECTED, reason=f"approval {approval.id} is {approval.status.value}")
     waives = frozenset(approval.waives) if approval is not None else frozenset[str]()
-    ruling = rule_on(tx, configuration, freeze_file, request, waives=waives, exclude_decision=row.decision_seq)
+    ruling = rule_on(
+        tx, configuration, freeze_file, request, waives=waives, exclude_decision=row.decision_seq, standing=standing
+    )
     if ruling.verdict in (Verdict.ALLOW, Verdict.ALLOW_NOTIFY):
         return Questioned(fate=IntentFate.GOES, reason=ruling.reason)
     forbidden = ruling.verdict is Verdict.DENY and ruling.code in ("structure", "tier")

@@ -38,10 +38,14 @@ class Marks:
         return self._cleared.get((service, version), -1) >= since
 
 
-def marks_of(tx: Tx) -> Marks:
-    """All that stand.  Raises StoreUnavailable."""
-    standing = {(one.service, one.version): one for one in tx.quarantines.standing()}
-    cleared = {(one.service, one.version): one.cleared_at or 0 for one in tx.quarantines.cleared_last()}
+def marks_of(tx: Tx, services: Sequence[str] | None, undone: Sequence[str]) -> Marks:
+    """What stands of these services (None: of all), and what was cleared of the rolled-back ones, `undone`.
+
+    Raises StoreUnavailable.
+    """
+    standing = {(one.service, one.version): one for one in tx.quarantines.standing(services)}
+    last = tx.quarantines.cleared_last(undone) if undone else ()
+    cleared = {(one.service, one.version): one.cleared_at or 0 for one in last}
     return Marks(standing, cleared)
 
 
@@ -57,7 +61,7 @@ def refused(tx: Tx, request: ActionRequest, declared: Service | None) -> str:
     starts = request.kind == Kind.START or (request.kind == Kind.SCALE and _from_nothing(request))
     if not (request.kind in ROLLOUTS or starts):
         return ""
-    aside = {one.version: one.words for one in tx.quarantines.standing() if one.service == request.target}
+    aside = {one.version: one.words for one in tx.quarantines.standing([request.target])}
     if request.kind in ROLLOUTS:
         return aside.get(str(request.params.get("version", "")), "")
     return "" if declared is None else kept_from_start(declared, _ran(request.evidence.facts), aside)

@@ -51,6 +51,7 @@ class CallPlan(Record):
     deadline_us: Micros
     lateness_us: Micros | None
     final_if_acknowledged: bool
+    lease_us: Micros = 0  # the least that the executor's lease is extended by
     refusal: str | None = None  # why the adapter can never carry it out
     unready: str | None = None  # why nothing may be begun on its substrate now
 
@@ -82,7 +83,9 @@ def commit_one(
     """
     # Exclusive: a grant takes its budget slot right here, and two that run side by side must see each other's.
     tx.lock_admission(exclusive=True)
-    lease_until = tx.leases.check(fence)
+    if not _outlives_the_call(tx, fence, plan):
+        # Not raised: the new token has to be committed, or a late heartbeat could revive the one that was given up.
+        return Recheck(fate=Fate.WAITS, reason=f"the {fence.cadence} lease had lapsed")
     record = tx.outbox.get(seq)
     if record.state is not OutboxState.PREPARED:
         return Recheck(fate=Fate.GONE, reason=f"{record.id} is {record.state.value}", record=record)
@@ -92,15 +95,10 @@ def commit_one(
     if (why := _declared_anew(record.request, service, configuration)) is not None:
         return Recheck(fate=Fate.WAITS, reason=why, record=record)
     if (why := _never(record, approval, service, plan)) is not None:
-        if (row := tx.intents.by_action(seq)) is not None and row.state is IntentState.INTENT_ACCEPTED:
-            reject(tx, row, why)
-            return Recheck(fate=Fate.ENDED, reason=why, record=tx.outbox.get(seq))
-        return _end(tx, record, approval, why, void=True)
+        return _end_for_good(tx, record, approval, why)
     assert service is not None
     fleet = configuration.fleet.services
-    why = _not_now(tx, record, observed, plan, lease_until) or dependency_wait(
-        tx, record.request, service, fleet, beside
-    )
+    why = _not_now(tx, record, observed, plan) or dependency_wait(tx, record.request, service, fleet, beside)
     if why is not None:
         return Recheck(fate=Fate.WAITS, reason=why, record=record)
     if stands_for_intent(record.request):
@@ -120,6 +118,14 @@ def commit_one(
     if ruling.verdict is Verdict.ALLOW_NOTIFY:
         _tell(tx, started)
     return Recheck(fate=Fate.RUNNING, record=started)
+
+
+def _outlives_the_call(tx: Tx, fence: LeaseFence, plan: CallPlan) -> bool:
+    """Check the lease, and extend it where the call would outlast it; false if it had lapsed.  Raises Fenced."""
+    needed = 2 * plan.gap_us + plan.deadline_us  # one gap before the call, one for commit 2
+    if tx.leases.check(fence) > tx.now() + needed:
+        return True
+    return tx.leases.acquire(fence.cadence, fence.shard, fence.holder, max(plan.lease_us, needed)) == fence
 
 
 def _start(tx: Tx, record: OutboxRecord, request: ActionRequest, plan: CallPlan, fence: LeaseFence) -> OutboxRecord:
@@ -194,9 +200,7 @@ def _never(
     return plan.refusal
 
 
-def _not_now(
-    tx: Tx, record: OutboxRecord, observed: ObservedService | None, plan: CallPlan, lease_until: Micros
-) -> str | None:
+def _not_now(tx: Tx, record: OutboxRecord, observed: ObservedService | None, plan: CallPlan) -> str | None:
     """What waiting may cure."""
     if plan.unready is not None:
         return plan.unready
@@ -204,8 +208,6 @@ def _not_now(
         return why
     assert observed is not None
     request = _with_evidence(record.request, observed)
-    if lease_until < tx.now() + plan.gap_us + plan.deadline_us:
-        return "the lease would end before the call does"
     return held_until(tx, request.target) or stale_reason(tx, request)
 
 
@@ -232,6 +234,13 @@ def _tell(tx: Tx, record: OutboxRecord) -> None:
         summary=f"{request.kind} {request.target} {would}: {request.reason}",
         detail={"decision": show_id("D", record.decision_seq), "action": record.id},
     )
+
+
+def _end_for_good(tx: Tx, record: OutboxRecord, approval: ActionApproval | None, why: str) -> Recheck:
+    if (row := tx.intents.by_action(record.seq)) is not None and row.state is IntentState.INTENT_ACCEPTED:
+        reject(tx, row, why)
+        return Recheck(fate=Fate.ENDED, reason=why, record=tx.outbox.get(record.seq))
+    return _end(tx, record, approval, why, void=True)
 
 
 def _end(tx: Tx, record: OutboxRecord, approval: ActionApproval | None, why: str, *, void: bool) -> Recheck:

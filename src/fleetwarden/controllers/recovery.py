@@ -63,13 +63,13 @@ class Recovery:
 
     def run(self, fence: LeaseFence) -> int:
         """Mark, then settle what can be settled; returns how many records it settled."""
-        found, now = self._store.read(lambda tx: (tx.outbox.in_state(*self._states()), tx.now()))
+        found, now = self._store.read(lambda tx: (self._open(tx), tx.now()))
         pending = [one for one in found if not carried_out_elsewhere(one.request)]  # whose claimant says how it ended
         self._patience.forget_others([one.seq for one in pending])
         settled = 0
         for record in pending:
             if record.state is OutboxState.PREPARED:
-                if not self._ours(record) and now > record.expires_at:
+                if not self._ours(record):
                     self._drop(record, fence)
                 continue
             if record.state is OutboxState.RUNNING and not self._mark(record, fence):
@@ -78,10 +78,10 @@ class Recovery:
                 settled += self._settle(record.seq, fence)
         return settled
 
-    def _states(self) -> tuple[OutboxState, ...]:
+    def _open(self, tx: Tx) -> list[OutboxRecord]:
         """A prepared record of our own is the executor's; others' are looked at only where there are others."""
-        begun = (OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
-        return (OutboxState.PREPARED, *begun) if self._host else begun
+        begun = tx.outbox.in_state(OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
+        return [*(tx.outbox.lapsed() if self._host else ()), *begun]
 
     def _ours(self, record: OutboxRecord) -> bool:
         return not self._host or record.host in ("", self._host)

@@ -6,7 +6,7 @@ that stands until the files name another, or a person deploys it.  Nothing here 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.actions import Kind, OutboxRecord, Outcome
 from fleetwarden.domain.identifiers import JsonValue, show_id
@@ -49,9 +49,9 @@ def _chosen(kind: str, params: Mapping[str, JsonValue], outcome: Outcome) -> str
     return str(outcome.evidence.get("version", "")) if kind == Kind.START else ""
 
 
-def rolled_back(tx: Tx) -> Mapping[str, RanVersion]:
+def rolled_back(tx: Tx, services: Sequence[str] | None = None) -> Mapping[str, RanVersion]:
     """The newest row of each service that was last rolled back, by service."""
-    return {name: one for name, one in tx.versions.latest().items() if one.kind == Kind.ROLLBACK}
+    return {name: one for name, one in tx.versions.latest(services).items() if one.kind == Kind.ROLLBACK}
 
 
 def why_not_again(row: RanVersion, version: str) -> str:

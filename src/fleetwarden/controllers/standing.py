@@ -38,6 +38,7 @@ class Standing:
         self._asked = frozenset(targets)
         self._uses: dict[tuple[str, Micros, bool, int], dict[str, list[Use]]] = {}
         self._waves: dict[tuple[str, Micros, bool], Wave] = {}
+        self._at_most: dict[tuple[str, Micros, bool], int] = {}
 
     @cached_property
     def rules(self) -> Sequence[Rule]:
@@ -97,11 +98,24 @@ class Standing:
             wave = self._waves[key] = found if isinstance(found, Wave) else Wave(found)
         return wave
 
+    def targets_at_most(self, request: ActionRequest, since: Micros) -> int:
+        """An upper bound of the targets in the request's wave."""
+        key = (request.kind, since, request.dry_run)
+        if key not in self._at_most:
+            self._at_most[key] = self._tx.decisions.targets_at_most(request.kind, since, dry_run=request.dry_run)
+        return self._at_most[key]
+
+    def forget_uses(self) -> None:
+        """Read them anew: a decision that had given its slot back has taken it again.  The bound counted it anyway."""
+        self._uses.clear()
+        self._waves.clear()
+
     def note(self, decision: DecisionDraft) -> None:
         """Count what this transaction has decided.  An authorisation that it gave up may be counted a little longer."""
         request = decision.request
         if decision.verdict not in _USES or decision.approval_seq is not None:
             return
+        self._at_most = {key: count + 1 for key, count in self._at_most.items()}
         use = Use(decision_seq=NOT_NUMBERED, target=request.target, at=self._tx.now())
         for (kind, _, dry_run, limit), known in self._uses.items():
             if (kind, dry_run) == (request.kind, request.dry_run):

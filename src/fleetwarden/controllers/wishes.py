@@ -22,15 +22,19 @@ from fleetwarden.ports.versions import RanVersion
 __all__ = ["answer_changes", "as_asked"]
 
 
-def as_asked(tx: Tx, configuration: Configuration) -> Configuration:
-    """The configuration with every service as it is asked for at `tx.now()`.  Raises StoreUnavailable."""
-    overrides = {one.service: one for one in tx.service_overrides.standing()}
+def as_asked(tx: Tx, configuration: Configuration, about: str | None = None) -> Configuration:
+    """The configuration with every service as it is asked for at `tx.now()`.  Raises StoreUnavailable.
+
+    `about`: for one action of that service.  Services that have no bearing on it then stay as the files have them.
+    """
+    only = None if about is None else _bearing_on(about, configuration.last_good_fleet)
+    overrides = {one.service: one for one in tx.service_overrides.standing(only)}
     changes: dict[str, list[ForeignChange]] = defaultdict(list)
-    for one in tx.foreign.standing():
+    for one in tx.foreign.standing(only):
         changes[one.service].append(one)
-    undone = rolled_back(tx)
-    marks = marks_of(tx)
-    counts = _left_by_load(configuration, tx.allocations.all())
+    undone = rolled_back(tx, only)
+    marks = marks_of(tx, only, list(undone))
+    counts = _left_by_load(configuration, tx.allocations.all(only))
     names = overrides.keys() | changes.keys() | undone.keys() | counts.keys() | marks.services
     if not names:
         return configuration
@@ -51,6 +55,15 @@ def as_asked(tx: Tx, configuration: Configuration) -> Configuration:
     fleet = over(configuration.fleet)
     last_good = fleet if same else over(configuration.last_good_fleet)
     return msgspec.structs.replace(configuration, fleet=fleet, last_good_fleet=last_good)
+
+
+def _bearing_on(name: str, fleet: Fleet) -> list[str] | None:
+    """A service and what it depends on; None, for all, where it competes with others for capacity."""
+    unit = fleet.catalogue.units.get(name)
+    if unit is not None and unit.workload not in fleet.catalogue.ample:
+        return None
+    service = fleet.services.get(name)
+    return [name] if service is None else [name, *service.depends_on]
 
 
 def _left_by_load(configuration: Configuration, allocated: Mapping[str, int]) -> Mapping[str, int]:

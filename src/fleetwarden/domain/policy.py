@@ -16,7 +16,7 @@ from fleetwarden.domain import budgets, structure
 from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Record, Tier, Verdict
 from fleetwarden.domain.approvers import Approvers, combined, plain
 from fleetwarden.domain.budgets import BlastRadius, BlastUse, BudgetLedger, RateLimit, RateUse
-from fleetwarden.domain.identifiers import JsonValue, Micros, moment, rfc3339
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, moment, rfc3339
 from fleetwarden.domain.policy_document import SHIPPED, Options, Policy, deciding_rule
 from fleetwarden.domain.policy_file import read_override, read_policy
 from fleetwarden.domain.policy_rules import STRICTNESS, Defaults, Rule
@@ -85,14 +85,17 @@ def decide(
     *,
     waives: frozenset[str] = frozenset(),
     exclude_decision: int | None = None,
+    targets_at_most: Callable[[ActionRequest, Micros], int] | None = None,
 ) -> Ruling:
     """Decide one request.  Never raises.
 
     `waives` names the checks that a person's grant has answered; only a check that asks for a person can be answered.
     `exclude_decision` is the decision whose own budget use a re-check must not count.
+    `targets_at_most` bounds the request's wave since a time, for a caller that keeps no numbers: a blast radius that
+    even the bound stays within is not counted, and has no numbers in the ruling.  The verdict is the same.
     """
     try:
-        walk = _Walk(policy, overrides, request, ledger, situation, now, exclude_decision)
+        walk = _Walk(policy, overrides, request, ledger, situation, now, exclude_decision, targets_at_most)
         return _decide(walk, waives)
     except Exception as error:  # noqa: BLE001 - fails closed: whatever goes wrong in here is a denial that says so
         said = f"{type(error).__name__}: {error}"
@@ -170,6 +173,7 @@ class _Walk:
         "policy",
         "request",
         "situation",
+        "targets_at_most",
         "tier",
     )
 
@@ -182,9 +186,11 @@ class _Walk:
         situation: Situation,
         now: Micros,
         exclude: int | None,
+        targets_at_most: Callable[[ActionRequest, Micros], int] | None,
     ) -> None:
         self.policy, self.overrides, self.request, self.ledger = policy, overrides, request, ledger
         self.situation, self.now, self.exclude = situation, now, exclude
+        self.targets_at_most = targets_at_most
         self.numbers: dict[str, JsonValue] = {}
         # Set by the checks of structure and tier; only those that come after them look.
         self.observing: bool
@@ -307,8 +313,10 @@ class _Walk:
         )
         return _Answer(False, reason, bound.words, bound.where)
 
-    def _blast_use(self, limit: BlastRadius) -> BlastUse:
-        request = self.request
+    def _blast_use(self, limit: BlastRadius) -> BlastUse | None:
+        request, at_most = self.request, self.targets_at_most
+        if at_most is not None and at_most(request, self.now - limit.window_s * SECOND) < limit.max_targets:
+            return None
         return budgets.blast(
             limit, self.ledger, self.now, kind=request.kind, target=request.target, dry_run=request.dry_run
         )

@@ -6,7 +6,7 @@ in the transaction that records a change's success, and nowhere else.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 __all__ = ["Allocations"]
@@ -16,5 +16,5 @@ class Allocations(Protocol):
     def put(self, service: str, units: int) -> None:
         """Set what the service's unit takes, dated `tx.now()`.  Raises Refused for a negative count."""
 
-    def all(self) -> Mapping[str, int]:
-        """By service."""
+    def all(self, services: Sequence[str] | None = None) -> Mapping[str, int]:
+        """By service; of `services` alone where given."""

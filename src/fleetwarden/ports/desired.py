@@ -36,8 +36,8 @@ class ServiceOverrides(Protocol):
     def end(self, seq: int, *, how: str, by: str) -> Override:
         """Raises NotFound, Conflict if it has ended already."""
 
-    def standing(self) -> Sequence[Override]:
-        """Those neither ended nor past their end, by service."""
+    def standing(self, services: Sequence[str] | None = None) -> Sequence[Override]:
+        """Those neither ended nor past their end, by service; of `services` alone where given."""
 
     def due(self) -> Sequence[Override]:
         """Those past their end that are not ended yet."""
@@ -64,8 +64,8 @@ class ForeignChanges(Protocol):
     def move(self, seq: int, *, came_from: ForeignState, to: ForeignState, by: str, note: str = "") -> ForeignChange:
         """Compare-and-swap; raises NotFound, IllegalMove.  An adopted one has no end and pauses nothing."""
 
-    def standing(self) -> Sequence[ForeignChange]:
-        """Those held whose hold has not ended, and those adopted; oldest first."""
+    def standing(self, services: Sequence[str] | None = None) -> Sequence[ForeignChange]:
+        """Those held whose hold has not ended, and those adopted, oldest first; of `services` alone where given."""
 
     def due(self) -> Sequence[ForeignChange]:
         """Those held whose hold has ended."""

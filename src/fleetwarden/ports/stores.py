@@ -8,7 +8,7 @@ Nothing is cut: a value over its column's limit is refused (Refused) and the tra
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Protocol, TypeVar
 
 from fleetwarden.domain.actions import (
@@ -104,6 +104,9 @@ class Decisions(Protocol):
     def targets(self, kind: str, since: Micros, *, dry_run: bool) -> Sequence[Use]:
         """The newest use of each distinct target of that kind after `since` (exclusive)."""
 
+    def targets_at_most(self, kind: str, since: Micros, *, dry_run: bool) -> int:
+        """A number that is never below that of `targets`, and far cheaper to tell."""
+
     def list(self, page: Page) -> Sequence[ActionDecision]: ...
 
 
@@ -130,8 +133,8 @@ class Executions(Protocol):
     def append(self, draft: ExecutionDraft) -> ActionExecution:
         """One row per (action, state): the same pair again returns the row that is there."""
 
-    def rebuild(self, since: Micros) -> int:
-        """Write the missing rows of records that ended after `since` from the outbox; returns how many."""
+    def rebuild(self, targets: Iterable[str], since: Micros) -> int:
+        """Write, from the outbox, the missing rows of these targets' records that ended after `since`; how many."""
 
     def of_action(self, action_seq: int) -> Sequence[ActionExecution]:
         """Oldest first; empty if there is none."""
@@ -181,6 +184,12 @@ class Outbox(Protocol):
 
     def in_state(self, *states: OutboxState) -> Sequence[OutboxRecord]:
         """All rows in these open states, oldest first."""
+
+    def prepared(self, host: str, *, after: int, limit: int) -> Sequence[OutboxRecord]:
+        """Prepared rows behind the number `after`, oldest first: those of `host` and of no host; for "", all."""
+
+    def lapsed(self) -> Sequence[OutboxRecord]:
+        """Prepared rows that are past their expiry, oldest first."""
 
     def last_called(self, target: str) -> OutboxRecord | None:
         """The target's row with the newest commit 1."""

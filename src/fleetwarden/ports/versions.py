@@ -40,5 +40,5 @@ class VersionHistory(Protocol):
     def of_service(self, service: str, limit: int) -> Sequence[RanVersion]:
         """Newest first."""
 
-    def latest(self) -> Mapping[str, RanVersion]:
-        """The newest row of every service that has one."""
+    def latest(self, services: Sequence[str] | None = None) -> Mapping[str, RanVersion]:
+        """The newest row of every service that has one; of `services` alone where given."""

@@ -92,14 +92,14 @@ class Quarantines(Protocol):
     def add(self, service: str, version: str, *, watch_seq: int, reason: str) -> Quarantine:
         """The standing quarantine of that version if there is one, else a new one."""
 
-    def standing(self) -> Sequence[Quarantine]:
-        """Those that nobody has cleared, oldest first."""
+    def standing(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
+        """Those that nobody has cleared, oldest first; of `services` alone where given."""
 
     def of_service(self, service: str, limit: int) -> Sequence[Quarantine]:
         """Newest first, cleared ones included."""
 
-    def cleared_last(self) -> Sequence[Quarantine]:
-        """Of each version of each service, the one that was cleared last."""
+    def cleared_last(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
+        """Of each version of each service, the one that was cleared last; of `services` alone where given."""
 
     def clear(self, seq: int, *, by: str, note: str) -> Quarantine:
         """Raises Conflict if it was cleared already, NotFound."""

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 import sqlalchemy as sa
 
 from fleetwarden.domain.errors import Refused
 from fleetwarden.store import schema_contract
 from fleetwarden.store.columns import text
+from fleetwarden.store.narrowing import Narrowable
 from fleetwarden.store.session import Session
 from fleetwarden.store.statements import Statement, write
 
@@ -20,11 +21,11 @@ _A = schema_contract.allocations
 def _put() -> Statement:
     wanted = write(_A)
     new = {name: wanted.excluded[name] for name in ("units", "at")}
-    return Statement(wanted.on_conflict_do_update(index_elements=["service"], set_=new).returning(_A.c.service))
+    return Statement(wanted.on_conflict_do_update(index_elements=["service"], set_=new))
 
 
 _PUT = _put()
-_ALL = Statement(sa.select(_A.c.service, _A.c.units))
+_ALL = Narrowable(_A.c.service, sa.select(_A.c.service, _A.c.units).where)
 
 
 class StoredAllocations:
@@ -38,5 +39,5 @@ class StoredAllocations:
             raise Refused(f"allocation of {service}: {units} units, which is less than none")
         self._session.change(_PUT, service=text("allocation.service", service), units=units, at=self._session.now())
 
-    def all(self) -> Mapping[str, int]:
-        return {str(service): int(units) for service, units in self._session.rows(_ALL)}
+    def all(self, services: Sequence[str] | None = None) -> Mapping[str, int]:
+        return {str(service): int(units) for service, units in _ALL.rows(self._session, services)}

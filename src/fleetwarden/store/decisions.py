@@ -51,7 +51,7 @@ def _link(column: str) -> Statement:
     )
 
 
-def _uses(*, of_target: bool) -> tuple[sa.Select[Any], sa.Select[Any]]:
+def _uses(*, of_target: bool, given_back_too: bool = False) -> tuple[sa.Select[Any], sa.Select[Any]]:
     """Both kinds of uses after `since`: allowed decisions at their own time, executed grants at commit 1."""
     abandoned = sa.exists().where(_O.c.decision_seq == _D.c.seq, _O.c.state == sa.literal_column("'abandoned'"))
     live = sa.exists().where(_O.c.decision_seq == _D.c.seq, _O.c.state != sa.literal_column("'abandoned'"))
@@ -61,7 +61,7 @@ def _uses(*, of_target: bool) -> tuple[sa.Select[Any], sa.Select[Any]]:
         _D.c.at > param("since"),
         one_of(_D.c.verdict, "allow", "allow_notify"),
         _D.c.approval_seq.is_(None),
-        sa.or_(sa.not_(abandoned), live),
+        sa.true() if given_back_too else sa.or_(sa.not_(abandoned), live),
     )
     granted = sa.select(_O.c.decision_seq, _O.c.target, _O.c.started_at.label("at")).where(
         _O.c.kind == param("kind", str),
@@ -84,16 +84,18 @@ def _uses_of_target() -> Statement:
     return Statement(sa.select(*both.c).order_by(*newest).limit(param("limit")))
 
 
-def _newest_use_of_each_target() -> Statement:
+def _uses_of_kind() -> Statement:
     both = sa.union_all(*_uses(of_target=False)).subquery("uses")
-    newest = both.c.at.desc(), both.c.decision_seq.desc()
-    rank = sa.func.row_number().over(partition_by=both.c.target, order_by=newest).label("rank")
-    ranked = sa.select(*both.c, rank).subquery("ranked")
-    return Statement(
-        sa.select(ranked.c.decision_seq, ranked.c.target, ranked.c.at)
-        .where(ranked.c.rank == sa.literal_column("1"))
-        .order_by(ranked.c.at.desc(), ranked.c.decision_seq.desc())
+    return Statement(sa.select(*both.c).order_by(both.c.at.desc(), both.c.decision_seq.desc()))
+
+
+def _uses_counted() -> Statement:
+    """From the indexes alone, so a slot that was given back counts too."""
+    allowed, granted = (
+        part.with_only_columns(sa.func.count()).scalar_subquery()
+        for part in _uses(of_target=False, given_back_too=True)
     )
+    return Statement(sa.select(allowed + granted))
 
 
 def _uses_of_each_target() -> Statement:
@@ -116,7 +118,8 @@ _LINK_APPROVAL = _link("approval_seq")
 _LINK_ACTION = _link("action_seq")
 _USES = _uses_of_target()
 _USES_OF_EACH = _uses_of_each_target()
-_TARGETS = _newest_use_of_each_target()
+_USES_OF_KIND = _uses_of_kind()
+_USES_COUNTED = _uses_counted()
 _REQUEST = msgspec.json.Decoder(ActionRequest)
 _WAIVES = msgspec.json.Decoder(tuple[str, ...])
 
@@ -257,8 +260,15 @@ class StoredDecisions:
         return found
 
     def targets(self, kind: str, since: Micros, *, dry_run: bool) -> Sequence[Use]:
-        rows = self._session.rows(_TARGETS, kind=kind, since=since, dry_run=int(dry_run))
-        return [Use(decision_seq=seq, target=of, at=at) for seq, of, at in rows]
+        newest: dict[str, Use] = {}  # picked here: a window function costs several times as much for each row
+        for seq, of, at in self._session.rows(_USES_OF_KIND, kind=kind, since=since, dry_run=int(dry_run)):
+            if of not in newest:
+                newest[of] = Use(decision_seq=seq, target=of, at=at)
+        return [*newest.values()]
+
+    def targets_at_most(self, kind: str, since: Micros, *, dry_run: bool) -> int:
+        [(count,)] = self._session.rows(_USES_COUNTED, kind=kind, since=since, dry_run=int(dry_run))
+        return int(count)
 
     def list(self, page: Page) -> Sequence[ActionDecision]:
         statement, values = _LISTING.ask(page)

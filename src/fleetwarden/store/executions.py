@@ -6,7 +6,7 @@ never a reason to call anything again.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 import sqlalchemy as sa
@@ -56,14 +56,25 @@ def _missing() -> Statement:
         *((_O.c.state == sa.literal_column(f"'{end}'"), sa.literal_column(f"'{row}'")) for end, row in _ENDS.items())
     )
     there = sa.exists().where(_E.c.action_seq == _O.c.seq, _E.c.state == state)
-    # Keeps to the index of times: by that of states it would look at all that was ever done, at every admission.
+    # Keeps to the index of calls: by that of states it would look at all that was ever done, at every admission.
     ended = sa.func.coalesce(_O.c.state, sa.literal_column("''"))
+    finished = sa.func.coalesce(_O.c.finished_at, sa.literal_column("0"))
+    # A target has one open record at a time, so of those begun before the span only the last can have ended within it.
+    target, earlier, since = each_of("targets"), _O.alias("earlier"), param("since")
+    last_before = (
+        sa.select(sa.func.max(earlier.c.started_at))
+        .where(earlier.c.target == target.c.value, earlier.c.started_at <= since)
+        .correlate(target)
+        .scalar_subquery()
+    )
+    called = sa.and_(_O.c.target == target.c.value, _O.c.started_at >= sa.func.coalesce(last_before, since))
     return Statement(
         sa.select(
             _O.c.seq, _O.c.decision_seq, _O.c.state, _O.c.request, _O.c.started_at, _O.c.finished_at, _O.c.outcome
         )
-        .where(_O.c.finished_at > param("since"), one_of(ended, *_ENDS), sa.not_(there))
-        .order_by(_O.c.finished_at, _O.c.seq)
+        .select_from(target.join(_O, called))
+        .where(finished > since, one_of(ended, *_ENDS), sa.not_(there))
+        .order_by(finished, _O.c.seq)
     )
 
 
@@ -145,10 +156,12 @@ class StoredExecutions:
         }
         for (seq,) in self._session.change(_INSERT, **values):  # none if the row is there already
             ledger.enter(self._session, "executions", {"seq": seq, **values})
+            return _execution((seq, *values.values()))
         return next(row for row in self.of_action(draft.action_seq) if row.state is draft.state)
 
-    def rebuild(self, since: Micros) -> int:
-        missing = [_from_record(row) for row in self._session.rows(_MISSING, since=since)]
+    def rebuild(self, targets: Iterable[str], since: Micros) -> int:
+        rows = self._session.rows(_MISSING, targets=self._session.array(sorted(set(targets))), since=since)
+        missing = [_from_record(row) for row in rows]
         for draft in missing:
             self.append(draft)
         return len(missing)

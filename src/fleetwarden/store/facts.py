@@ -27,7 +27,7 @@ _GET = Statement(sa.select(_F.c.name, _F.c.value).where(_F.c.name == param("name
 def _put() -> Statement:
     wanted = write(_F)
     new = {name: wanted.excluded[name] for name in ("value", "at")}
-    return Statement(wanted.on_conflict_do_update(index_elements=["name"], set_=new).returning(_F.c.name))
+    return Statement(wanted.on_conflict_do_update(index_elements=["name"], set_=new))
 
 
 PUT_FACT = _put()

@@ -44,6 +44,11 @@ _BY_DECISION = Statement(_ALL.where(_O.c.decision_seq == param("decision_seq"), 
 _BY_APPROVAL = Statement(_ALL.where(_O.c.approval_seq == param("approval_seq"), _LIVE).order_by(_NEWEST_FIRST).limit(1))
 _OPEN_OF = Statement(_ALL.where(_O.c.target == param("target", str), _OPEN))
 _IN_STATE = Statement(_ALL.where(_O.c.state.in_(sa.select(each_of("states").c.value))).order_by(_O.c.seq))
+_WAITING = _ALL.where(_O.c.state == sa.literal_column("'prepared'")).order_by(_O.c.seq)
+_NEXT = _WAITING.where(_O.c.seq > param("after")).limit(param("limit"))
+_PREPARED = Statement(_NEXT)
+_PREPARED_ON = Statement(_NEXT.where(sa.or_(one_of(_O.c.host, ""), _O.c.host == param("host", str))))
+_LAPSED = Statement(_WAITING.where(_O.c.expires_at < param("now")))
 _LAST_CALLED = Statement(
     _ALL.where(_O.c.target == param("target", str), _O.c.started_at.is_not(None))
     .order_by(_O.c.started_at.desc(), _NEWEST_FIRST)
@@ -195,6 +200,13 @@ class StoredOutbox:
         if ended:
             raise Refused(f"in_state is for open records, not {', '.join(ended)}", hint="page through list")
         return [_record(row) for row in self._session.rows(_IN_STATE, states=self._session.array(states))]
+
+    def prepared(self, host: str, *, after: int, limit: int) -> Sequence[OutboxRecord]:
+        rows = self._session.rows(_PREPARED_ON if host else _PREPARED, host=host, after=after, limit=limit)
+        return [_record(row) for row in rows]
+
+    def lapsed(self) -> Sequence[OutboxRecord]:
+        return [_record(row) for row in self._session.rows(_LAPSED, now=self._session.now())]
 
     def last_called(self, target: str) -> OutboxRecord | None:
         return self._first(_LAST_CALLED, target=target)

@@ -12,6 +12,7 @@ from fleetwarden.domain.identifiers import show_id
 from fleetwarden.ports.pages import Page
 from fleetwarden.store import columns, schema_watches
 from fleetwarden.store.columns import prose, text
+from fleetwarden.store.narrowing import Narrowable
 from fleetwarden.store.session import Session
 from fleetwarden.store.statements import Listing, Row, Statement, param, write
 
@@ -23,12 +24,12 @@ _INSERT = Statement(write(_Q).on_conflict_do_nothing().returning(*_Q.c))
 _THAT = Statement(
     sa.select(*_Q.c).where(_Q.c.service == param("service", str), _Q.c.version == param("version", str), _STANDS)
 )
-_STANDING = Statement(sa.select(*_Q.c).where(_STANDS).order_by(_Q.c.seq))
+_STANDING = Narrowable(_Q.c.service, sa.select(*_Q.c).where(_STANDS).order_by(_Q.c.seq).where)
 _OF_SERVICE = Statement(
     sa.select(*_Q.c).where(_Q.c.service == param("service", str)).order_by(_Q.c.seq.desc()).limit(param("limit"))
 )
 _LAST = sa.select(sa.func.max(_Q.c.seq)).where(_Q.c.cleared_at.is_not(None)).group_by(_Q.c.service, _Q.c.version)
-_CLEARED_LAST = Statement(sa.select(*_Q.c).where(_Q.c.seq.in_(_LAST)))
+_CLEARED_LAST = Narrowable(_Q.c.service, lambda of: sa.select(*_Q.c).where(_Q.c.seq.in_(_LAST.where(of))))
 _GET = Statement(sa.select(*_Q.c).where(_Q.c.seq == param("seq")))
 _CLEAR = Statement(
     sa.update(_Q)
@@ -36,12 +37,7 @@ _CLEAR = Statement(
     .where(_Q.c.seq == param("of"), _STANDS)
     .returning(*_Q.c)
 )
-_LISTING = Listing(
-    _Q,
-    at="at",
-    target="service",
-    state=lambda state: _STANDS if state == "standing" else _Q.c.cleared_at.is_not(None),
-)
+_LISTING = Listing(_Q, at="at", target="service")
 
 
 @columns.reading("quarantine")
@@ -82,14 +78,14 @@ class StoredQuarantines:
         assert row is not None
         return _quarantine(row)
 
-    def standing(self) -> Sequence[Quarantine]:
-        return [_quarantine(row) for row in self._session.rows(_STANDING)]
+    def standing(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
+        return [_quarantine(row) for row in _STANDING.rows(self._session, services)]
 
     def of_service(self, service: str, limit: int) -> Sequence[Quarantine]:
         return [_quarantine(row) for row in self._session.rows(_OF_SERVICE, service=service, limit=limit)]
 
-    def cleared_last(self) -> Sequence[Quarantine]:
-        return [_quarantine(row) for row in self._session.rows(_CLEARED_LAST)]
+    def cleared_last(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
+        return [_quarantine(row) for row in _CLEARED_LAST.rows(self._session, services)]
 
     def clear(self, seq: int, *, by: str, note: str) -> Quarantine:
         rows = self._session.change(

@@ -7,7 +7,7 @@ Constants that an index's condition names are written out as literals; everythin
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from functools import cached_property
 from typing import Any, NamedTuple, TypeAlias
 
@@ -159,7 +159,7 @@ class Listing:
 
     LIMIT_MAX = 500
 
-    def __init__(self, table: sa.Table, *, at: str, **filters: str | Callable[[str], sa.ColumnElement[bool]]) -> None:
+    def __init__(self, table: sa.Table, *, at: str, **filters: str) -> None:
         self._table = table
         self._at = table.c[at]
         self._filters = filters
@@ -189,5 +189,5 @@ class Listing:
             query = query.where(table.c.seq < param("before"))
         for name, column in self._filters.items():
             if name in used:
-                query = query.where(table.c[column] == param(name, str) if isinstance(column, str) else column(name))
+                query = query.where(table.c[column] == param(name, str))
         return query

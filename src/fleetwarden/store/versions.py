@@ -9,6 +9,7 @@ import sqlalchemy as sa
 from fleetwarden.ports.versions import RanVersion
 from fleetwarden.store import columns, schema_evidence
 from fleetwarden.store.columns import text
+from fleetwarden.store.narrowing import Narrowable
 from fleetwarden.store.session import Session
 from fleetwarden.store.statements import Row, Statement, param, write
 
@@ -20,7 +21,10 @@ _OF_ACTION = Statement(sa.select(*_V.c).where(_V.c.action_seq == param("action_s
 _OF_SERVICE = Statement(
     sa.select(*_V.c).where(_V.c.service == param("service", str)).order_by(_V.c.seq.desc()).limit(param("limit"))
 )
-_LATEST = Statement(sa.select(*_V.c).where(_V.c.seq.in_(sa.select(sa.func.max(_V.c.seq)).group_by(_V.c.service))))
+_LATEST = Narrowable(
+    _V.c.service,
+    lambda of: sa.select(*_V.c).where(_V.c.seq.in_(sa.select(sa.func.max(_V.c.seq)).where(of).group_by(_V.c.service))),
+)
 
 
 @columns.reading("version row")
@@ -64,5 +68,5 @@ class StoredVersions:
     def of_service(self, service: str, limit: int) -> Sequence[RanVersion]:
         return [_ran(row) for row in self._session.rows(_OF_SERVICE, service=service, limit=limit)]
 
-    def latest(self) -> Mapping[str, RanVersion]:
-        return {one.service: one for one in map(_ran, self._session.rows(_LATEST))}
+    def latest(self, services: Sequence[str] | None = None) -> Mapping[str, RanVersion]:
+        return {one.service: one for one in map(_ran, _LATEST.rows(self._session, services))}

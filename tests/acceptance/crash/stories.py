@@ -93,7 +93,7 @@ STORIES = (
         stage=(SHOP,),
         declared={"shop": 2},
         passes=(
-            "events", "claim_work", "triage", "playbook_step", "playbook_end", "settle_work", "admit", "extend_lease",
+            "events", "claim_work", "triage", "playbook_step", "playbook_end", "settle_work", "admit",
             "commit_1", "call", "commit_2", *SPAWNED, *WATCH,
         ),
         expects={"succeeded": 2},
@@ -132,7 +132,7 @@ STORIES = (
         declared={"shop": 4},
         passes=(
             "pushed_samples", "autoscale_rows", "autoscale_report", "put_intents", "authorise_intents", "report",
-            "extend_lease", "commit_1", "call", "commit_2", *SPAWNED, "emptied_removed", "convergence", *WATCH,
+            "commit_1", "call", "commit_2", *SPAWNED, "emptied_removed", "convergence", *WATCH,
         ),
         expects={"succeeded": 2},
         settings={**WATCHING, "FLEET_AUTOSCALER": "true"},

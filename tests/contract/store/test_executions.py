@@ -73,7 +73,7 @@ def test_an_execution_needs_an_action_that_exists(store):
 def test_a_missing_row_is_rebuilt_from_the_outbox(store, end, state, ok):
     outcome = Outcome(ok=ok, dry_run=end is OutboxState.SIMULATED, code="" if ok else "exit", evidence={"pid": 7})
     record = store.transact("act", lambda tx: finish(tx, start(tx, prepare(tx)), end, outcome=outcome))
-    assert store.transact("rebuild", lambda tx: tx.executions.rebuild(record.finished_at - 1)) == 1
+    assert store.transact("rebuild", lambda tx: tx.executions.rebuild(["web"], record.finished_at - 1)) == 1
     [row] = store.read(lambda tx: tx.executions.of_action(record.seq))
     assert (row.state, row.ok, row.dry_run) == (state, ok, end is OutboxState.SIMULATED)
     assert (row.decision_seq, row.kind, row.target, row.source) == (
@@ -84,7 +84,7 @@ def test_a_missing_row_is_rebuilt_from_the_outbox(store, end, state, ok):
     )
     assert (row.at, row.started_at, row.finished_at) == (record.finished_at, record.started_at, record.finished_at)
     assert (row.code, row.evidence) == (outcome.code, {"pid": 7})
-    assert store.transact("again", lambda tx: tx.executions.rebuild(0)) == 0
+    assert store.transact("again", lambda tx: tx.executions.rebuild(["web"], 0)) == 0
 
 
 @pytest.mark.req("AUT-16")
@@ -97,16 +97,19 @@ def test_nothing_is_rebuilt_that_is_there_or_has_not_ended_or_ended_earlier(stor
     lost = store.transact("lost", lambda tx: start(tx, prepare(tx, request("b"))))
     store.transact("unknown", lambda tx: finish(tx, lost, OutboxState.RECOVERY_PENDING, outcome=UNKNOWN))
     store.transact("abandoned", lambda tx: tx.outbox.abandon(prepare(tx, request("c")).seq, "expired"))
-    assert store.transact("rebuild", lambda tx: tx.executions.rebuild(old.finished_at)) == 0
+    assert store.transact("rebuild", lambda tx: tx.executions.rebuild(["web", "a", "b", "c"], old.finished_at)) == 0
 
 
 @pytest.mark.req("AUT-16")
-def test_a_settled_unknown_outcome_gets_its_final_row_too(store):
+def test_a_settled_unknown_outcome_gets_its_final_row_too(store, database):
     lost = store.transact("lost", lambda tx: start(tx, prepare(tx)))
     pending = store.transact("unknown", lambda tx: finish(tx, lost, OutboxState.RECOVERY_PENDING, outcome=UNKNOWN))
     written(store, draft(pending, ExecutionState.RECOVERY_PENDING))
+    database.lapse()
     store.transact("settle", lambda tx: finish(tx, pending, settled_by="ann"))
-    assert store.transact("rebuild", lambda tx: tx.executions.rebuild(0)) == 1
+    assert store.transact("another", lambda tx: tx.executions.rebuild(["db"], 0)) == 0
+    begun_before_the_span = lost.started_at + 1
+    assert store.transact("rebuild", lambda tx: tx.executions.rebuild(["web", "web"], begun_before_the_span)) == 1
     states = [row.state for row in store.read(lambda tx: tx.executions.of_action(lost.seq))]
     assert states == [ExecutionState.RECOVERY_PENDING, ExecutionState.EXECUTED]
 

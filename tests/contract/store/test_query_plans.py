@@ -37,7 +37,10 @@ QUERIES = {
     "latest executions": lambda tx: tx.executions.latest_by_target(["web", "db"]),
     "failing": lambda tx: tx.executions.failing(["web", "db"], 5),
     "executions of an action": lambda tx: tx.executions.of_action(1),
-    "rebuild": lambda tx: tx.executions.rebuild(5),
+    "rebuild": lambda tx: tx.executions.rebuild(["web", "db"], 5),
+    "targets at most": lambda tx: tx.decisions.targets_at_most("restart_service", 5, dry_run=False),
+    "prepared": lambda tx: [tx.outbox.prepared(host, after=0, limit=8) for host in ("", "h1")],
+    "lapsed": lambda tx: tx.outbox.lapsed(),
     "open approvals": lambda tx: tx.approvals.open_of("web", "restart_service"),
     "approvals in_state": lambda tx: tx.approvals.in_state(ApprovalState.PENDING),
     "approvals count": lambda tx: tx.approvals.count(ApprovalState.PENDING),
@@ -205,31 +208,37 @@ def test_a_budget_query_reads_the_window_and_not_the_ledger(sqlite):
 
 
 @pytest.mark.req("AUT-16", "POL-6")
-def test_looking_for_a_lost_execution_reads_its_span_and_not_all_that_was_ever_done(sqlite):
+def test_looking_for_a_lost_execution_reads_the_span_of_its_target_and_not_all_that_was_ever_done(sqlite):
     """Every admission does so.  Counted as above."""
     store = sqlite.open()
 
-    def act(many):
+    def act(many, target="web"):
         def run(tx):
             for _ in range(many):
-                tx.executions.append(draft(carried_out(tx, request(key=ids.new()))))
+                tx.executions.append(draft(carried_out(tx, request(target, key=ids.new()))))
 
         store.transact("act", run)
-        sqlite.clock.advance(3600)
 
     def steps():
         ticks = []
 
         def run(tx):
             store._connection.set_progress_handler(lambda: ticks.append(0), 10)
-            assert tx.executions.rebuild(tx.now() - 1_000) == 0
+            assert tx.executions.rebuild(["web"], tx.now() - 1_000) == 0
             store._connection.set_progress_handler(None, 0)
 
         store.transact("rebuild", run)
         return len(ticks)
 
     ids = FakeIds("q")
-    act(20)
+
+    def history(many):
+        for _ in range(many):
+            act(1)
+        sqlite.clock.advance(3600)
+        act(many, "another")
+
+    history(20)
     small = steps()
-    act(400)
+    history(400)
     assert steps() <= small * 1.5 + 5
