@@ -12,7 +12,7 @@ from time import process_time
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
-from fleetwarden.controllers.autoscaler import CADENCE
+from fleetwarden.controllers.autoscaler import CADENCE, LIST_MAX
 from fleetwarden.controllers.autoscaler_wishes import Mover, Movers
 from fleetwarden.controllers.intent_desk import IntentDesk, PutAnswer, Wanted
 from fleetwarden.store.opening import open_store
@@ -33,8 +33,8 @@ def wishes_of(bench: Bench, names: list[str]) -> list[Wanted]:
     return Movers(bench.store, frozenset({""})).wishes(movers, look)
 
 
-@pytest.mark.benchmark(group="intents put as one list, SQLite")
-@pytest.mark.parametrize("count", [100, 1_000, 5_000])
+@pytest.mark.benchmark(group="intents put as lists, SQLite")
+@pytest.mark.parametrize("count", [100, 1_000, 10_000])
 def test_a_list_of_wishes_beside_one_at_a_time(benchmark: BenchmarkFixture, tmp_path: Path, count: int) -> None:
     clock = FakeClock()
     store = open_store(f"sqlite:///{tmp_path / 'fleet.db'}", clock)
@@ -55,7 +55,8 @@ def test_a_list_of_wishes_beside_one_at_a_time(benchmark: BenchmarkFixture, tmp_
 
         def run() -> float:
             began = process_time()
-            found = desk.put(wishes[ALONE:], fence=fence)
+            lists = (wishes[first : first + LIST_MAX] for first in range(ALONE, len(wishes), LIST_MAX))  # as a tick's
+            found = [put for some in lists for put in desk.put(some, fence=fence)]
             took = process_time() - began
             assert {one.answer for one in (*alone, *found)} == {PutAnswer.ACCEPTED}
             return took / count

@@ -7,17 +7,24 @@ hundred services in the same run: what one service costs should not depend on ho
 from __future__ import annotations
 
 from pathlib import Path
-from time import process_time
+from sys import getswitchinterval, setswitchinterval
+from time import perf_counter, process_time, sleep
 
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
+from fleetwarden.adapters.system import SystemClock
+from fleetwarden.app.bootstrap import Plane
+from fleetwarden.app.settings import load_settings
+from fleetwarden.cli.serving import SWITCH_S
 from fleetwarden.store.opening import open_store
-from fleetwarden.testing import FakeClock, a_policy
+from fleetwarden.testing import FakeClock, FakeConfiguration, FakeSignals, FakeSubstrate, a_fleet, a_policy
 from tests.contract.pipeline.conftest import Bench
 from tests.contract.pipeline.scaling import Scaling, scaled
 
 BASELINE = 100
+PATIENCE_S = 280  # within the cooldown, so that no service is scaled twice
+POLICY = a_policy(rate=(1_000, 3600), blast=(100_000, 3600))
 
 
 def wave(folder: Path, count: int) -> dict[str, float]:
@@ -27,8 +34,7 @@ def wave(folder: Path, count: int) -> dict[str, float]:
     try:
         bench, names = Bench(store, clock), [f"s{number}" for number in range(count)]
         bench.build(actions_max=count)
-        policy = a_policy(rate=(1_000, 3600), blast=(100_000, 3600))
-        world = Scaling(bench, *map(scaled, names), policy=policy, actions_max=count)
+        world = Scaling(bench, *map(scaled, names), policy=POLICY, actions_max=count)
         for name in names:
             bench.substrate.boot(name, 2)
             world.load(30, name)
@@ -48,6 +54,41 @@ def wave(folder: Path, count: int) -> dict[str, float]:
         return took
     finally:
         store.close()
+
+
+def live_wave(folder: Path, count: int) -> dict[str, float]:
+    """The same in a running plane, where ticks, passes, watches, notices and the sealer compete with the actions."""
+    names = [f"s{number}" for number in range(count)]
+    files, substrate = FakeConfiguration(), FakeSubstrate(SystemClock())
+    files.declare(fleet=a_fleet(*(scaled(name, cooldown_s=300) for name in names)), policy=POLICY)
+    for name in names:
+        substrate.boot(name, 2)
+    (data := folder / f"live-{count}").mkdir()
+    switches = {"FLEET_RECONCILER": "1", "FLEET_AUTOSCALER": "1", "FLEET_RECONCILER_MAX_ACTIONS": str(count)}
+    settings = load_settings(folder, {**switches, "FLEET_DATA_DIR": str(data)})
+    signals = FakeSignals({(name, "q"): 30 for name in names})
+    plane = Plane(settings, actuators={"": substrate}, observers=[substrate], signals=signals, configuration=files)
+    plane.tick("fleet_reconciler")  # the first tick needs health, which rests on a look
+    usual, began, done = getswitchinterval(), perf_counter(), 0
+    setswitchinterval(SWITCH_S)
+    plane.start()
+    try:
+        while done < count and perf_counter() - began < PATIENCE_S:
+            sleep(0.2)
+            done = sum(one.what == "landed" for one in list(substrate.log))
+        took = perf_counter() - began
+    finally:
+        plane.stop()
+        setswitchinterval(usual)
+    return {"scaled": done, "seconds": round(took, 1), "a second": round(done / took, 1)}
+
+
+@pytest.mark.benchmark(group="a whole fleet scales, in a running plane")
+@pytest.mark.parametrize("count", [2_000, 10_000])
+def test_a_live_wave_beside_a_small_one(benchmark: BenchmarkFixture, tmp_path: Path, count: int) -> None:
+    benchmark.extra_info["small"] = live_wave(tmp_path, BASELINE)
+    benchmark.extra_info["large"] = benchmark.pedantic(live_wave, args=(tmp_path, count), rounds=1)
+    print(f"\n{benchmark.extra_info}")
 
 
 @pytest.mark.benchmark(group="a whole fleet scales, SQLite")

@@ -56,7 +56,7 @@ def autoscale_fleet(plane: _Ticks) -> AutoscaleEvaluation | None:
 
 def fleet_autoscale_subscription(plane: _Scaling) -> Subscription | None:
     """The subscription by which a plane ticks: its name, interval and call; None where FLEET_AUTOSCALER is off."""
-    made = plane.autoscaling.subscriptions(lambda: False)
+    made = plane.autoscaling.subscriptions(lambda: False, lambda _: 0.0)
     return next((one for one in made if one.name == CADENCE), None)
 
 

@@ -73,7 +73,7 @@ class OwnYesCounts(OnVotes):
 
     def into(self, history: History) -> None:
 
-        def lenient(tx: Tx, configuration: Configuration, about: str | None = None) -> Configuration:
+        def lenient(tx: Tx, configuration: Configuration, about: Sequence[str] | None = None) -> Configuration:
             asked = as_asked(tx, configuration, about)
             options = msgspec.structs.replace(asked.policy.options, allow_self_approval=True)
             return msgspec.structs.replace(asked, policy=dataclasses.replace(asked.policy, options=options))

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 __all__ = ["WISHES"]
 
 
-def only_files(_: Tx, configuration: Configuration, _about: str | None = None) -> Configuration:
+def only_files(_: Tx, configuration: Configuration, _about: object = None) -> Configuration:
     return configuration
 
 

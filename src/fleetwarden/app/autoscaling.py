@@ -106,8 +106,8 @@ class Autoscaling:
         """What people and programs can ask."""
         return self.signals, self.lineages, self.shadows
 
-    def subscriptions(self, stopping: Callable[[], bool]) -> Sequence[Subscription]:
-        """What runs: nothing unless FLEET_AUTOSCALER says so."""
+    def subscriptions(self, stopping: Callable[[], bool], took_s: Callable[[str], float]) -> Sequence[Subscription]:
+        """What runs: nothing unless FLEET_AUTOSCALER says so.  `took_s`: how long a pass of that name took last."""
         if not self.settings.fleet_autoscaler:
             return ()
 
@@ -119,7 +119,13 @@ class Autoscaling:
         interval = self.settings.fleet_autoscaler_interval
         return (
             Subscription(name=CADENCE, interval_s=interval, run=tick),
-            Subscription(name=REACTIVE, interval_s=1.0, run=lambda _: self.reactive.run(), leased=False, vital=False),
+            Subscription(
+                name=REACTIVE,
+                interval_s=1.0,
+                run=lambda _: self.reactive.run(took_s(CADENCE)),
+                leased=False,
+                vital=False,
+            ),
         )
 
     def standing(self, name: str) -> ServiceEvaluation | None:

@@ -295,7 +295,7 @@ class Plane:
             every.append(
                 Subscription(name=HOST_OBSERVER, interval_s=look_every_s, run=lambda _: publisher.run(), leased=False)
             )
-        every += self.autoscaling.subscriptions(self._pausing)
+        every += self.autoscaling.subscriptions(self._pausing, lambda name: self.loop.states[name].took_s)
         if settings.fleet_reconciler:
             interval = settings.fleet_reconciler_interval
             every.append(Subscription(name=RECONCILER, interval_s=interval, run=self._reconcile))

@@ -252,7 +252,7 @@ class ApprovalDesk:
 
         def run(tx: Tx) -> Step:
             tx.lock_admission(exclusive=True)
-            configuration = as_asked(tx, self._configuration.current(), approval.request.target)
+            configuration = as_asked(tx, self._configuration.current(), [approval.request.target])
             now = tx.approvals.get(seq)
             still_ours(tx, item)
             if now.status is not ApprovalState.GRANTED:
@@ -340,7 +340,7 @@ class ApprovalDesk:
         )
 
     def _look(self, request: ActionRequest) -> _Seen:
-        asked = self._store.read(lambda tx: as_asked(tx, self._configuration.current(), request.target))
+        asked = self._store.read(lambda tx: as_asked(tx, self._configuration.current(), [request.target]))
         service = asked.fleet.services.get(request.target)
         return service, None if service is None else self._sightings.look_at(service)
 

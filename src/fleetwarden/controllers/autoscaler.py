@@ -45,6 +45,7 @@ __all__ = ["CADENCE", "Autoscaler"]
 log = structlog.get_logger(__name__)
 CADENCE = "fleet_autoscaler"
 CHUNK = 64  # wishes that are put in one transaction
+LIST_MAX = 1_000  # under a raised budget; commit 1 waits behind a list, and its start window is short
 CHUNKS_MAX = 16  # and how many of these a tick tries, so that a fleet that all waits costs a bounded time
 SIGNALS = "signals"
 
@@ -242,7 +243,8 @@ class Autoscaler:
         left, number = self._actions_max, 0
         most = max(CHUNK * CHUNKS_MAX, left)  # a raised budget is used up
         while left > 0 and number < len(rows) and len(puts) < most:
-            chunk, number = rows[number : number + CHUNK], number + CHUNK
+            size = min(max(CHUNK, left), LIST_MAX)
+            chunk, number = rows[number : number + size], number + size
             found = self._movers.find(table, services, look, sight, verdicts, chunk)
             movers |= found
             wishes = self._movers.wishes(list(found.values()), look)

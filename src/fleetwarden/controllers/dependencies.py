@@ -12,7 +12,6 @@ from collections.abc import Mapping
 from fleetwarden.domain.actions import ActionRequest, Source
 from fleetwarden.domain.depends_on import holds_up, repairs
 from fleetwarden.domain.fleet import ObservedService, Service
-from fleetwarden.domain.lifecycles import OPEN_RECORDS
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["dependencies_of", "dependency_wait"]
@@ -33,4 +32,4 @@ def dependency_wait(
     """Why this request has to wait for another service now, or None.  `seen`: the dependencies, looked at just now."""
     if not service.depends_on or request.source in (Source.OPERATOR, Source.API):
         return None
-    return holds_up(service, request, fleet, seen, repairs(tx.outbox.in_state(*OPEN_RECORDS)))
+    return holds_up(service, request, fleet, seen, repairs(list(tx.outbox.open_of_each(service.depends_on).values())))

@@ -96,6 +96,8 @@ class Executor:
         self._lock = Lock()
         self._busy: set[int] = set()
         self._not_before: dict[int, float] = {}  # records that had to wait, and when each is tried again (monotonic)
+        self._backlog = False  # the last pass left records waiting for a place
+        self._news = False  # an action has succeeded, and the reconciler was not woken for it yet
         self._lost_token = 0  # the newest token under which a write was refused
 
     def executing(self) -> frozenset[int]:
@@ -132,22 +134,33 @@ class Executor:
                 if not full and record.seq not in self._busy and record.seq not in self._not_before:
                     self._busy.add(record.seq)
                     chosen.append(record)
+            self._backlog = len(chosen) < len(ready)
+        self._wake_reconciler(news=False)
         for record in chosen:
             self._runner(partial(self._guarded, record, fence))
         return len(chosen)
 
     def _next(self, tx: Tx, taken: set[int]) -> list[OutboxRecord]:
-        """The oldest records beside `taken`: enough for every place, however many more wait behind them."""
+        """The oldest records beside `taken`: one more than there are places, however many wait behind them."""
         ready: list[OutboxRecord] = []
-        after, limit = 0, self._limits.parallel_max + len(taken)
+        after, limit = 0, self._limits.parallel_max + 1 + len(taken)
         while True:
             page = tx.outbox.prepared(self._host, after=after, limit=limit)
             ready += [
                 one for one in page if one.seq not in taken and (one.request.kind == Kind.STOP or not self.only_stops)
             ]
-            if len(page) < limit or len(ready) >= self._limits.parallel_max:
+            if len(page) < limit or len(ready) > self._limits.parallel_max:
                 return ready
             after = page[-1].seq
+
+    def _wake_reconciler(self, *, news: bool) -> None:
+        """Once for a whole backlog: a pass over the fleet after each action would starve the actions that wait."""
+        with self._lock:
+            owed = self._news or news
+            self._news = owed and self._backlog
+            due = owed and not self._backlog
+        if due:
+            self._wakes.everywhere("fleet_reconciler")
 
     def _guarded(self, record: OutboxRecord, fence: LeaseFence) -> None:
         """Nothing that goes wrong with one record may disturb another."""
@@ -172,7 +185,7 @@ class Executor:
 
     def execute(self, record: OutboxRecord, fence: LeaseFence) -> Recheck:
         """One record, from the last look to commit 2."""
-        asked = self._store.read(lambda tx: as_asked(tx, self._configuration.current(), record.request.target))
+        asked = self._store.read(lambda tx: as_asked(tx, self._configuration.current(), [record.request.target]))
         service = asked.fleet.services.get(record.request.target)
         actuator = self._actuator(record, service)
         plan = self._plan(record, service, actuator)
@@ -184,6 +197,8 @@ class Executor:
 
         def check(tx: Tx) -> Recheck:
             tx.lock_admission(exclusive=True)  # before anything is read: what people asked for counts up to here
+            if self._clock.monotonic() - sent >= self._limits.fence_gap_max_s:  # fenced now, it could only fail
+                return Recheck(fate=Fate.WAITS, reason="the store was busy for the whole start window", record=record)
             begun = commit_one(
                 tx,
                 record.seq,
@@ -191,7 +206,7 @@ class Executor:
                 service=service,
                 observed=observed,
                 plan=plan,
-                configuration=as_asked(tx, self._configuration.current(), record.request.target),
+                configuration=as_asked(tx, self._configuration.current(), [record.request.target]),
                 freeze_file=freeze_file,
                 limits=self._limits.intents,
                 beside=beside,
@@ -285,7 +300,7 @@ class Executor:
                 converge_s=self._limits.converge_s,
             )
             if outcome.ok:
-                tx.after_commit(self._wakes.waker("fleet_reconciler"))
+                tx.after_commit(partial(self._wake_reconciler, news=True))
 
         for attempt in range(1, COMMIT_TWO_TRIES + 1):
             try:

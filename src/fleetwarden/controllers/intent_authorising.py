@@ -7,6 +7,7 @@ record has the intent's identity as its key, so that however often this is done 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 import msgspec
 
@@ -26,6 +27,8 @@ from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["Authorised", "IntentAuthorising"]
+
+LIST_MAX = 200  # intents in one transaction: commit 1 waits behind it, and its start window is short
 
 
 class Authorised(Record):
@@ -67,16 +70,21 @@ class IntentAuthorising:
             return busy
         freeze_file = self._configuration.freeze_file()
 
-        def run(tx: Tx) -> list[Authorised]:
+        def run(some: Sequence[IntentRow], left: int, tx: Tx) -> list[Authorised]:
             tx.lock_admission(exclusive=True)
             if fence is not None:
                 tx.leases.check(fence)
-            configuration = as_asked(tx, self._configuration.current())
-            return self._all(tx, configuration, freeze_file, chosen, seen, most)
+            configuration = as_asked(tx, self._configuration.current(), [one.intent.service for one in some])
+            return self._all(tx, configuration, freeze_file, some, seen, left)
 
         if fence is None:
-            return busy + rehearsed(self._store, run)
-        return busy + self._store.transact("authorise_intents", run)
+            return busy + rehearsed(self._store, partial(run, chosen, most))
+        done: list[Authorised] = []
+        while most > 0 and (some := chosen[len(done) : len(done) + LIST_MAX]):
+            answers = self._store.transact("authorise_intents", partial(run, some, most))
+            most -= sum(one.record is not None for one in answers)
+            done += answers
+        return [*busy, *done, *map(_deferred, chosen[len(done) :])]
 
     def _all(
         self,
@@ -91,7 +99,7 @@ class IntentAuthorising:
         room, standing, authorised = Roomy(tx, configuration.fleet), Standing(tx, freeze_file), 0
         for row in chosen:
             if authorised >= most:
-                done.append(_answer(row, "deferred", "this pass has done enough"))
+                done.append(_deferred(row))
                 continue
             name = row.intent.service
             assert row.decision_seq is not None
@@ -144,6 +152,10 @@ def _accepted(tx: Tx, services: Mapping[str, Service]) -> tuple[list[Authorised]
         [_answer(one, IntentFate.WAITS, busy[one.intent.service]) for one in rows if one.intent.service in busy],
         [one for one in rows if one.intent.service not in busy],
     )
+
+
+def _deferred(row: IntentRow) -> Authorised:
+    return _answer(row, "deferred", "this pass has done enough")
 
 
 def _answer(

@@ -62,12 +62,13 @@ class IntentDesk:
         if not wishes:
             return []
         freeze_file = self._configuration.freeze_file()
+        names = [wish.service.name for wish in wishes]
 
         def run(tx: Tx) -> list[Put]:
             tx.lock_admission(exclusive=True)
-            configuration = as_asked(tx, self._configuration.current())
+            configuration = as_asked(tx, self._configuration.current(), names)
             tx.leases.check(fence)
-            tx.executions.rebuild((wish.request.target for wish in wishes), tx.now() - REBUILD_SPAN)
+            tx.executions.rebuild(names, tx.now() - REBUILD_SPAN)
             self._texts.keep(tx, configuration)
             one_by_one = Putting(
                 tx, configuration, freeze_file, fence, wishes, skew_s=self._skew_s, patience=self.patience
@@ -99,7 +100,7 @@ class IntentDesk:
         whatever the tick that follows wants, nothing included.  What waits for a person or a window is withdrawn at
         once where nothing follows load any more; a registry that cannot be read withdraws nothing.
         """
-        rows = self._store.read(lambda tx: tx.intents.in_state(IntentState.PROPOSED, IntentState.INTENT_ACCEPTED))
+        rows = self._store.read(lambda tx: _to_tend(tx, max_age_s))
 
         def run(tx: Tx) -> int:
             tx.lock_admission(exclusive=True)
@@ -139,6 +140,18 @@ class IntentDesk:
             return 0
         reject(tx, row, refused.reason)
         return 1
+
+
+def _to_tend(tx: Tx, max_age_s: float) -> list[IntentRow]:
+    """What waits for a person or a window, or is too old; not what only waits for its turn."""
+    oldest = tx.now() - int(max_age_s * SECOND)
+    return [
+        row
+        for row in tx.intents.in_state(IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
+        if row.state is IntentState.PROPOSED
+        or row.approval_seq is not None
+        or (row.accepted_at or row.moved_at) <= oldest
+    ]
 
 
 def _end_if_old(tx: Tx, row: IntentRow, max_age_s: float) -> int:

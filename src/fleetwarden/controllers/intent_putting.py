@@ -7,7 +7,7 @@ not replaced by every next reading of a signal.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from enum import StrEnum
 
 import msgspec
@@ -22,7 +22,6 @@ from fleetwarden.domain.actions import (
     ActionDecision,
     ActionRequest,
     LeaseFence,
-    OutboxRecord,
     Record,
     Verdict,
 )
@@ -125,8 +124,7 @@ class Putting:
         self._room = Roomy(tx, configuration.fleet)
         self._latest = tx.intents.latest_of(names)
         self._last_scales = tx.cooldowns.last_scales(names)
-        states = (OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
-        self._records: Mapping[str, OutboxRecord] = {one.request.target: one for one in tx.outbox.in_state(*states)}
+        self._records = tx.outbox.open_of_each(names)
         self._approvals: dict[tuple[str, str], ActionApproval] = {
             (one.request.kind, one.request.target): one for one in tx.approvals.in_state(*OPEN_APPROVALS)
         }

@@ -148,7 +148,7 @@ class PlaybookSteps:
 
     def _now(self, name: str) -> tuple[Configuration, Service | None, ObservedService | None]:
         files = self._configuration.current()
-        configuration = self._store.read(lambda tx: as_asked(tx, files, name))
+        configuration = self._store.read(lambda tx: as_asked(tx, files, [name]))
         service = configuration.fleet.services.get(name)
         return configuration, service, None if service is None else self._sightings.look_at(service)
 

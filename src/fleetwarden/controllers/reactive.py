@@ -21,6 +21,7 @@ AUTOSCALER = "fleet_autoscaler"
 NEWS = "fleet_signal_pushed"  # what is rung for a pushed sample
 CURSOR = "autoscaler.reactive_cursor"  # the fact that keeps the cursor
 PACE: Micros = 5 * SECOND
+LONG_TICKS_APART = 5  # so that ticks woken by the work queue take a fifth of the time at most
 
 Mark = tuple[int, Micros]
 
@@ -45,8 +46,12 @@ class Reactive:
         self._wakes.everywhere(NEWS)
         self._wakes.wake(CADENCE)
 
-    def run(self) -> bool:
-        """Whether a tick was woken.  Raises StoreUnavailable."""
+    def run(self, tick_s: float = 0.0) -> bool:
+        """Whether a tick was woken.  Raises StoreUnavailable.
+
+        `tick_s`: how long a tick takes now.  Every action adds work (its watch), so in a large wave long ticks would
+        follow each other without a pause and starve the very actions that they asked for.
+        """
         mark, kept, now = self._store.read(lambda tx: (tx.work.mark(), _mark(tx.facts.get(CURSOR)), tx.now()))
         news = self._wakes.event(NEWS)
         with self._lock:
@@ -56,7 +61,8 @@ class Reactive:
             done = kept if kept is not None else mark  # a store that never had a cursor begins where its queue is
             if self._asked is not None and (self._ticks is None or self._ticks() > self._asked[1]):
                 done, self._asked = self._asked[0], None
-            woken = (self._pushed or mark != done) and now - self._woken_at >= PACE
+            pace = PACE if self._pushed else max(PACE, int(LONG_TICKS_APART * tick_s * SECOND))
+            woken = (self._pushed or mark != done) and now - self._woken_at >= pace
             if woken:
                 self._pushed, self._woken_at = False, now
                 self._asked = mark, 0 if self._ticks is None else self._ticks()

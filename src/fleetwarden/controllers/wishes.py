@@ -7,7 +7,7 @@ in every place at the same moment.  It never looks at the fleet, and a wish that
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
@@ -22,10 +22,10 @@ from fleetwarden.ports.versions import RanVersion
 __all__ = ["answer_changes", "as_asked"]
 
 
-def as_asked(tx: Tx, configuration: Configuration, about: str | None = None) -> Configuration:
+def as_asked(tx: Tx, configuration: Configuration, about: Sequence[str] | None = None) -> Configuration:
     """The configuration with every service as it is asked for at `tx.now()`.  Raises StoreUnavailable.
 
-    `about`: for one action of that service.  Services that have no bearing on it then stay as the files have them.
+    `about`: for actions of these services.  Services that have no bearing on them then stay as the files have them.
     """
     only = None if about is None else _bearing_on(about, configuration.last_good_fleet)
     overrides = {one.service: one for one in tx.service_overrides.standing(only)}
@@ -57,13 +57,12 @@ def as_asked(tx: Tx, configuration: Configuration, about: str | None = None) -> 
     return msgspec.structs.replace(configuration, fleet=fleet, last_good_fleet=last_good)
 
 
-def _bearing_on(name: str, fleet: Fleet) -> list[str] | None:
-    """A service and what it depends on; None, for all, where it competes with others for capacity."""
-    unit = fleet.catalogue.units.get(name)
-    if unit is not None and unit.workload not in fleet.catalogue.ample:
+def _bearing_on(names: Sequence[str], fleet: Fleet) -> list[str] | None:
+    """Services and what they depend on; None, for all, where one competes with others for capacity."""
+    units, services = fleet.catalogue.units, fleet.services
+    if any(name in units and units[name].workload not in fleet.catalogue.ample for name in names):
         return None
-    service = fleet.services.get(name)
-    return [name] if service is None else [name, *service.depends_on]
+    return [*names, *(needed for name in names if name in services for needed in services[name].depends_on)]
 
 
 def _left_by_load(configuration: Configuration, allocated: Mapping[str, int]) -> Mapping[str, int]:

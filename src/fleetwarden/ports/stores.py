@@ -182,6 +182,9 @@ class Outbox(Protocol):
 
     def open_of(self, target: str) -> OutboxRecord | None: ...
 
+    def open_of_each(self, targets: Sequence[str]) -> Mapping[str, OutboxRecord]:
+        """`open_of` of many targets in one query; one without an open record is left out."""
+
     def in_state(self, *states: OutboxState) -> Sequence[OutboxRecord]:
         """All rows in these open states, oldest first."""
 

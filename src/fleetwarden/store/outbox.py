@@ -8,7 +8,7 @@ that approval is granted, with the approval's row locked.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 import sqlalchemy as sa
@@ -57,6 +57,13 @@ _LAST_CALLED = Statement(
 _APPROVAL_STATUS = Statement(sa.select(_A.c.status).where(_A.c.seq == param("approval_seq")).with_for_update(read=True))
 
 
+def _open_of_each() -> Statement:
+    """One search for each target: SQLite would run a plain join over every open record instead."""
+    target, found = each_of("targets"), _O.alias("found")
+    seq = sa.select(found.c.seq).where(found.c.target == target.c.value, one_of(found.c.state, *OPEN_RECORDS))
+    return Statement(_ALL.select_from(target.join(_O, _O.c.seq == seq.scalar_subquery())))
+
+
 def _swap(*assigned: str, came_from: sa.ColumnElement[bool], **fixed: str) -> Statement:
     """The compare-and-swap that sets these columns, from parameters of their names or to literals."""
     values = {name: sa.bindparam(name, type_=_O.c[name].type) for name in assigned}
@@ -67,6 +74,7 @@ def _swap(*assigned: str, came_from: sa.ColumnElement[bool], **fixed: str) -> St
     return Statement(sa.update(_O).values({**values, **literals}).where(*where).returning(*_O.c))
 
 
+_OPEN_OF_EACH = _open_of_each()
 _START = _swap(
     "request",
     "fence",
@@ -194,6 +202,10 @@ class StoredOutbox:
 
     def open_of(self, target: str) -> OutboxRecord | None:
         return self._first(_OPEN_OF, target=target)
+
+    def open_of_each(self, targets: Sequence[str]) -> Mapping[str, OutboxRecord]:
+        rows = self._session.rows(_OPEN_OF_EACH, targets=self._session.array(targets))
+        return {record.request.target: record for record in map(_record, rows)}
 
     def in_state(self, *states: OutboxState) -> Sequence[OutboxRecord]:
         ended = [state.value for state in states if state not in OPEN_RECORDS]

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import pytest
 
+from fleetwarden.controllers import intent_authorising
+from fleetwarden.controllers.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.wishes import as_asked
+from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.store.session import Session
 from fleetwarden.testing import FakeSubstrate, a_fleet, a_policy, a_request, a_service
-from tests.contract.pipeline.conftest import EXECUTOR, Bench
+from tests.contract.pipeline.conftest import Bench
 from tests.contract.pipeline.scaling import Scaling, scaled
 
 AMPLE = a_policy(rate=(1_000, 3600), blast=(1_000, 3600))
@@ -99,7 +102,7 @@ def test_one_action_sees_the_overrides_of_its_service_and_of_what_that_depends_o
         for name in ("web", "db", "other"):
             draft = OverrideDraft(service=name, replicas=None, state=DesiredState.STOPPED, reason="", by="eve")
             tx.service_overrides.put(draft)
-        return [stopped(tx, about) for about in ("db", "web", None)]
+        return [stopped(tx, about) for about in (["db"], ["web"], None)]
 
     assert bench.store.transact("stop", run) == [{"db"}, {"web", "db"}, {"web", "db", "other"}]
 
@@ -133,6 +136,43 @@ def test_nothing_is_begun_under_a_lease_that_lapsed_though_nobody_took_it(bench:
     assert lapsed is not None
     bench.executor.run_prepared(lapsed)
     assert bench.calls() == 0
+    bench.clock.advance(2)
+    bench.act()
+    assert bench.calls() == 1
+
+
+@pytest.mark.req("REC-5")
+@pytest.mark.parametrize("rest", [Tier.AUTO, Tier.FORBIDDEN])
+def test_the_reconciler_is_woken_when_a_backlog_is_worked_off_however_it_ends(bench: Bench, rest: Tier) -> None:
+    restarts(bench, 20)
+    woken = bench.wakes.event("fleet_reconciler")
+    assert (bench.act(), bench.act(), woken.is_set()) == (8, 8, False)
+    bench.policy(a_policy(rest))
+    assert (bench.act(), woken.is_set()) == (4, True)
+
+
+@pytest.mark.req("REC-13")
+def test_the_budget_of_a_pass_holds_over_several_lists_of_intents(bench: Bench, monkeypatch) -> None:
+    monkeypatch.setattr(intent_authorising, "LIST_MAX", 2)
+    accepted(bench, 8)
+    bench.build(actions_max=5)
+    assert len(bench.look().prepared) == 5
+    assert sorted(one.code for one in bench.reconciler.standings().values()) == ["deferred"] * 3 + ["prepared"] * 5
+
+
+@pytest.mark.req("PRO-5")
+def test_an_action_whose_start_window_passed_in_the_queue_waits_and_does_not_fail(bench: Bench, monkeypatch) -> None:
+    restarts(bench, 1)
+    transact = bench.store.transact
+
+    def queued(name, fn):
+        bench.clock.advance(3)
+        return transact(name, fn)
+
+    with monkeypatch.context() as busy:
+        busy.setattr(bench.store, "transact", queued)
+        bench.act()
+    assert bench.records()[0].state is OutboxState.PREPARED
     bench.clock.advance(2)
     bench.act()
     assert bench.calls() == 1

@@ -110,3 +110,19 @@ def test_a_sample_that_another_plane_took_wakes_the_one_that_leads_and_writes_no
         path.wakes.heard(name)
     assert [path.woken(), path.woken()] == [True, False]
     assert path.bench.store.read(lambda tx: tx.facts.get(reactive.CURSOR)) == before
+
+
+@pytest.mark.req("ASC-9")
+def test_long_ticks_are_woken_less_often_by_work_and_as_often_by_a_pushed_sample(sqlite: Database) -> None:
+    path = Path(Bench(sqlite.open(), sqlite.clock))
+    path.woken()
+    path.enqueue("first")
+    assert path.woken()
+    path.enqueue("second")
+    sqlite.clock.advance(19)
+    assert not path.reactive.run(tick_s=4)
+    sqlite.clock.advance(2)
+    assert path.reactive.run(tick_s=4)
+    sqlite.clock.advance(6)
+    path.reactive.pushed()
+    assert path.reactive.run(tick_s=4)

@@ -29,6 +29,7 @@ QUERIES = {
     "latest decision of a source": lambda tx: tx.decisions.latest("restart_service", "web", "reconciler"),
     "latest decisions": lambda tx: tx.decisions.latest_by_target(["web", "db"]),
     "open_of": lambda tx: tx.outbox.open_of("web"),
+    "open of each": lambda tx: tx.outbox.open_of_each(["web", "db"]),
     "in_state": lambda tx: tx.outbox.in_state(OutboxState.PREPARED, OutboxState.RUNNING),
     "record by key": lambda tx: tx.outbox.by_key("k"),
     "record by approval": lambda tx: tx.outbox.by_approval(1),
@@ -205,6 +206,17 @@ def test_a_budget_query_reads_the_window_and_not_the_ledger(sqlite):
     small = steps()
     grow(2_000)
     assert steps() <= small * 1.5 + 5
+
+
+@pytest.mark.req("PRO-3")
+@pytest.mark.parametrize("name", ["open of each", "rebuild"])
+def test_what_is_asked_of_some_targets_is_searched_by_target(sqlite, name):
+    store = sqlite.open()
+    [(statement, values)] = asked(store, QUERIES[name])
+    plan = store._connection.execute(f"EXPLAIN QUERY PLAN {statement.sqlite.text}", values).fetchall()
+    searches = [step for *_, step in plan if "INDEX outbox_" in step]
+    assert searches
+    assert all("(target=?" in step for step in searches), searches
 
 
 @pytest.mark.req("AUT-16", "POL-6")
