@@ -21,6 +21,7 @@ from fleetwarden.controllers.worker import Step
 from fleetwarden.domain import versions
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source, Verdict
 from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummaryRef
+from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.convergence import Need
 from fleetwarden.domain.deploy_watch import DeployWatch, OnFail
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service
@@ -146,6 +147,9 @@ class WatchFollowUp:
         count = max(block.min, min(count, block.max))
         if count == seen.total:
             return self._escalated(watch, f"{watch.service} has {count} replicas by now", severity="warning")
+        if service.unit is not None and service.unit.rollback is RollbackPolicy.MANUAL:
+            command = f"fleetwarden override set {watch.service} --replicas {count}"
+            return self._escalated(watch, f"unit.rollback is manual; to go back: {command}")
         latest = self._store.read(lambda tx: tx.intents.latest(watch.service))
         if latest is not None and latest.action_seq != watch.action_seq and latest.moved_at > (watch.ended_at or 0):
             return self._escalated(watch, f"{latest.id} came after it", severity="warning")

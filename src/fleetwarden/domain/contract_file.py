@@ -69,7 +69,7 @@ class UnitSpec(Record):
     burst_units: int = 0
     failure_domain: str = ""
     maintenance: UnitMaintenance | None = None
-    rollback: RollbackPolicy = RollbackPolicy.MANUAL
+    rollback: RollbackPolicy = RollbackPolicy.PREVIOUS
     file: str = ""
     line: int = 0
 
@@ -224,13 +224,9 @@ def read_unit(findings: Findings, node: Node) -> UnitSpec | None:
         own.problem(keys["burst_units"], "unit.burst_units is a part of max_units, which is missing")
     elif burst and max_units is not None and burst > max_units:
         own.problem(keys["burst_units"], f"unit.burst_units: {burst} is more than max_units, {max_units}")
-    rollback = RollbackPolicy.MANUAL.value
-    if "rollback" in keys and keys["rollback"].value == RollbackPolicy.PREVIOUS.value:
-        own.problem(
-            keys["rollback"], "unit.rollback: previous: no count is taken back by itself; leave it out, or write manual"
-        )
-    elif "rollback" in keys:
-        rollback = word(own, "unit.rollback", keys["rollback"], [RollbackPolicy.MANUAL.value]) or rollback
+    rollback = RollbackPolicy.PREVIOUS.value
+    if "rollback" in keys:
+        rollback = word(own, "unit.rollback", keys["rollback"], [one.value for one in RollbackPolicy]) or rollback
     if "depends_on" in keys:
         own.problem(
             keys["depends_on"],
@@ -284,8 +280,7 @@ def _maintenance(own: Findings, node: Node) -> UnitMaintenance | None:
 def assemble(declared: Declared, services: Sequence[CountBounds]) -> Catalogue:
     """All records of this reading: what is declared, and what has to be generated for the rest.
 
-    A unit is named as its service.  What it depends on is what its `unit:` says, else those of its service's
-    dependencies that are units themselves.
+    A unit is named as its service.  It depends on those of its service's dependencies that are units themselves.
     """
     named = {one.service for one in services}
     workloads, pools, domains = dict(declared.workloads), dict(declared.pools), dict(declared.domains)

@@ -10,6 +10,7 @@ from fleetwarden.domain.deploy_watch import WatchStatus
 from fleetwarden.ports.stores import Page
 from tests.contract.pipeline.conftest import Bench
 from tests.contract.pipeline.scaling import Scaling
+from tests.contract.pipeline.test_units_and_people import fleet
 from tests.contract.store.conftest import Database, sqlite
 
 __all__ = ["sqlite"]  # the fixture
@@ -44,3 +45,23 @@ def test_a_failed_growth_goes_back_after_the_cooldown_and_never_touches_the_vers
     assert world.count() == 2
     assert all(one.request.kind != Kind.ROLLBACK for one in bench.decisions())
     assert bench.store.read(lambda tx: tx.quarantines.standing()) == []
+
+
+@pytest.mark.req("ORC-4", "CON-1", "DWH-8")
+@pytest.mark.parametrize(("unit", "back"), [("", True), (", rollback: previous", True), (", rollback: manual", False)])
+def test_the_unit_says_whether_a_failed_growth_is_taken_back(sqlite: Database, unit: str, back: bool) -> None:
+    bench = Bench(sqlite.open(), sqlite.clock)
+    bench.substrate.boot("web", 2)
+    bench.substrate.boot("api", 5)
+    world = Scaling(bench)
+    bench.files.declare(fleet=fleet(unit))
+    world.load(30)
+    world.round()
+    bench.watch()
+    for index in range(3):
+        bench.substrate.sicken("web", index)
+    for seconds in (20, 301):
+        bench.clock.advance(seconds)
+        bench.watch()
+    assert [one.intent.desired_replicas for one in world.intents()] == ([2, 3] if back else [3])
+    assert any("override set web --replicas 2" in one for one in bench.notices()) is not back
