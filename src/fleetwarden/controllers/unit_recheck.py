@@ -52,14 +52,20 @@ def unit_refusal(
     `current`: the target's wanted count, as seen.  `room`: for many requests of one transaction.
     """
     desired = _count(request)
-    if desired is None or request.kind != Kind.SCALE:
+    if desired is None:
         return None
+    starts = request.kind == Kind.START
+    if starts:
+        service = fleet.services.get(request.target)
+        if service is None or (service.count_wish is None and desired <= service.replicas):
+            return None  # it takes the place that was kept for it
+        current = tx.allocations.all().get(request.target, 0)
     change = CountChange(
         unit=request.target,
         current=current,
         desired=desired,
         follows_load=stands_for_intent(request),
-        any_time=request.break_glass,
+        any_time=request.break_glass or starts,
     )
     return refusal(fleet.catalogue, fleet.unit_problems, change, room or Roomy(tx, fleet), tx.now())
 

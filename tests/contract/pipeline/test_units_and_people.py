@@ -14,6 +14,7 @@ from fleetwarden.domain.registry import read_fleet
 from fleetwarden.testing import a_policy
 from fleetwarden.testing.builders import a_request
 from tests.contract.pipeline.conftest import Bench
+from tests.contract.pipeline.test_scaling import override
 
 FLEET = """\
 version: 1
@@ -40,10 +41,12 @@ def full(bench: Bench) -> Bench:
     return bench
 
 
-def ask(bench: Bench, name: str, replicas: int, *, total: int, glass: bool = False) -> Admission:
+def ask(
+    bench: Bench, name: str, replicas: int, *, total: int, glass: bool = False, kind: Kind = Kind.SCALE
+) -> Admission:
     request = a_request(
         bench.files.current().fleet.services[name],
-        kind=Kind.SCALE,
+        kind=kind,
         params={"replicas": replicas},
         key=f"{name}-{replicas}",
         evidence=Evidence(observed_at=bench.store.read(lambda tx: tx.now()), facts={"total": total}),
@@ -95,3 +98,21 @@ def test_outside_its_window_a_person_is_refused_and_told_when_it_opens(bench: Be
     assert refused.answer is Answer.DENIED
     assert "which opens" in refused.reason
     assert ask(bench, "web", 4, total=2, glass=True).answer is Answer.PREPARED
+
+
+@pytest.mark.req("CON-5", "CON-11", "CON-16")
+def test_a_start_is_no_way_past_a_quota_or_a_pool(full: Bench) -> None:
+    assert "more than its quota of 6 units" in ask(full, "web", 50, total=0, kind=Kind.START).reason
+    assert "others take 5" in ask(full, "web", 5, total=0, kind=Kind.START).reason
+    override(full, 40)
+    assert ask(full, "web", 40, total=0, kind=Kind.START).answer is Answer.DENIED
+    assert ask(full, "web", 4, total=0, kind=Kind.START).answer is Answer.PREPARED
+
+
+@pytest.mark.req("CON-4", "REC-3")
+@pytest.mark.parametrize(("written", "count"), [("", 3), ("replicas: 4, ", 4)])
+def test_a_service_starts_with_its_minimum_unless_a_count_is_written(bench: Bench, written: str, count: int) -> None:
+    text = f"services: [{{name: job, {written}scaling: {{min: 3, max: 6, signal: q, target: 10}}}}]"
+    bench.files.declare(fleet=read_fleet(parse(f"version: 1\n{text}", "fleet.yml"), None, "/srv/fleet", "sha256:0"))
+    bench.settle_down()
+    assert len(bench.substrate.instances("job")) == count
