@@ -12,7 +12,7 @@ from fleetwarden.app import views
 from fleetwarden.app.intent_views import intent_view
 from fleetwarden.controllers.autoscaler_report import ServiceEvaluation
 from fleetwarden.domain.errors import Problem
-from fleetwarden.domain.fleet import Fleet, Service
+from fleetwarden.domain.fleet import Fleet, Mode, Service
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.lifecycles import IntentState
 from fleetwarden.domain.scaling import NATIVE
@@ -74,7 +74,10 @@ class ScalingViews:
             item["scaling_warning"] = f"{service.source}: {warning}{owner}"
             return
         told = item["scaling"] = self.of(service.name, stored)
-        if told is not None and item["reason_code"] in _AT_REST:
+        if told is None:
+            return
+        told["observe_only"] = block.controller_mode != NATIVE or service.mode is Mode.OBSERVE
+        if item["reason_code"] in _AT_REST:
             item["reason"], item["reason_code"] = told["reason"], told["code"]
             item["retry_at"] = told["until"]
 
@@ -144,7 +147,7 @@ def _row_view(row: AutoscaleRow) -> views.Item:
         "raw": numbers.get("raw", row.current),
         "streak": {-1: "down", 0: "", 1: "up"}.get(row.streak, ""),
         "samples": row.count,
-        "needed": 0,
+        "needed": numbers.get("needed", 0),
         "until": rfc3339(row.until),
         "intent": None,
         "observe_only": row.reason == Reason.EXTERNAL.code,

@@ -141,7 +141,7 @@ class Autoscaler:
         self._missing.note(self._table, services, sight.columns, look.at, fence)
         self._questions.look(self._table, sight.columns, verdicts, look.at, fence)
         movers, puts, waiting = self._put(services, look, sight, verdicts, fence)
-        return self._keep(self._report(look, sight, verdicts, movers, puts, waiting), fence)
+        return self._keep(self._report(look, sight, verdicts, movers, puts, waiting, fence), fence)
 
     def _taken_over(self, fence: LeaseFence) -> None:
         """Forget what another plane knows better by now: who took the lease meanwhile counted samples of its own.
@@ -262,11 +262,12 @@ class Autoscaler:
         movers: Mapping[str, Mover],
         puts: Mapping[str, Put],
         waiting: Collection[str],
+        fence: LeaseFence,
     ) -> AutoscaleEvaluation:
         told = Told(self._table, sight, verdicts, puts, self._movers.cooling, waiting, look.at)
         with self._lock:
             self._why = ""
-        self._rows.note(told, verdicts)
+        self._rows.note(told, verdicts, fence)
         reasons = self._rows.counted(told, verdicts)
         self.counts.update(reasons)
         acted = (PutAnswer.ACCEPTED, PutAnswer.PROPOSED, PutAnswer.DENIED, PutAnswer.STALE)

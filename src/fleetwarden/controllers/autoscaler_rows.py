@@ -14,13 +14,14 @@ import numpy as np
 from fleetwarden.controllers.autoscaler_report import ServiceEvaluation, words_of
 from fleetwarden.controllers.autoscaler_sight import Sight
 from fleetwarden.controllers.intent_desk import Put, PutAnswer
+from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.cooldown import CooldownView
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339, seconds
 from fleetwarden.domain.signals import NoSample, Reading
 from fleetwarden.domain.tracking_columns import BlockTable, Reason, Verdicts
 from fleetwarden.domain.tracking_memory import Memory
 from fleetwarden.ports.autoscale_rows import AutoscaleRow
-from fleetwarden.ports.stores import Store
+from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["Rows", "Told"]
 
@@ -150,6 +151,7 @@ class Rows:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._known: dict[str, tuple[str, int, int, int]] = {}
+        self._stored: Told | None = None  # the last tick, if its rows were written
         self.told: Told | None = None
 
     def load(self, table: BlockTable, memory: Memory) -> None:
@@ -179,9 +181,12 @@ class Rows:
         for name in gone:
             del self._known[name]
 
-    def note(self, told: Told, verdicts: Verdicts) -> int:
-        """Keep this tick, and write the rows that differ from what is stored; returns how many."""
-        before, self.told = self.told, told
+    def note(self, told: Told, verdicts: Verdicts, fence: LeaseFence) -> int:
+        """Keep this tick, and write the rows that differ from what is stored; returns how many.
+
+        Raises Fenced, StoreUnavailable; the next tick then writes what this one could not.
+        """
+        before, self._stored, self.told = self._stored, None, told
         table = told.table
         changed = range(len(table)) if before is None or before.table is not table else _differing(before, told)
         fresh = []
@@ -196,9 +201,16 @@ class Rows:
                 one = told.of(name)
                 assert one is not None
                 fresh.append(_row(one, state, told.used(row)))
-                self._known[name] = state
+                self._known.pop(name, None)  # after a failed commit nobody knows what is stored
+
+        def write(tx: Tx) -> None:
+            tx.leases.check(fence)
+            tx.autoscale_rows.put(fresh)
+
         if fresh:
-            self._store.transact("autoscale_rows", lambda tx: tx.autoscale_rows.put(fresh))
+            self._store.transact("autoscale_rows", write)
+        self._known |= {one.service: (one.reason, one.streak, one.count, one.desired) for one in fresh}
+        self._stored = told
         return len(fresh)
 
     @staticmethod
@@ -250,7 +262,13 @@ def _row(one: ServiceEvaluation, state: tuple[str, int, int, int], used: Mapping
         count=count,
         until=one.until,
         used=used,
-        numbers={"raw": one.raw, "ready": one.ready, "signals": list(one.signals), "limits": dict(one.limits)},
+        numbers={
+            "raw": one.raw,
+            "ready": one.ready,
+            "needed": one.needed,
+            "signals": list(one.signals),
+            "limits": dict(one.limits),
+        },
     )
 
 

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 import msgspec
 
 from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.contract.lifecycle import IntentOperation
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339
 from fleetwarden.domain.lifecycles import IntentState
@@ -46,7 +47,7 @@ class ConvergenceWatch:
         row = tx.intents.get(seq)
         if row.state not in _WATCHED:
             return 0
-        if (newer := _overtaken(tx, row)) is not None:
+        if (newer := _overtaken(tx, row, observed)) is not None:
             self._ended_by(tx, row, newer)
             return 1
         told = row.convergence
@@ -124,11 +125,14 @@ def _executed_at(row: IntentRow) -> Micros:
     return row.moved_at
 
 
-def _overtaken(tx: Tx, row: IntentRow) -> IntentRow | None:
+def _overtaken(tx: Tx, row: IntentRow, observed: ObservedService | None) -> IntentRow | None:
     """A newer revision whose change has been made: this one can no longer be seen to hold."""
     latest = tx.intents.latest(row.intent.service)
     if latest is None or latest.seq == row.seq:
         return None
+    if latest.intent.operation is IntentOperation.OVERRIDE:  # its revision never moves: the look tells what it did
+        changed = observed is not None and _newer(row, observed) and observed.total != row.intent.desired_replicas
+        return latest if changed else None
     made = (IntentState.EXECUTED, IntentState.OBSERVED, IntentState.VERIFIED)
     return latest if latest.state in made else None
 

@@ -14,7 +14,8 @@ import structlog
 
 from fleetwarden.controllers.gate import held_until
 from fleetwarden.controllers.wishes import as_asked
-from fleetwarden.domain.actions import LeaseFence, OutboxRecord, Outcome, Record
+from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome, Record
+from fleetwarden.domain.count_owner import not_ours
 from fleetwarden.domain.desired import (
     SOLE_WRITER,
     Baseline,
@@ -159,7 +160,7 @@ def _compare(service: Service, observed: ObservedService, before: Baseline | Non
         return None
     # Where we only look, or would only pretend, everything is somebody else's and nothing is held.
     ours = before is not None and service.mode is Mode.LIVE
-    changes = tuple(changes_since(before, observed)) if ours and before is not None else ()
+    changes = _foreign(service, before, observed) if ours and before is not None else ()
     baseline = baseline_of(service, observed, before)
     if not changes and msgspec.structs.replace(baseline, at=0) == (
         Baseline(service=service.name) if before is None else msgspec.structs.replace(before, at=0)
@@ -167,6 +168,14 @@ def _compare(service: Service, observed: ObservedService, before: Baseline | Non
         return None
     resumed = before is not None and before.stopped is True and observed.presence is Presence.STARTED
     return _Finding(service=service, observed=observed, baseline=baseline, changes=changes, resumed=resumed)
+
+
+def _foreign(service: Service, before: Baseline, observed: ObservedService) -> tuple[Change, ...]:
+    """What is not as we left it, except a count that another controller owns: changing that is its job."""
+    delegated = not_ours(service, Kind.SCALE) is not None
+    return tuple(
+        one for one in changes_since(before, observed) if not (delegated and one.field is ForeignField.REPLICAS)
+    )
 
 
 def _resumed(tx: Tx, name: str) -> None:
@@ -264,7 +273,7 @@ def touched(tx: Tx, service: Service, observed: ObservedService) -> str | None:
     before = tx.baselines.of(service.name)
     if before is None or service.substrate in SOLE_WRITER or service.mode is not Mode.LIVE:
         return None
-    changes = changes_since(before, observed)
+    changes = _foreign(service, before, observed)
     if not changes:
         return None
     told = ", ".join(f"{one.field} {one.before} → {one.after}" for one in changes)

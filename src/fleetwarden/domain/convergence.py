@@ -27,7 +27,7 @@ from fleetwarden.domain.fleet import (
 from fleetwarden.domain.identifiers import JsonValue, digest
 from fleetwarden.domain.intent_requests import stands_for_intent
 
-__all__ = ["Need", "Rest", "beside", "converge", "facts", "identity", "still_needed", "undecidable"]
+__all__ = ["Need", "Rest", "beside", "converge", "facts", "identity", "in_service", "still_needed", "undecidable"]
 
 
 DETAIL_MAX = 300  # characters of an observer's own words: evidence is bounded, whatever was seen
@@ -146,6 +146,8 @@ def _count(service: Service, observed: ObservedService, bad: list[ObservedInstan
     if service.scaling is not None and wish is None:
         if bad:
             return _repair(service, observed, bad)
+        if versions.differing(service, observed) is not None:
+            return _at_rest(service, observed)  # the count is not the files' to say, the version is
         owner = service.scaling.controller_mode
         if owner != "native":
             return Rest(code="count_not_ours", reason=f"its count is written by {owner}, not here")
@@ -264,6 +266,13 @@ def still_needed(request: ActionRequest, service: Service, observed: ObservedSer
     return None
 
 
+def in_service(service: Service, observed: ObservedService) -> bool:
+    """Whether load may change its count: it is started, or it has no replicas to start, so that no start will come."""
+    if observed.presence is Presence.STARTED:
+        return True
+    return service.replicas == 0 and observed.presence is not Presence.STOPPED_BY_OTHER
+
+
 def _scale_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
     """What follows load is needed while its service still follows load, and the way to its count is the same."""
     if service.scaling is None or service.scaling.controller_mode != "native":
@@ -272,7 +281,7 @@ def _scale_still_needed(request: ActionRequest, service: Service, observed: Obse
         return f"the scaling of {service.name} is paused by now"
     if service.count_wish is not None:
         return f"the count of {service.name} is held by {service.count_wish.words}"
-    if service.desired is DesiredState.STOPPED or observed.presence is not Presence.STARTED:
+    if service.desired is DesiredState.STOPPED or not in_service(service, observed):
         return f"{service.name} is not running by now"
     wanted = int(request.params.get("replicas", -1))
     if observed.total == wanted:
