@@ -24,7 +24,8 @@ services:
     scaling:                  # one replica for every 50 jobs that wait (signals.yml), 1 to 4 of them
       {min: 1, max: 4, signal: jobs_waiting, target: 50, scale_up_step: 3, scale_down_step: 3, cooldown_s: 20}
     process:
-      command: [python3, worker.py, --replica, "{index}"]
+      command: [python3, worker.py, --replica, "{index}", --port, "{port}"]
+      port: 9120              # /metrics, up to 9123
       health: {command: [python3, worker.py, --check, --replica, "{index}"], timeout_s: 5}
       stop_grace_s: 3
 

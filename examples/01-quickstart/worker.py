@@ -1,12 +1,14 @@
 """A worker: takes jobs from the queue one by one.  `--check` says whether it still takes them (its health check).
 
-The heartbeat file is touched on every round; a check that finds it older than ten seconds fails.
+The heartbeat file is touched on every round; a check that finds it older than ten seconds fails.  With `--port` it
+tells a Prometheus how many jobs wait.
 """
 
 import argparse
 import json
 import signal
 import sys
+import threading
 import time
 from pathlib import Path
 
@@ -24,16 +26,34 @@ def take(replica: str) -> None:
         except FileNotFoundError:
             continue
         job = json.loads(claimed.read_text())
-        time.sleep(0.05)
+        time.sleep(job.get("seconds", 0.05))
         claimed.unlink()
         print(f"done {job['job']}", flush=True)
         return
     time.sleep(0.5)
 
 
+def serve_metrics(port: int) -> None:
+    """Answer scrapes in the background."""
+    from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer  # here, so that `--check` stays quick
+
+    class Metrics(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.send_header("Content-Type", "text/plain; version=0.0.4")
+            self.end_headers()
+            self.wfile.write(f"# TYPE jobs_waiting gauge\njobs_waiting {len(list(QUEUE.glob('*.json')))}\n".encode())
+
+        def log_message(self, *_: object) -> None:
+            """Scrapes are not worth a line."""
+
+    threading.Thread(target=ThreadingHTTPServer(("127.0.0.1", port), Metrics).serve_forever, daemon=True).start()
+
+
 def main() -> None:
     arguments = argparse.ArgumentParser()
     arguments.add_argument("--replica", default="0")
+    arguments.add_argument("--port", type=int)
     arguments.add_argument("--check", action="store_true")
     options = arguments.parse_args()
     heartbeat = DATA / f"worker-{options.replica}.heartbeat"
@@ -42,6 +62,8 @@ def main() -> None:
         sys.exit(0 if fresh else 1)
     for folder in (QUEUE, TAKEN):
         folder.mkdir(parents=True, exist_ok=True)
+    if options.port:
+        serve_metrics(options.port)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     print(f"worker #{options.replica} drains {QUEUE.name}", flush=True)
     while True:

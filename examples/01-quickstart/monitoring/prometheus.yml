@@ -1,4 +1,5 @@
 # A Prometheus that watches the quickstart's two web replicas, and tells Alertmanager when one is not well.
+# It scrapes the workers too, for signals.yml beside this file.
 global: {scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s}
 rule_files: [alerts.yml]
 alerting:
@@ -8,3 +9,7 @@ scrape_configs:
   - job_name: quickstart
     static_configs:
       - {targets: ["127.0.0.1:9100", "127.0.0.1:9101"], labels: {service: web}}
+  - job_name: workers         # every port that a replica may have; those that do not run are simply down
+    static_configs:
+      - targets: ["127.0.0.1:9120", "127.0.0.1:9121", "127.0.0.1:9122", "127.0.0.1:9123"]
+        labels: {service: worker}

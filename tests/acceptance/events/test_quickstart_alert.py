@@ -42,6 +42,13 @@ def moved(world: World, name: str, ports: dict[str, str]) -> Path:
     return path
 
 
+def scraped_ports(firsts: dict[str, int], *, alerts: int) -> dict[str, str]:
+    """The ports that prometheus.yml names, and where they are in this world."""
+    replicas = {"9100": 2, "9120": 4}
+    ports = {str(int(old) + n): str(firsts[old] + n) for old, count in replicas.items() for n in range(count)}
+    return ports | {"9093": str(alerts)}
+
+
 @contextmanager
 def running(name: str, config: Path, storage: str, port: int, *more: str) -> Iterator[None]:
     binary = COMPONENTS[name].find()
@@ -56,14 +63,14 @@ def running(name: str, config: Path, storage: str, port: int, *more: str) -> Ite
 
 
 @contextmanager
-def monitored(world: World, web: int) -> Iterator[None]:
+def monitored(world: World, firsts: dict[str, int]) -> Iterator[None]:
     """Prometheus and Alertmanager as the README says, on other ports."""
     data, alerts, port = world.config / "data", free_port(), free_port()
     made = json.loads(world.run("token", "create", "alerts", "--role", "ingest", "--json").out)
     (data / "alerts.token").write_text(made["secret"])
     plane = re.findall(r":(\d+)", world.planes[-1].url)[0]
     told = moved(world, "alertmanager.yml", {"8800": plane})
-    asked = moved(world, "prometheus.yml", {"9093": str(alerts), "9100": str(web), "9101": str(web + 1)})
+    asked = moved(world, "prometheus.yml", scraped_ports(firsts, alerts=alerts))
     with ExitStack() as stack:
         storage = f"--storage.path={data / 'alertmanager'}"
         stack.enter_context(running("alertmanager", told, storage, alerts, "--cluster.listen-address="))
@@ -78,7 +85,7 @@ def posted(url: str) -> None:
 
 @pytest.mark.req("EVT-1", "EVT-2", "EVT-4", "PLB-1", "PLB-4", "RUN-1")
 def test_a_broken_health_endpoint_is_reported_restarted_watched_and_its_end_closes_the_alert(world: World) -> None:
-    first = bring(world, "01-quickstart")["9100"]
+    firsts = bring(world, "01-quickstart")
     registry = (world.config / "fleet.yml").read_text()
     hurried = registry.replace('version: "1.0"\n    process:\n      command: [python3, web.py', QUICK_WATCH, 1)
     assert hurried != registry
@@ -94,8 +101,8 @@ def test_a_broken_health_endpoint_is_reported_restarted_watched_and_its_end_clos
         found: list[dict[str, Any]] = world.ask(f"/events?state={state}&target=web")["items"]
         return found
 
-    with monitored(world, first):
-        posted(f"http://127.0.0.1:{first}/break")
+    with monitored(world, firsts):
+        posted(f"http://127.0.0.1:{firsts['9100']}/break")
         eventually(lambda: of("firing"))
         eventually(lambda: of("firing")[0]["remediation_status"] == "succeeded", lambda: of("firing"))
         eventually(lambda: of("resolved"))
