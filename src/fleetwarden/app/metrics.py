@@ -47,6 +47,8 @@ NAMES = (
     "fleetwarden_approvals_waiting",
     "fleetwarden_storm_breakers_open",
     "fleetwarden_actions_open",
+    "fleetwarden_queue_depth",
+    "fleetwarden_consumer_lag",
     "fleetwarden_autoscaler_services",
     "fleetwarden_autoscaler_decisions",
     "fleetwarden_signal_samples_accepted",
@@ -147,11 +149,12 @@ class Metrics:
     def _of_store(self) -> Iterable[Metric]:
         states = (OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
         try:
-            waiting, open_ones, storms = self._store.read(
+            waiting, open_ones, storms, (depth, lag) = self._store.read(
                 lambda tx: (
                     tx.approvals.count(ApprovalState.PENDING),
                     tx.outbox.in_state(*states),
                     known_storms(tx).open,
+                    tx.work.depth(),
                 )
             )
         except FleetError:
@@ -173,6 +176,8 @@ class Metrics:
         for state in states:
             opened.add_metric([state.value], counted[state])
         yield opened
+        yield GaugeMetricFamily("fleetwarden_queue_depth", "Steps of work that are due and wait.", value=depth)
+        yield GaugeMetricFamily("fleetwarden_consumer_lag", "Steps that wait or are being worked on.", value=lag)
 
     def _of_scaling(self) -> Iterable[Metric]:
         last = self._autoscaling.autoscaler.last

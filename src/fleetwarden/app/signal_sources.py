@@ -146,15 +146,20 @@ def build(settings: Settings, store: Store, injected: SignalProvider | None) -> 
     if injected is not None:  # what the file declares holds for its samples too
         provider = as_provider(injected, time.monotonic)
         return SignalSources(provider, file.current, file, authenticator, lambda: None)
-    worker = "" if url else settings.fleet_worker_service or ""
+    worker = settings.fleet_worker_service or ""
     gauges = QueueGauges(store, worker, shipped_signals(worker)) if worker else None
-    known = [(file.current(), with_shipped(file.current(), worker))]  # it is asked for once a pair
+
+    def completed(current: SignalsDocument) -> SignalsDocument:
+        # A rejected file leaves no source; the local gauges do not step in for a Prometheus that the settings name.
+        return current if url and not current.sources else with_shipped(current, worker)
+
+    known = [(file.current(), completed(file.current()))]  # it is asked for once a pair
 
     def document() -> SignalsDocument:
         current = file.current()
         of, shipped = known[0]
         if of is not current:
-            shipped = with_shipped(current, worker)
+            shipped = completed(current)
             known[0] = (current, shipped)
         return shipped
 

@@ -1,7 +1,7 @@
-"""The signals that come with the product: the plane's own queue, for the one service that works on it.
+"""The signals that come with the product: the plane's own queue, and processor use where there is a Prometheus.
 
-They are defined only where a deployment names that service and has no other source of signals; what a file declares
-under the same name counts instead.  No other service gets an answer from them.
+The queue answers for the one service that a deployment names and for no other, with the same binding from the local
+gauges and from a Prometheus.  What a file declares under the same name counts instead.
 """
 
 from __future__ import annotations
@@ -18,6 +18,18 @@ __all__ = ["CONSUMER_LAG", "LOCAL", "QUEUE_DEPTH", "shipped_signals", "with_ship
 
 QUEUE_DEPTH: Final = "queue_depth"
 CONSUMER_LAG: Final = "consumer_lag"
+_CPU_SECONDS: Final = 'process_cpu_seconds_total{service!=""}'
+_CPU: Final = Definition(
+    name="cpu",
+    kind=SignalKind.CPU,
+    unit="percent",
+    scope=SignalScope.SERVICE,
+    aggregation=Aggregation.PER_REPLICA,
+    # Not aggregated, so that service and version stay; `and` drops replicas that have ended within the range.
+    query=f"100 * rate({_CPU_SECONDS}[2m]) and {_CPU_SECONDS}",
+    by="service",
+    age_of=_CPU_SECONDS,
+)
 
 
 def shipped_signals(service: str) -> Mapping[str, Definition]:
@@ -40,7 +52,15 @@ def _definition(name: str, unit: str, service: str) -> Definition:
 
 
 def with_shipped(document: SignalsDocument, service: str) -> SignalsDocument:
-    """The document with the shipped definitions, unless it has sources of its own or no service is named ("")."""
-    if not service or document.sources:
-        return document
-    return msgspec.structs.replace(document, definitions={**shipped_signals(service), **document.definitions})
+    """The document with the shipped definitions, asked of its first source if it has one.  `service`: may be ""."""
+    shipped = shipped_signals(service) if service else {}
+    if (source := next(iter(document.sources), None)) is not None:
+        shipped = {name: _scraped(one, source) for name, one in shipped.items()}
+        shipped[_CPU.name] = msgspec.structs.replace(_CPU, source=source)
+    return msgspec.structs.replace(document, definitions={**shipped, **document.definitions})
+
+
+def _scraped(gauge: Definition, source: str) -> Definition:
+    """A gauge as a Prometheus has it from /metrics.  Every plane reports the whole queue, so any one will do."""
+    metric = f"fleetwarden_{gauge.name}"
+    return msgspec.structs.replace(gauge, source=source, query=f"max({metric})", age_of=metric, series_vary=True)

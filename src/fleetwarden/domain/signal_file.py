@@ -27,6 +27,7 @@ __all__ = [
     "SourceSpec",
     "read_signals_file",
     "url_problem",
+    "without_a_file",
 ]
 
 LOCAL = "local"  # what the plane itself has; no file can name it
@@ -96,6 +97,13 @@ class SignalsDocument(Record):
         return found
 
 
+def without_a_file(default_url: str) -> SignalsDocument:
+    """What is in force where there is no file: the Prometheus that the settings name, if they name one."""
+    return SignalsDocument(
+        sources={"prometheus": SourceSpec(name="prometheus", url=default_url)} if default_url else {}
+    )
+
+
 def read_signals_file(node: Node, *, digest: str = "", default_url: str = "") -> SignalsDocument:
     """The document.  Raises Misconfigured naming every problem with its line.
 
@@ -110,8 +118,8 @@ def read_signals_file(node: Node, *, digest: str = "", default_url: str = "") ->
     if version is not None and (type(version.value) is not int or version.value != 1):
         found.problem(version, f"version: {quoted(version)} is unknown, this release reads version: 1")
     sources = _sources(found, keys.get("sources"))
-    if default_url and "prometheus" not in sources:
-        sources["prometheus"] = SourceSpec(name="prometheus", url=default_url)
+    for name, source in without_a_file(default_url).sources.items():
+        sources.setdefault(name, source)
     definitions = _definitions(found, keys.get("signals"), sources)
     attestation = _attestation(found, keys.get("attestation"))
     caps = read_caps(found, keys.get("caps"))

@@ -211,6 +211,33 @@ def test_a_fleet_of_processes_follows_the_load_up_and_down(tmp_path: Path, serve
         _end(plane)
 
 
+@pytest.mark.req("SGP-2", "SGP-5", "SGP-9", "RUN-6")
+def test_the_shipped_signals_need_nothing_but_the_address(tmp_path: Path, server: str, exporter: Exporter) -> None:
+    settings = {"FLEET_DATA_DIR": str(tmp_path), "SCALING_PROMETHEUS_URL": server, "FLEET_WORKER_SERVICE": "worker"}
+    (tmp_path / "fleet.yml").write_text("version: 1\nservices: []\n")
+    plane = Plane(load_settings(tmp_path, settings))
+    pairs = [Pair(service=name, signal=one) for name in ("worker", "shop") for one in ("cpu", "queue_depth")]
+    found: dict[tuple[str, str], Sample] = {}
+
+    def answered() -> bool:
+        exporter.values = {("process_cpu_seconds_total", "shop"): time.monotonic(), ("fleetwarden_queue_depth", ""): 10}
+        for pair, one in plane.autoscaling.sources.provider.signal_values(pairs, 0).items():
+            if isinstance(one, Sample) and one.value > 0:
+                found[pair.service, pair.signal] = one
+        return len(found) >= 2
+
+    try:
+        assert b"\nfleetwarden_queue_depth 0.0" in plane.metrics.text()
+        eventually(answered)
+    finally:
+        plane.stop()
+    assert {key: one.unit for key, one in found.items()} == {
+        ("shop", "cpu"): "percent",
+        ("worker", "queue_depth"): "items",
+    }
+    assert found["worker", "queue_depth"].value == 10
+
+
 def _newest(limit: int = 1) -> Page:
     return Page(limit=limit)
 

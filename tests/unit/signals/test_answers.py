@@ -22,6 +22,7 @@ from fleetwarden.adapters.signal_sources.prometheus import MARK, QUERIES_MAX, Pr
 from fleetwarden.controllers.autoscaler_sight import _too_thin
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.signal_file import SourceSpec
+from fleetwarden.domain.signal_rules import check
 from fleetwarden.domain.signals import (
     Aggregation,
     Definition,
@@ -296,3 +297,11 @@ def test_of_many_queries_all_signals_of_a_service_meet_in_some_batch(
             break
     source.close()
     assert len(met) == services
+
+
+@pytest.mark.req("SIG-4", "SGP-4")
+def test_a_negative_series_does_not_hide_in_a_sum() -> None:
+    with answering([value("a", "100", instance="1"), value("a", "-99", instance="2"), at("a", str(NOW))]) as url:
+        found, _ = ask(url, definition(), "a")
+    judged = check(Pair(service="a", signal="jobs"), found["a"], definition(), int(NOW * 1e6), 0)
+    assert fault(judged) is SampleFault.NEGATIVE

@@ -11,7 +11,7 @@ import pytest
 from fleetwarden import signals
 from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings
-from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.shipped_signals import shipped_signals, with_shipped
 from fleetwarden.domain.signal_file import SignalsDocument, SourceSpec
 from fleetwarden.ports.stores import WorkDraft
@@ -82,7 +82,7 @@ def test_a_value_is_never_seen_with_anothers_time() -> None:
 
 
 @pytest.mark.req("SGP-5", "SGP-2")
-def test_the_shipped_signals_are_there_only_for_a_named_service_and_without_a_source() -> None:
+def test_the_shipped_signals_are_there_only_for_a_named_service_and_of_the_first_source() -> None:
     shipped = shipped_signals("worker")
     told = {name: (one.unit, one.scope, one.kind, one.services) for name, one in shipped.items()}
     assert told == {
@@ -94,7 +94,7 @@ def test_the_shipped_signals_are_there_only_for_a_named_service_and_without_a_so
     assert document.definition("web", "queue_depth") is None
     assert with_shipped(SignalsDocument(), "").definitions == {}
     sourced = SignalsDocument(sources={"main": SourceSpec(name="main", url="http://127.0.0.1:1")})
-    assert with_shipped(sourced, "worker").definitions == {}
+    assert {one.source for one in with_shipped(sourced, "worker").definitions.values()} == {"main"}
     own = SignalsDocument(definitions={"queue_depth": CPU})
     assert with_shipped(own, "worker").definitions["queue_depth"] is CPU
 
@@ -147,7 +147,8 @@ def test_a_prometheus_that_is_configured_answers_alone(tmp_path: Path) -> None:
     settings = {"FLEET_WORKER_SERVICE": "worker", "SCALING_PROMETHEUS_URL": "http://127.0.0.1:1"}
     plane = plane_of(tmp_path, clock, FakeSubstrate(clock), **settings)
     try:
-        assert plane.autoscaling.sources.declared("worker", "queue_depth") is None
+        with pytest.raises(Retryable, match="prometheus cannot be asked"):
+            plane.autoscaling.sources.provider.signal_values([signals.Pair(service="worker", signal="queue_depth")], 0)
     finally:
         plane.stop()
 

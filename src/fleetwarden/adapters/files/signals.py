@@ -13,7 +13,7 @@ import structlog
 
 from fleetwarden.adapters.files.documents import read_document
 from fleetwarden.domain.errors import Misconfigured, Problem
-from fleetwarden.domain.signal_file import SignalsDocument, read_signals_file
+from fleetwarden.domain.signal_file import SignalsDocument, read_signals_file, without_a_file
 
 __all__ = ["SIGNALS", "SignalsFile"]
 
@@ -43,6 +43,8 @@ class SignalsFile:
         """What holds while the file is rejected, in words."""
         if self._good:
             return "the last good one stays in force"
+        if self._current.sources:
+            return "none is in force: only the shipped signals answer"
         return "none is in force: no signal is declared, and nothing scales"
 
     def refresh(self) -> bool:
@@ -53,8 +55,9 @@ class SignalsFile:
                 return False
             self._seen = document.fingerprint
             if not document.exists:
-                self.problems, changed = (), self._current != SignalsDocument()
-                self._current, self._good = SignalsDocument(), False
+                bare = without_a_file(self._default_url)
+                self.problems, changed = (), self._current != bare
+                self._current, self._good = bare, False
                 return changed
             try:
                 fresh = read_signals_file(document.tree(), digest=document.fingerprint, default_url=self._default_url)

@@ -324,6 +324,8 @@ def _reading(
         return _none(pair, SampleFault.STALE, "nothing says when what it is made of was scraped", source)
     mean = definition.aggregation is Aggregation.PER_REPLICA
     value = sum(found) / len(found) if mean else sum(found)
+    if (lowest := min(found)) < 0:  # it must not hide in a sum, and lower it
+        value = lowest
     known = versions.get(key, set())
     return Sample(
         service=pair.service,
