@@ -48,6 +48,7 @@ class Planted:
     name = "none"
     tilt: ClassVar[Mapping[str, Any]] = {}
     spoils_engine = False
+    shows_as = ""  # words of the finding, where the fault takes further fences away that are caught by themselves
 
     def __init__(self) -> None:
         self._patches: list[Any] = []

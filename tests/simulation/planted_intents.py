@@ -10,7 +10,6 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any, ClassVar
-from unittest.mock import patch
 
 import msgspec
 
@@ -131,6 +130,7 @@ class PutUnderAnOldLease(OnLoad):
 
 class PutOverAnyRevision(PutUnderAnOldLease):
     name = "an intent is put whatever the latest revision is (compare, swap, indexes and lease)"
+    shows_as = "was the latest"
     spoils_engine = True
 
     def weaken(self, history: History) -> None:
@@ -138,33 +138,7 @@ class PutOverAnyRevision(PutUnderAnOldLease):
             history.engine._connection.execute(f"DROP INDEX {index}")
         self.replace(intent_putting.Putting, "_other_revision", ignore)
         self.replace(intent_putting.Putting, "_said_already", ignore)
-        put, latest = StoredIntents.put, StoredIntents.latest
-
-        def over(self: StoredIntents, intent: Any, **more: Any) -> IntentRow:
-            def as_expected(_: StoredIntents, service: str) -> IntentRow | None:
-                known = latest(self, service)
-                if known is None:
-                    return None
-                told = msgspec.structs.replace(known.intent, revision=intent.expected_revision, intent_id="")
-                return msgspec.structs.replace(known, intent=told)
-
-            with patch.object(StoredIntents, "latest", as_expected):
-                return put(self, intent, **more)
-
-        self.replace(StoredIntents, "put", over)
-        accept_many = StoredIntents.accept_many
-
-        def over_them(self: StoredIntents, revisions: Sequence[NextRevision]) -> Sequence[IntentRow]:
-            return accept_many(self, [with_latest_as_expected(self, one) for one in revisions])
-
-        def with_latest_as_expected(self: StoredIntents, one: NextRevision) -> NextRevision:
-            known = latest(self, one.intent.service)
-            if known is not None:
-                told = msgspec.structs.replace(known.intent, revision=one.intent.expected_revision, intent_id="")
-                known = msgspec.structs.replace(known, intent=told)
-            return msgspec.structs.replace(one, latest=known)
-
-        self.replace(StoredIntents, "accept_many", over_them)
+        self.replace(StoredIntents, "_refuse_unless_next", ignore)
 
 
 class PutOverWhatRuns(OnLoad):

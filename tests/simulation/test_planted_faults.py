@@ -33,7 +33,7 @@ BEGIN_AT = {
     "StaleFirstRun": 9,
     "OnlyTheFilesCount": 31,
     "PutUnderAnOldLease": 9,
-    "PutOverAnyRevision": 3,
+    "PutOverAnyRevision": 9,
     "PutOverWhatRuns": 12,
     "StaleIntentAtCommit1": 9,
     "IntentBesideCommit1": 9,
@@ -74,7 +74,7 @@ def test_the_missing_fence_is_caught(fault) -> None:
     begin = BEGIN_AT.get(fault.__name__, 0)
     for seed in range(begin, begin + HISTORIES_MAX):
         verdict = run(seed, fault())
-        if verdict.findings:
+        if any(fault.shows_as in one for one in verdict.findings):
             break
     else:
         pytest.fail(f"{HISTORIES_MAX} histories did not show that {fault.name}")
