@@ -32,7 +32,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.health import trouble
 from fleetwarden.domain.identifiers import Micros, plain
-from fleetwarden.domain.signals import NoSample, Pair, Reading, SampleFault
+from fleetwarden.domain.signals import NoSample, Pair, Reading, Sample, SampleFault
 from fleetwarden.domain.tracking import evaluate, new_memory
 from fleetwarden.domain.tracking_columns import BlockTable, Reason, Verdicts, Words, compile_blocks
 from fleetwarden.domain.tracking_memory import Memory
@@ -47,6 +47,7 @@ CADENCE = "fleet_autoscaler"
 CHUNK = 64  # wishes that are put in one transaction
 CHUNKS_MAX = 16  # and how many of these a tick tries, so that a fleet that all waits costs a bounded time
 SIGNALS = "signals"
+_OF_THE_SOURCE = (SampleFault.SOURCE_FAILED, SampleFault.TIMED_OUT, SampleFault.WARNINGS, SampleFault.TOO_MANY_SERIES)
 
 
 class Autoscaler:
@@ -212,7 +213,7 @@ class Autoscaler:
             log.exception("signal provider failed", provider=self.provider.name)
             self._supervision.signals(now, f"{type(error).__name__}: {error}", error_class=type(error).__name__)
             return self._unanswered(f"{type(error).__name__}: {error}"[:300])
-        self._supervision.signals(now, "")
+        self._supervision.signals(now, _failed_sources(answers.values()))
         return answers
 
     def _unanswered(self, why: str) -> Mapping[Pair, Reading]:
@@ -322,6 +323,13 @@ class Autoscaler:
         self._store.transact("autoscale_report", run)
         log.info("tick", status=report.status, verdicts=len(report.verdicts), deferred=report.deferred)
         return report
+
+
+def _failed_sources(readings: Collection[Reading]) -> str:
+    """Why sources failed without giving a single sample, also where others answer; "" if none did."""
+    failed = {one.source: one.reason for one in readings if isinstance(one, NoSample) and one.fault in _OF_THE_SOURCE}
+    answered = {one.source for one in readings if isinstance(one, Sample)} if failed else set()
+    return "; ".join(f"{source}: {why}" for source, why in failed.items() if source not in answered)[:300]
 
 
 def _scaled_since(tx: Tx, since: Micros) -> dict[str, Micros]:

@@ -13,6 +13,7 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Fenced, StoreUnavailable
 from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.identifiers import SECOND, JsonValue
+from fleetwarden.domain.signals import NoSample, Pair, SampleFault
 from fleetwarden.ports.autoscale_rows import AutoscaleRow
 from fleetwarden.ports.stores import Tx
 from tests.contract.pipeline.conftest import Bench
@@ -135,3 +136,20 @@ def test_another_plane_tells_how_many_samples_are_needed_and_whether_anything_fo
     ScalingViews(on=True).add(item, service, {"web": stored(timed)}, None)
     told = item["scaling"]
     assert (told["samples"], told["needed"], told["observe_only"]) == (1, 3, mode != "native")
+
+
+@pytest.mark.req("HLT-2", "SGP-2")
+def test_a_dead_source_shows_in_health_while_another_one_goes_on_scaling(
+    timed: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    timed.substrate.boot("api", 2)
+    world = Scaling(timed, scaled(), scaled("api"))
+    dead = NoSample(service="api", signal="q", fault=SampleFault.SOURCE_FAILED, reason="it is down", source="main")
+    others = world.signals.signal_values
+    monkeypatch.setattr(
+        world.signals, "signal_values", lambda *asked: {**others(*asked), Pair(service="api", signal="q"): dead}
+    )
+    for load in (20, 45):
+        world.load(load)
+        world.round()
+    assert (world.count(), timed.supervision.evidence().autoscaling_ready) == (5, False)
