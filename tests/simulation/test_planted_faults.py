@@ -33,21 +33,21 @@ BEGIN_AT = {
     "StaleFirstRun": 9,
     "OnlyTheFilesCount": 31,
     "PutUnderAnOldLease": 9,
-    "PutOverAnyRevision": 3,
-    "PutOverWhatRuns": 12,
+    "PutOverAnyRevision": 9,
+    "PutOverWhatRuns": 44,
     "StaleIntentAtCommit1": 9,
     "IntentBesideCommit1": 9,
-    "NoCooldownAtCommit1": 41,
-    "NoBoundsAtCommit1": 9,
+    "NoCooldownAtCommit1": 88,
+    "NoBoundsAtCommit1": 22,
     "PausedIsScaled": 9,
     "LateYes": 4,
     "WithdrawnIsCarriedOut": 25,
-    "RefusedStaysAccepted": 1,
+    "RefusedStaysAccepted": 12,
     "EndsWithoutItsApproval": 40,
     "WithdrawnWithoutItsIntent": 11,
-    "BadSamplesCount": 4,
-    "MissingIsZero": 4,
-    "ReplaysCount": 31,
+    "BadSamplesCount": 12,
+    "MissingIsZero": 12,
+    "ReplaysCount": 37,
     "DeclaredCountPutBack": 3,
     "WindowBeginsAnew": 3,
     "WellBeforeItsTime": 3,
@@ -74,7 +74,7 @@ def test_the_missing_fence_is_caught(fault) -> None:
     begin = BEGIN_AT.get(fault.__name__, 0)
     for seed in range(begin, begin + HISTORIES_MAX):
         verdict = run(seed, fault())
-        if verdict.findings:
+        if any(fault.shows_as in one for one in verdict.findings):
             break
     else:
         pytest.fail(f"{HISTORIES_MAX} histories did not show that {fault.name}")

@@ -32,7 +32,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.health import trouble
 from fleetwarden.domain.identifiers import Micros, plain
-from fleetwarden.domain.signals import NoSample, Pair, Reading, SampleFault
+from fleetwarden.domain.signals import NoSample, Pair, Reading, Sample, SampleFault
 from fleetwarden.domain.tracking import evaluate, new_memory
 from fleetwarden.domain.tracking_columns import BlockTable, Reason, Verdicts, Words, compile_blocks
 from fleetwarden.domain.tracking_memory import Memory
@@ -48,6 +48,7 @@ CHUNK = 64  # wishes that are put in one transaction
 LIST_MAX = 1_000  # under a raised budget; commit 1 waits behind a list, and its start window is short
 CHUNKS_MAX = 16  # and how many of these a tick tries, so that a fleet that all waits costs a bounded time
 SIGNALS = "signals"
+_OF_THE_SOURCE = (SampleFault.SOURCE_FAILED, SampleFault.TIMED_OUT, SampleFault.WARNINGS, SampleFault.TOO_MANY_SERIES)
 
 
 class Autoscaler:
@@ -142,7 +143,7 @@ class Autoscaler:
         self._missing.note(self._table, services, sight.columns, look.at, fence)
         self._questions.look(self._table, sight.columns, verdicts, look.at, fence)
         movers, puts, waiting = self._put(services, look, sight, verdicts, fence)
-        return self._keep(self._report(look, sight, verdicts, movers, puts, waiting), fence)
+        return self._keep(self._report(look, sight, verdicts, movers, puts, waiting, fence), fence)
 
     def _taken_over(self, fence: LeaseFence) -> None:
         """Forget what another plane knows better by now: who took the lease meanwhile counted samples of its own.
@@ -213,7 +214,7 @@ class Autoscaler:
             log.exception("signal provider failed", provider=self.provider.name)
             self._supervision.signals(now, f"{type(error).__name__}: {error}", error_class=type(error).__name__)
             return self._unanswered(f"{type(error).__name__}: {error}"[:300])
-        self._supervision.signals(now, "")
+        self._supervision.signals(now, _failed_sources(answers.values()))
         return answers
 
     def _unanswered(self, why: str) -> Mapping[Pair, Reading]:
@@ -264,11 +265,12 @@ class Autoscaler:
         movers: Mapping[str, Mover],
         puts: Mapping[str, Put],
         waiting: Collection[str],
+        fence: LeaseFence,
     ) -> AutoscaleEvaluation:
         told = Told(self._table, sight, verdicts, puts, self._movers.cooling, waiting, look.at)
         with self._lock:
             self._why = ""
-        self._rows.note(told, verdicts)
+        self._rows.note(told, verdicts, fence)
         reasons = self._rows.counted(told, verdicts)
         self.counts.update(reasons)
         acted = (PutAnswer.ACCEPTED, PutAnswer.PROPOSED, PutAnswer.DENIED, PutAnswer.STALE)
@@ -323,6 +325,13 @@ class Autoscaler:
         self._store.transact("autoscale_report", run)
         log.info("tick", status=report.status, verdicts=len(report.verdicts), deferred=report.deferred)
         return report
+
+
+def _failed_sources(readings: Collection[Reading]) -> str:
+    """Why sources failed without giving a single sample, also where others answer; "" if none did."""
+    failed = {one.source: one.reason for one in readings if isinstance(one, NoSample) and one.fault in _OF_THE_SOURCE}
+    answered = {one.source for one in readings if isinstance(one, Sample)} if failed else set()
+    return "; ".join(f"{source}: {why}" for source, why in failed.items() if source not in answered)[:300]
 
 
 def _scaled_since(tx: Tx, since: Micros) -> dict[str, Micros]:
