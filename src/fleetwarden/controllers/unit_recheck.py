@@ -59,7 +59,7 @@ def unit_refusal(
         service = fleet.services.get(request.target)
         if service is None or (service.count_wish is None and desired <= service.replicas):
             return None  # it takes the place that was kept for it
-        current = tx.allocations.all().get(request.target, 0)
+        current = tx.allocations.all([request.target]).get(request.target, 0)
     change = CountChange(
         unit=request.target,
         current=current,
