@@ -12,6 +12,7 @@ import time
 from tests.simulation.history import Verdict, run
 from tests.simulation.planted import FAULTS, Planted
 from tests.simulation.planted_alerts import ALERTS
+from tests.simulation.planted_hosts import OWNERSHIP
 from tests.simulation.planted_intents import INTENTS
 from tests.simulation.planted_outside import OUTSIDE
 from tests.simulation.planted_seals import SEALS
@@ -21,7 +22,7 @@ from tests.simulation.planted_watches import WATCHES
 from tests.simulation.planted_wishes import WISHES
 from tests.simulation.telling import quiet, told
 
-ALL = (*FAULTS, *WISHES, *INTENTS, *WATCHES, *ALERTS, *OUTSIDE, *VOTES, *VERSIONS, *SEALS)
+ALL = (*FAULTS, *WISHES, *INTENTS, *WATCHES, *ALERTS, *OUTSIDE, *VOTES, *VERSIONS, *SEALS, *OWNERSHIP)
 
 
 def main() -> int:

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from tests.simulation.auditor_of_events import EventsAuditor
+from tests.simulation.auditor_of_hosts import HostsAuditor
 from tests.simulation.auditor_of_intents import IntentsAuditor
 from tests.simulation.auditor_of_outside import OutsideAuditor
 from tests.simulation.auditor_of_pauses import PausesAuditor
@@ -75,6 +76,7 @@ class Setup:
     outside_start_s: float = 300.0  # how long others may claim what they were allowed
     approval_s: float | None = None  # how long an approval waits for people
     seals: bool = False  # the ledger is sealed while all this happens
+    hosts: Mapping[str, str] | None = None  # where there are hosts: the declared one of each service of processes
 
 
 @dataclass(slots=True)
@@ -132,7 +134,8 @@ class Auditor:
         self._beside: dict[str, list[Callable[[Event], None]]] = {}  # what else judges events of a kind
         self.versions = VersionsAuditor(self.find, self.watches.rows, self.records, self.decisions)
         sealed = [self.seals.handlers] if setup.seals else []
-        for handlers in (self.votes.handlers, self.versions.handlers, *sealed):
+        hosted = [] if setup.hosts is None else [HostsAuditor(self.find, setup.hosts, self.leases).handlers]
+        for handlers in (self.votes.handlers, self.versions.handlers, *sealed, *hosted):
             for kind, judge in handlers.items():
                 self._beside.setdefault(kind, []).append(judge)
         self._decided: list[dict[str, Any]] = []

@@ -119,7 +119,7 @@ class Deploys:
 
     def _ask(self, plane: SimPlane, name: str, kind: Kind) -> None:
         rng, by = self._rng, self._rng.choice(("alice", "bob", "olga"))
-        service = self._history.files.current().last_good_fleet.services[name]
+        service = plane.files.current().last_good_fleet.services[name]
         if service.mode is Mode.OBSERVE:
             return
         version = rng.choice(VERSIONS)

@@ -43,6 +43,7 @@ from tests.simulation.auditor_of_the_ledger import findings_of_the_ledger
 from tests.simulation.baton import Baton, SimClock, Task, on_one_processor
 from tests.simulation.deploys import ROLLOUTS, Deploys
 from tests.simulation.engine import Engine
+from tests.simulation.hosts import Hosts
 from tests.simulation.journal import Journal
 from tests.simulation.load import Load, contracted
 from tests.simulation.others import Others
@@ -112,7 +113,8 @@ class History:
         self.outsiders = Outsiders(self)
         self.voters = Voters(self)
         self.deploys = Deploys(self)
-        self.actors = (self.others, self.load, self.alerts, self.outsiders, self.voters, self.deploys)
+        self.hosts = Hosts(self)
+        self.actors = (self.others, self.load, self.alerts, self.outsiders, self.voters, self.deploys, self.hosts)
         self.landed: set[str] = set()
         self.refused = 0
         self.calm = False
@@ -148,6 +150,7 @@ class History:
                 outside_start_s=START_S,
                 approval_s=self.plan.approval_s,
                 seals=self.plan.seals,
+                hosts=self.hosts.declared if self.hosts.busy else None,
             )
         )
         auditor.walk(self._events())
@@ -196,21 +199,21 @@ class History:
             (self.people.act if self.rng.random() < self.plan.people_share else self._world)()
 
     # ---------------------------------------------------------------------------------------------- planes
-    def _boot_plane(self) -> None:
+    def _boot_plane(self, after_s: float = 0.0) -> None:
         self._born += 1
-        plane = SimPlane(self, f"P{self._born}")
+        plane = SimPlane(self, f"P{self._born}", self.hosts.vacant())
         self.planted.into_plane(plane)
         if self.plan.planes == 1:  # the file lock proves that nobody else lives
             plane.store._at_once("void_leases", lambda tx: tx.leases.void_all())
         self.planes.append(plane)
-        plane.start()
+        plane.start(after_s)
 
     def _crash(self) -> None:
         plane = self.rng.choice(self.planes)
         self.journal.event("crash", plane=plane.name)
         self.planes.remove(plane)
         self.baton.kill(lambda task: task.owner == plane.name)
-        self._boot_plane()
+        self._boot_plane(self.hosts.silence_s())
 
     def _stall(self, task: Task, point: str) -> None:
         """The thread that runs stands still, long enough for leases, windows or horizons to pass."""

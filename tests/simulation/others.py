@@ -54,7 +54,7 @@ class Others:
             self._history.substrates[substrate].scaled(name, self._rng.randint(1, 4), by="joe")
 
     def _wishes(self, plane: SimPlane) -> Wishes:
-        return Wishes(plane.store, self._history.files, plane.wakes)
+        return Wishes(plane.store, plane.files, plane.wakes)
 
     def set(self, plane: SimPlane, name: str) -> None:
         rng = self._rng

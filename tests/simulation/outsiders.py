@@ -44,7 +44,7 @@ class OutsideOf:
         parts: Any = SimpleNamespace(
             settings=settings,
             store=plane.store,
-            configuration=plane.history.files,
+            configuration=plane.files,
             gate=plane.gate,
             ids=plane.ids,
         )

@@ -112,7 +112,7 @@ class People:
     # ---------------------------------------------------------------------------------------- requests
     def propose(self, plane: SimPlane) -> None:
         """Ask for an action; at times with a key that was used before, for the same thing or for another."""
-        rng, fleet = self._rng, self._history.files.current().last_good_fleet
+        rng, fleet = self._rng, plane.files.current().last_good_fleet
         service = rng.choice(list(fleet.services.values()))
         if service.mode is Mode.OBSERVE:
             return
@@ -136,7 +136,7 @@ class People:
 
     def scale(self, plane: SimPlane, name: str, count: int) -> None:
         """A person sets the count of a service that follows load, once and by hand."""
-        service = self._history.files.current().last_good_fleet.services[name]
+        service = plane.files.current().last_good_fleet.services[name]
         if service.mode is Mode.OBSERVE:
             return
         request = a_request(

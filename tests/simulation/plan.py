@@ -64,6 +64,7 @@ class Plan:
     voters: bool  # rules name how many people of which teams have to say yes
     deploys: bool  # services have versions, and not each of them is any good
     seals: bool  # the ledger is sealed while all this happens
+    hosts: bool  # the planes are on two hosts, and each service of local processes belongs to one
 
 
 def draw(seed: int) -> Plan:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from threading import Event
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
@@ -21,6 +22,7 @@ from fleetwarden.controllers.executor import Executor, ExecutorLimits
 from fleetwarden.controllers.gate import Gate
 from fleetwarden.controllers.intent_desk import IntentDesk
 from fleetwarden.controllers.loop import Loop, Subscription
+from fleetwarden.controllers.publishing import published_elsewhere
 from fleetwarden.controllers.readiness import Readiness
 from fleetwarden.controllers.reconciler import CADENCE as RECONCILER
 from fleetwarden.controllers.reconciler import Reconciler
@@ -37,8 +39,10 @@ from fleetwarden.domain.errors import OutcomeUnknown, StoreUnavailable
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.storm import StormLimits
+from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, StoreHealth, Tx
 from fleetwarden.testing import FakeIds
+from tests.simulation.hosts import HostOf
 from tests.simulation.load import SimSignals, declared
 from tests.simulation.outsiders import OutsideOf
 from tests.simulation.remedies import admission_of, playbooks_of
@@ -149,17 +153,25 @@ class SimStore:
 class SimPlane:
     """The controllers of one plane, and the loops that run them as actors of the baton."""
 
-    def __init__(self, history: History, name: str) -> None:
-        self.name = name
+    files: ConfigurationSource
+    gate: Gate
+
+    def __init__(self, history: History, name: str, host: str = "") -> None:
+        self.name, self.host = name, host
         self.ids = FakeIds(f"{history.plan.seed}:{name}")
         self.history = history
         self.store = store = SimStore(history, history.engine, name)
-        clock, files, self.wakes = history.clock, history.files, Wakes()
-        substrates = history.substrates
-        self.sightings = Sightings(store, list(substrates.values()), max_age_s=240)
+        clock, self.wakes = history.clock, Wakes()
+        self.shared = shared = HostOf(self) if host else None
+        self.files = files = history.files if shared is None else shared.files
+        substrates = history.substrates if shared is None else {**history.substrates, "process": shared.processes}
+        published = published_elsewhere(host) if host else None
+        self.sightings = Sightings(store, list(substrates.values()), max_age_s=240, published=published)
         self.supervision = Supervision(store, max_age_s=60.0)
         self.readiness = Readiness(self.supervision, files)
-        self.gate = Gate(store, files, self.wakes, prepared_ttl_s=45.0)
+        self.gate = Gate(
+            store, files, self.wakes, prepared_ttl_s=45.0, claim=None if shared is None else shared.files.claim
+        )
         self.executor = Executor(
             clock,
             store,
@@ -171,6 +183,7 @@ class SimPlane:
             self._dispatch,
             unready=self.readiness.why_not,
             holder=name,
+            host=host,
             limits=ExecutorLimits(
                 fence_gap_max_s=START_WINDOW_S,
                 lease_ttl_s=history.plan.lease_ttl_s,
@@ -185,6 +198,7 @@ class SimPlane:
             self.sightings,
             self.wakes,
             self.executor.executing,
+            host=host,
             watch_window_s=WATCH_S,
             converge_s=CONVERGE_S,
         )
@@ -215,12 +229,13 @@ class SimPlane:
         self.sealer = Sealer(store, None)
         poll_s = history.plan.poll_s
         self.subscriptions = [
-            Subscription(name=EXECUTOR, interval_s=poll_s, run=self._execute),
+            Subscription(name=EXECUTOR, interval_s=poll_s, run=self._execute, shard=host or "0"),
             Subscription(name="worker", interval_s=poll_s, run=lambda _: self.worker.run(), leased=False),
             Subscription(name="observation", interval_s=INTERVAL_S, run=self._observe, leased=False),
             Subscription(name=RECONCILER, interval_s=INTERVAL_S, run=self._reconcile),
             Subscription(name=WATCHES, interval_s=poll_s, run=self._watch),
             *self._autoscaling(),
+            *(() if shared is None else shared.subscriptions()),
             *(self.outside.subscriptions() if history.outsiders.busy else ()),
             *([Subscription(name=SEALER, interval_s=INTERVAL_S, run=self._seal)] if history.plan.seals else ()),
         ]
@@ -233,6 +248,7 @@ class SimPlane:
             self.subscriptions,
             holder=name,
             lease_ttl_s=history.plan.lease_ttl_s,
+            heartbeat=None if shared is None else shared.heartbeat,
         )
 
     def _autoscaling(self) -> list[Subscription]:
@@ -240,10 +256,10 @@ class SimPlane:
         if not self.history.load.busy:
             return []
         self.signals = SimSignals(self.history, self.name)
-        self.intents = IntentDesk(self.store, self.history.files, self.wakes, self.gate.texts)
+        self.intents = IntentDesk(self.store, self.files, self.wakes, self.gate.texts)
         self.autoscaler = autoscaler.Autoscaler(
             self.store,
-            self.history.files,
+            self.files,
             self.sightings,
             self.supervision,
             self.intents,
@@ -254,10 +270,21 @@ class SimPlane:
         )
         return [Subscription(name=autoscaler.CADENCE, interval_s=TICK_S, run=self._scale)]
 
-    def start(self) -> None:
+    def start(self, after_s: float = 0.0) -> None:
         """Every loop an actor of its own, as `Loop.start` makes each a thread."""
+        if after_s:
+            self.history.baton.spawn(f"{self.name}:boot", self.name, partial(self._start_later, after_s))
+            return
+        if self.shared is not None:
+            self.shared.connect()
+            beat = partial(self.loop._beat_on, self.shared.heartbeat)
+            self.history.baton.spawn(f"{self.name}:heartbeat", self.name, beat)
         for one in self.subscriptions:
             self.history.baton.spawn(f"{self.name}:{one.name}", self.name, partial(self.loop._serve, one))
+
+    def _start_later(self, after_s: float) -> None:
+        self.history.clock.wait(Event(), after_s)
+        self.start()
 
     def _dispatch(self, job: Callable[[], None]) -> None:
         self.history.baton.spawn(f"{self.name}:action", self.name, job)
@@ -268,7 +295,7 @@ class SimPlane:
 
     def _observe(self, _: LeaseFence | None) -> None:
         """What health rests on, also where another plane leads the reconciler."""
-        configuration = self.history.files.current()
+        configuration = self.files.current()
         look = self.sightings.look(list(configuration.fleet.services.values()))
         self.supervision.configured(look.at, configuration)
         used = {one.substrate for one in configuration.fleet.services.values()}
@@ -278,6 +305,8 @@ class SimPlane:
     def _reconcile(self, fence: LeaseFence | None) -> object:
         assert fence is not None
         began = self.history.journal.step
+        if self.shared is not None:
+            self.shared.files.learn()
         report = self.reconciler.run(fence)
         if self.history.alerts.busy:
             self.history.journal.event("whole_pass", plane=self.name, began=began, status=report.status)

@@ -28,13 +28,13 @@ def admission_of(plane: SimPlane) -> Admission:
         if receipts:
             tx.after_commit(plane.wakes.waker("worker"))
 
-    placing = EventPlacing(plane.history.files)
+    placing = EventPlacing(plane.files)
     return Admission(plane.store, placing.placed, taken, waiting_max=WAITING_MAX)
 
 
 def playbooks_of(plane: SimPlane) -> Mapping[str, Handler]:
     """The shipped playbooks, over the plane's own store, gate and sight."""
-    files = plane.history.files
+    files = plane.files
     steps = PlaybookSteps(
         plane.store,
         files,

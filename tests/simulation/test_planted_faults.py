@@ -61,6 +61,10 @@ BEGIN_AT = {
     "NobodyGoesBack": 5,
     "SetAsideIsStarted": 4,
     "AnybodySeals": 15,
+    "NobodyClaims": 3,
+    "AnyHostSettles": 22,
+    "LiveHostsMarked": 7,
+    "NothingIsPublished": 1,
 }
 
 

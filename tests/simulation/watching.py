@@ -18,7 +18,7 @@ POLL_S = 5.0
 
 def watches_of(plane: SimPlane) -> DeployWatches:
     """Its steps, over the plane's own store, gate and sight."""
-    files = plane.history.files
+    files = plane.files
     follow_up = WatchFollowUp(
         plane.store,
         files,

@@ -1,4 +1,4 @@
-"""What some histories have besides: voters, versions, a sealer.  Each has chances of its own.
+"""What some histories have besides: voters, versions, a sealer, hosts.  Each has chances of its own.
 
 Which seeds have which is said here, so that the other histories stay what they were, and what each needs of a plan.  A
 planted fault has none of them unless it is about them.
@@ -19,11 +19,13 @@ from fleetwarden.testing import a_service
 if TYPE_CHECKING:
     from tests.simulation.plan import Plan
 
-__all__ = ["NO_WEATHER", "VERSIONS", "prepared", "weather_of"]
+__all__ = ["HOSTS", "NO_WEATHER", "VERSIONS", "prepared", "weather_of"]
 
-NO_WEATHER = {"voters": False, "deploys": False, "seals": False}
+NO_WEATHER = {"voters": False, "deploys": False, "seals": False, "hosts": False}
 EVERY = 12
 DEPLOYS_TURN, VOTERS_TURN, SEALS_TURN = 1, 9, 5
+HOSTS_EVERY, HOSTS_TURN = 25, 10  # no divisor in common with the others: hosts meet every other weather
+HOSTS = ("h1", "h2")
 SHORTER = 0.8  # more happens in each step, and each history costs the same
 VERSIONS = ("1", "2", "3")
 
@@ -34,6 +36,7 @@ def weather_of(seed: int) -> dict[str, Any]:
         "voters": seed % EVERY == VOTERS_TURN,
         "deploys": seed % EVERY == DEPLOYS_TURN,
         "seals": seed % EVERY == SEALS_TURN,
+        "hosts": seed % HOSTS_EVERY == HOSTS_TURN,
     }
 
 
@@ -43,7 +46,29 @@ def prepared(plan: Plan) -> Plan:
         plan = _with_voters(plan)
     if plan.deploys:
         plan = _with_versions(plan)
+    if plan.hosts:
+        plan = _with_hosts(plan)
     return plan
+
+
+def _with_hosts(plan: Plan) -> Plan:
+    """Most services are local processes: of a declared host, or of none and not started yet."""
+    rng = Random(plan.seed ^ 0x4051)
+    services, started = list(plan.services), list(plan.started)
+    for index, one in enumerate(plan.services):
+        spec = (a_process(one) if one.scaling is None and rng.random() < 0.6 else one).process
+        if spec is not None:
+            host = rng.choice(("", *HOSTS))
+            services[index] = msgspec.structs.replace(one, process=msgspec.structs.replace(spec, host=host))
+            started[index] = started[index] if host else 0
+    return dataclasses.replace(
+        plan,
+        services=tuple(services),
+        started=tuple(started),
+        planes=max(plan.planes, len(HOSTS)),
+        lease_ttl_s=15.0,
+        rough_steps=plan.rough_steps * 2,  # beats and published looks are steps too
+    )
 
 
 def _with_voters(plan: Plan) -> Plan:
