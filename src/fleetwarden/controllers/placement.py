@@ -3,6 +3,7 @@
 A declared host is the person's word.  Without one a service belongs to the host of the plane that first has it started:
 that plane claims it in the transaction that authorises the first action, and it stays there until a host is declared.
 Until it is claimed every plane takes it for its own, so that whoever leads can start it; the claim lets one through.
+Where a service runs on its declared host is recorded too, so that it stays there when `host:` is taken away.
 Nothing is moved by itself, ever: a host that is silent may still run what it was given.
 """
 
@@ -70,15 +71,19 @@ class PlacedConfiguration:
         """Whether this plane's host looks after a service, as resolved: its own processes, and what has no host."""
         return service.process is None or service.process.host in ("", self._host)
 
-    def unclaimed(self, name: str) -> bool:
-        """Whether a service has neither a declared host nor, as far as is known here, a placement."""
+    def runs_here(self, tx: Tx, name: str) -> None:
+        """Record that a service has processes on this host.  Only a declared host takes it from another one."""
         declared = self._source.current().last_good_fleet.services.get(name)
-        spec = None if declared is None else declared.process
-        return spec is not None and not spec.host and name not in self._placed
+        if declared is None or declared.process is None or self._placed.get(name) == self._host:
+            return
+        if declared.process.host == self._host:
+            tx.placements.move(name, self._host)
+        elif not declared.process.host:
+            tx.placements.claim(name, self._host)
 
     def claim(self, tx: Tx, request: ActionRequest) -> str | None:
         """Part of the transaction that authorises a request: make the placement it rests on last, or say why not."""
-        declared = self._source.current().fleet.services.get(request.target)
+        declared = self._source.current().last_good_fleet.services.get(request.target)
         host = str(request.identity.get("host", ""))
         if request.dry_run or not host or declared is None or declared.process is None or declared.process.host:
             return None

@@ -18,10 +18,13 @@ __all__ = ["Bell", "Host", "Hosts", "Placements"]
 
 
 class Placements(Protocol):
-    """Which host a service without a declared one belongs to: the host of the plane that first started it."""
+    """Which host a service without a declared one belongs to: where it ran last, or was first started."""
 
     def claim(self, service: str, host: str) -> str:
         """Give the service to `host` if nobody has it; returns whose it is."""
+
+    def move(self, service: str, host: str) -> None:
+        """Give the service to `host`, whoever has it."""
 
     def all(self) -> Mapping[str, str]:
         """Host by service."""

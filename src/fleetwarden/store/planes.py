@@ -26,6 +26,12 @@ __all__ = ["StoredHosts", "StoredPlacements"]
 _P, _H, _S = schema.placements, schema.hosts, schema.host_sightings
 
 _CLAIM = Statement(write(_P).on_conflict_do_nothing().returning(_P.c.host))
+_MOVE = Statement(
+    sa.update(_P)
+    .values(host=param("to", str), at=param("now"))
+    .where(_P.c.service == param("of", str))
+    .returning(_P.c.host)
+)
 _PLACED = Statement(sa.select(_P.c.host).where(_P.c.service == param("service", str)))
 _PLACEMENTS = Statement(sa.select(_P.c.service, _P.c.host))
 
@@ -83,6 +89,10 @@ class StoredPlacements:
         row = rows[0] if rows else self._session.row(_PLACED, service=service)
         assert row is not None  # placements are never taken away
         return str(row[0])
+
+    def move(self, service: str, host: str) -> None:
+        if self.claim(service, host) != host:
+            self._session.change(_MOVE, of=service, to=host, now=self._session.now())
 
     def all(self) -> Mapping[str, str]:
         return {str(service): str(host) for service, host in self._session.rows(_PLACEMENTS)}

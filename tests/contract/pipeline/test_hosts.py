@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+import msgspec
 import pytest
 
 from fleetwarden.controllers.heartbeat import Heartbeat, Wanted
@@ -17,7 +18,7 @@ from fleetwarden.domain.fleet import ObservedService, ProcessSpec, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.ports.stores import OutboxDraft, Tx
-from fleetwarden.testing import FakeConfiguration, a_fleet, a_request, a_service, an_observation
+from fleetwarden.testing import FakeConfiguration, FakeSubstrate, a_fleet, a_request, a_service, an_observation
 from tests.contract.pipeline.conftest import LEASE_TTL_S, Bench
 from tests.contract.store.records import decide
 
@@ -120,6 +121,17 @@ def test_a_service_goes_to_the_host_that_first_has_it_started_and_stays(bench: B
     assert not there.is_here(there.current().fleet.services["web"])
 
 
+@pytest.mark.req("RUN-1")
+def test_a_registry_that_breaks_before_the_authorisation_lets_no_second_host_through(bench: Bench) -> None:
+    files, fleet = FakeConfiguration(), a_fleet(on_host("web", ""))
+    files.declare(fleet=fleet)
+    there = PlacedConfiguration(files, bench.store, host=THERE)
+    request = a_request(there.current().fleet.services["web"])
+    bench.store.transact("claim", lambda tx: tx.placements.claim("web", HERE))
+    files.declare(fleet=msgspec.structs.replace(fleet, services={}, error="fleet.yml:3 is broken"))
+    assert bench.store.transact("claim", lambda tx: there.claim(tx, request)) == "web belongs to host h1 by now"
+
+
 def on_host(name: str, host: str) -> Service:
     return Service(name=name, process=ProcessSpec(command=("/srv/x",), host=host))
 
@@ -155,6 +167,23 @@ def test_a_leader_judges_what_other_hosts_published_and_never_what_is_too_old(be
     assert here.look([far]).seen["far"].observed_at > seen.observed_at
     short = Sightings(bench.store, [], max_age_s=0, published=published_elsewhere(HERE))
     assert short.look([far]).seen == {}
+
+
+@pytest.mark.req("RUN-1")
+@pytest.mark.parametrize("moved", [False, True])
+def test_a_service_stays_where_it_runs_when_its_declared_host_is_taken_away(bench: Bench, moved: bool) -> None:
+    files, processes = FakeConfiguration(), FakeSubstrate(bench.clock, "process")
+    files.declare(fleet=a_fleet(on_host("web", THERE)))
+    processes.boot("web")
+    bench.store.transact("register", lambda tx: tx.hosts.register(THERE, "folder", "p2"))
+    if moved:
+        bench.store.transact("claim", lambda tx: tx.placements.claim("web", HERE))
+    here, there = (PlacedConfiguration(files, bench.store, host=host) for host in (HERE, THERE))
+    looks = Sightings(bench.store, [processes], max_age_s=20)
+    Publisher(bench.store, there, looks, Wakes(), lambda services, look: None, host=THERE, holder="p2").run()
+    files.declare(fleet=a_fleet(on_host("web", "")))
+    here.learn()
+    assert not here.is_here(here.current().fleet.services["web"])
 
 
 @pytest.mark.req("RUN-1")
