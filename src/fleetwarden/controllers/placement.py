@@ -48,8 +48,8 @@ class PlacedConfiguration:
         spec = service.process
         if spec is None or spec.host:
             return service
-        host = placed.get(service.name, self._host)
-        return msgspec.structs.replace(service, process=msgspec.structs.replace(spec, host=host))
+        spec = msgspec.structs.replace(spec, host=placed.get(service.name, self._host))
+        return msgspec.structs.replace(service, process=spec, placed=service.name in placed)
 
     def refresh(self) -> bool:
         """See ConfigurationSource; placements count as part of the snapshot.  Raises StoreUnavailable."""

@@ -10,6 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+import msgspec
+
 from fleetwarden.domain import versions
 from fleetwarden.domain.actions import ActionRequest, Kind, Record, Source
 from fleetwarden.domain.count_owner import not_ours
@@ -228,13 +230,21 @@ def undecidable(request: ActionRequest, observed: ObservedService | None) -> str
     return None
 
 
+def _only_placed_since(request: ActionRequest, service: Service) -> bool:
+    """Whether it is declared as when this was asked for, on a store that knew no hosts and was copied since."""
+    if not service.placed or service.process is None:
+        return False
+    declared = msgspec.structs.replace(service.process, host="")
+    return request.identity == identity(msgspec.structs.replace(service, process=declared))
+
+
 def still_needed(request: ActionRequest, service: Service, observed: ObservedService | None) -> str | None:
     """Why a request that was right once must not be carried out now, or None if it still must.
 
     Asked of every request right before its side effect, and of a grant before it becomes work.  A person's own request
     is a wish, not a repair: only a controller's is measured against the fleet.
     """
-    if request.identity != identity(service):
+    if request.identity != identity(service) and not _only_placed_since(request, service):
         return f"{service.name} is declared differently by now"
     if service.mode is Mode.OBSERVE:
         return f"the mode of {service.name} is observe by now: it is looked at and left alone"

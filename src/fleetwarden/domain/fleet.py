@@ -141,6 +141,7 @@ class Service(Record):
     override: str = ""  # the id of the operator's override that holds
     count_wish: Wish | None = None  # somebody asked for this count: it outranks a scaling block
     state_wish: Wish | None = None
+    placed: bool = False  # its host is not declared: it is the one that the store has on record
     held: str = ""  # what somebody else set and is held, with the commands that end that
     paused: str = ""  # why nothing is proposed for it at all
     rolled_back: str = ""  # why the declared version is not deployed: it was rolled back from

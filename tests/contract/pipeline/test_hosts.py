@@ -12,7 +12,8 @@ from fleetwarden.controllers.placement import PlacedConfiguration
 from fleetwarden.controllers.publishing import Publisher, published_elsewhere
 from fleetwarden.controllers.sightings import Sightings
 from fleetwarden.controllers.wakes import Wakes
-from fleetwarden.domain.actions import LeaseFence, OutboxRecord
+from fleetwarden.domain.actions import LeaseFence, OutboxRecord, Source
+from fleetwarden.domain.convergence import still_needed
 from fleetwarden.domain.errors import Fenced
 from fleetwarden.domain.fleet import ObservedService, ProcessSpec, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -130,6 +131,19 @@ def test_a_registry_that_breaks_before_the_authorisation_lets_no_second_host_thr
     bench.store.transact("claim", lambda tx: tx.placements.claim("web", HERE))
     files.declare(fleet=msgspec.structs.replace(fleet, services={}, error="fleet.yml:3 is broken"))
     assert bench.store.transact("claim", lambda tx: there.claim(tx, request)) == "web belongs to host h1 by now"
+
+
+@pytest.mark.req("RUN-13")
+def test_a_request_from_before_the_store_was_shared_holds_until_a_host_is_declared(bench: Bench) -> None:
+    files = FakeConfiguration()
+    request = a_request(on_host("web", ""), source=Source.OPERATOR)
+    bench.store.transact("claim", lambda tx: tx.placements.claim("web", HERE))
+    shared = PlacedConfiguration(files, bench.store, host=HERE)
+    shared.learn()
+    for host, objection in (("", None), (THERE, "web is declared differently by now")):
+        files.declare(fleet=a_fleet(on_host("web", host)))
+        service = shared.current().fleet.services["web"]
+        assert still_needed(request, service, an_observation(service, at=0)) == objection
 
 
 def on_host(name: str, host: str) -> Service:
