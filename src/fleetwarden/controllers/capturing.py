@@ -15,7 +15,7 @@ from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain
-from fleetwarden.domain.scrubbing import scrubbed
+from fleetwarden.domain.scrubbing import scrubbed, scrubbed_output
 from fleetwarden.ports.evidence import EvidenceSource, InstanceEvidence
 from fleetwarden.ports.stores import Store, Tx
 
@@ -47,7 +47,7 @@ class Capturing:
         only = frozenset({str(request.params["replica"])}) if "replica" in request.params else None
         try:
             found = source.capture(service, only, lines_max=LINES_MAX, bytes_max=BYTES_MAX)
-            return _body(found)
+            return _body(service, found)
         except FleetError as error:
             log.warning("evidence not captured", action=record.id, error=str(error))
             return {"instances": [], "problem": scrubbed(f"not captured: {error}")}
@@ -63,25 +63,26 @@ class Capturing:
         source = self._sources.get(service.substrate)
         if source is None:
             raise Refused(f"what {service.name} writes is not read: its substrate gives none", code="no_output")
-        return _body(source.capture(service, None, lines_max=LINES_MAX, bytes_max=BYTES_MAX))
+        return _body(service, source.capture(service, None, lines_max=LINES_MAX, bytes_max=BYTES_MAX))
 
 
-def _body(found: Sequence[InstanceEvidence]) -> Mapping[str, JsonValue]:
+def _body(service: Service, found: Sequence[InstanceEvidence]) -> Mapping[str, JsonValue]:
     """Clean and small enough to be stored: of many replicas, each has fewer of its last lines."""
     kept = found[:INSTANCES_MAX]
     share = min(BYTES_MAX, TOTAL_BYTES_MAX // max(1, len(kept)))
-    body: dict[str, JsonValue] = {"instances": [_clean(one, share) for one in kept]}
+    environment = {} if service.process is None else service.process.env
+    body: dict[str, JsonValue] = {"instances": [_clean(one, share, environment) for one in kept]}
     if len(found) > len(kept):
         body["problem"] = f"{len(found) - len(kept)} more replicas are not captured"
     return body
 
 
-def _clean(one: InstanceEvidence, bytes_max: int) -> dict[str, JsonValue]:
+def _clean(one: InstanceEvidence, bytes_max: int, environment: Mapping[str, str]) -> dict[str, JsonValue]:
     """From the last line backwards, so that only what is kept is looked at."""
     kept: list[str] = []
     left = bytes_max
-    for line in reversed(one.lines[-LINES_MAX:]):
-        clean = scrubbed(line).encode(errors="replace")
+    for line in scrubbed_output(one.lines[-LINES_MAX:], environment):
+        clean = line.encode(errors="replace")
         left -= len(clean) + 1
         if left < 0:
             break

@@ -8,15 +8,22 @@ cannot know every secret that a program may print; it must never make a line lon
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator, Mapping, Sequence
 
-__all__ = ["MASK", "names_secret", "scrubbed"]
+__all__ = ["MASK", "names_secret", "scrubbed", "scrubbed_output"]
 
 MASK = "***"
 _LINE_MAX = 4096  # characters that are looked at and kept of one line
-_NAMED = (
-    r"(?:[A-Za-z0-9]+[_.-])*"
-    r"(?:password|passwd|passphrase|pwd|secret|token|api[_-]?key|access[_-]?key|private[_-]?key|credentials?)"
+_WORD = (
+    r"(?:password|passwd|passphrase|(?<=_)pass|pwd|secret|token|credentials?"
+    r"|(?:api|access|private|secret|signing|encryption)[_-]?key)"
 )
+_NAMED = rf"(?:[A-Za-z0-9]+[_.-])*{_WORD}"
+# The end of a name.  Joined to another word it counts before `=` or a quote only: `InvalidToken: expired` is no secret.
+_ENDS = rf"(?:(?<![A-Za-z0-9]){_WORD}|{_WORD}(?=[\"'=]))"
+_COLOUR = re.compile(r"\x1b\[[0-9;]{0,32}m")
+_KEY_EDGE = re.compile(r"-----(BEGIN|END) [A-Z ]{0,40}PRIVATE KEY-----")
+_VALUE_MIN = 6  # characters; a shorter value would be found in harmless text
 _NAMES = ("pass", "pwd", "secret", "token", "key", "credential")
 # What to look for first (in lower case), the pattern, and what takes its place.
 _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
@@ -36,11 +43,11 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
     ),
     (("bearer", "basic"), re.compile(r"(?i)\b(bearer|basic)\s{1,8}[A-Za-z0-9._~+/=-]{8,4096}"), rf"\1 {MASK}"),
     # NAME=value, "name": "value", --name value
-    (_NAMES, re.compile(rf"(?i)\b({_NAMED})([\"']?\s{{0,8}}[:=]\s{{0,8}})\"[^\"]{{0,4096}}\""), rf'\1\2"{MASK}"'),
-    (_NAMES, re.compile(rf"(?i)\b({_NAMED})([\"']?\s{{0,8}}[:=]\s{{0,8}})'[^']{{0,4096}}'"), rf"\1\2'{MASK}'"),
+    (_NAMES, re.compile(rf"(?i)({_ENDS})([\"']?\s{{0,8}}[:=]\s{{0,8}})\"[^\"]{{0,4096}}\""), rf'\1\2"{MASK}"'),
+    (_NAMES, re.compile(rf"(?i)({_ENDS})([\"']?\s{{0,8}}[:=]\s{{0,8}})'[^']{{0,4096}}'"), rf"\1\2'{MASK}'"),
     (
         _NAMES,
-        re.compile(rf"(?i)\b({_NAMED})([\"']?\s{{0,8}}[:=]\s{{0,8}})(?![\"'\s])[^\s,;&\"']{{1,4096}}"),
+        re.compile(rf"(?i)({_ENDS})([\"']?\s{{0,8}}[:=]\s{{0,8}})(?![\"'\s])[^\s,;&\"']{{1,4096}}"),
         rf"\1\2{MASK}",
     ),
     (_NAMES, re.compile(rf"(?i)(--{_NAMED})\s{{1,8}}[^\s-][^\s]{{0,4096}}"), rf"\1 {MASK}"),
@@ -76,3 +83,33 @@ def scrubbed(line: str) -> str:
     if line.isprintable():
         return line
     return "".join(one if one == "\t" or one.isprintable() else "�" for one in line)
+
+
+def scrubbed_output(lines: Sequence[str], environment: Mapping[str, str]) -> Iterator[str]:
+    """A program's lines, scrubbed, the last one first.
+
+    Also without what one line does not give away: the body of a private key, and the values of those variables of its
+    `environment` that are named like a secret.  Colours go first, as they stand between a name and its value.
+    """
+    named = {part for name, value in environment.items() if names_secret(name) for part in value.splitlines()}
+    values = sorted((one for one in named if len(one) >= _VALUE_MIN), key=lambda one: (-len(one), one))
+    hidden = _within_keys(lines)
+    for index in reversed(range(len(lines))):
+        line = MASK if index in hidden else _COLOUR.sub("", lines[index])
+        for value in values:
+            line = line.replace(value, MASK)
+        yield scrubbed(line)
+
+
+def _within_keys(lines: Sequence[str]) -> set[int]:
+    """Which lines are of a private key, also of one whose beginning or end is cut off."""
+    hidden: set[int] = set()
+    first, is_open = 0, False
+    for index, line in enumerate(lines):
+        for edge in _KEY_EDGE.findall(line):
+            if edge == "END":
+                hidden.update(range(first, index + 1))
+            if edge == "END" or not is_open:
+                first = index + 1
+            is_open = edge == "BEGIN"
+    return hidden.union(range(first, len(lines))) if is_open else hidden

@@ -8,10 +8,10 @@ from fleetwarden.app.identity import Caller, Role
 from fleetwarden.app.listing import Lists
 from fleetwarden.controllers import capturing
 from fleetwarden.controllers.executor import CADENCE as EXECUTOR
-from fleetwarden.domain.fleet import DesiredState, Mode
+from fleetwarden.domain.fleet import DesiredState, Mode, ProcessSpec, Service
 from fleetwarden.domain.identifiers import SECOND, canonical_json, digest
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.testing import a_fleet, a_service
+from fleetwarden.testing import FakeClock, FakeSubstrate, a_fleet, a_service
 from fleetwarden.testing.substrate import Answer, Delivery
 from tests.contract.pipeline.conftest import Bench
 from tests.contract.store.conftest import Database, sqlite
@@ -137,3 +137,26 @@ def test_it_is_deleted_after_thirty_days_and_an_idle_pass_writes_nothing(sqlite:
     assert capturing.prune(bench.store) == 1
     assert captured(bench) is None
     assert "captured" in bench.executions()[0].evidence
+
+
+BEGIN, END = "-----BEGIN PRIVATE KEY-----", "-----END PRIVATE KEY-----"
+
+
+@pytest.mark.req("ACT-6", "RUN-14")
+@pytest.mark.parametrize(
+    ("said", "kept"),
+    [
+        (["loading", BEGIN, "MIIEvQ", END, "crashed"], ["loading", "***", "***", "***", "crashed"]),
+        (["MIIEvQ", END, "crashed"], ["***", "***", "crashed"]),
+        (["loading", BEGIN, "MIIEvQ"], ["loading", "***", "***"]),
+        (["\x1b[36mpassword\x1b[0m=\x1b[35mhunter2\x1b[0m"], ["password=***"]),
+        (["europe refused correct-horse"], ["europe refused ***"]),
+    ],
+)
+def test_keys_of_several_lines_coloured_secrets_and_declared_ones_are_masked(said: list[str], kept: list[str]) -> None:
+    spec = ProcessSpec(command=("/srv/web",), env={"DB_PASSWORD": "correct-horse", "REGION": "europe"})
+    substrate = FakeSubstrate(FakeClock(), "process")
+    substrate.boot("web")
+    substrate.said["web", 0] = said
+    found = capturing.Capturing({"process": substrate}).last_lines(Service(name="web", process=spec))
+    assert found["instances"][0]["lines"] == kept
