@@ -128,13 +128,7 @@ class Plane:
         self.wakes = Wakes()
         self._admin_token = first_token.watched(self.store, settings)
         self.neighbours = neighbours_of(
-            settings,
-            self.clock,
-            self.store,
-            self.configuration,
-            self.wakes,
-            holder=self.holder,
-            by_hand=self._by_hand,
+            settings, self.clock, self.store, self.configuration, self.wakes, holder=self.holder, by_hand=self._by_hand
         )
         if self.neighbours is not None:
             self.configuration = self.neighbours.configuration
@@ -361,6 +355,7 @@ class Plane:
 
     def _build_operations(self) -> None:
         settings, facts, shared = self.settings, self._facts(), self.neighbours
+        silent: Callable[[], list[str]] = list if shared is None else shared.warnings
         self.lists, self.epochs, self.history = Lists(self.store), EpochOperations(self.store), History(self.store)
         self.ledger = LedgerExport(self.store, self.checkpoints)
         self.administration = Administration(
@@ -386,7 +381,7 @@ class Plane:
             self.loop.states,
             facts,
             self._substrates.unmanaged,
-            lambda: self.remedies.warnings() + ([] if shared is None else shared.warnings(evidence_age_s(settings))),
+            lambda: self.remedies.warnings() + silent(),
             scaling=self.autoscaling.views,
         )
         self.metrics = Metrics(
@@ -403,7 +398,7 @@ class Plane:
         self.wishes = Wishes(self.store, self.configuration, self.wakes)
         self.planning = Planning(self.reconciler, on=settings.fleet_reconciler)
         self.diagnosis = Diagnosis(
-            self.store, self.clock, self.supervision, self.loop.states, self.loop.leased, facts.fallbacks
+            self.store, self.clock, self.supervision, self.loop.states, self.loop.leased, facts.fallbacks, silent
         )
         self.versions = VersionViews(self.store, self.configuration, self.fleet)
         self.logs = ReplicaLogs(self.configuration, self._capturing, shared)

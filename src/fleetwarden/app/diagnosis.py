@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Literal, Protocol, TypeAlias, TypeVar
 
 from fleetwarden.app.identity import Caller, Role, require
+from fleetwarden.app.rotation import OLD
 from fleetwarden.controllers.loop import TickState
 from fleetwarden.controllers.supervision import Supervision
 from fleetwarden.domain.actions import Record
@@ -146,6 +147,8 @@ def _tokens(tx: Tx, now: Micros) -> list[Finding]:
     standing = [one for one in tx.tokens.all() if one.revoked_at is None]
     found = []
     for one in standing:
+        if one.name.endswith(OLD):  # what a rotation replaced is meant to end
+            continue
         if one.expires_at is not None and one.expires_at <= now:
             told, hint = f"the token {one.name} expired at {rfc3339(one.expires_at)}", "token revoke or token rotate"
             found.append(Finding(check="tokens", level="warning", told=told, hint=f"fleetwarden {hint}"))
@@ -173,7 +176,8 @@ class Readable(Protocol):
 
 
 class Diagnosis:
-    """Examines a running plane.  `leased`: the passes that need a lease; `ticks`: what each pass did last."""
+    """Examines a running plane.  `leased`: the passes that need a lease; `ticks`: what each pass did last;
+    `silent_hosts`: a sentence for each other host that has services and is not heard of."""
 
     def __init__(
         self,
@@ -183,6 +187,7 @@ class Diagnosis:
         ticks: Mapping[str, TickState],
         leased: Sequence[str],
         warnings: Sequence[str],
+        silent_hosts: Callable[[], Sequence[str]],
     ) -> None:
         self._store = store
         self._clock = clock
@@ -190,6 +195,7 @@ class Diagnosis:
         self._ticks = ticks
         self._leased = leased
         self._warnings = warnings
+        self._silent_hosts = silent_hosts
 
     def examine(self, caller: Caller) -> dict[str, JsonValue]:
         """All findings of the plane and its store, with what is in order."""
@@ -198,7 +204,7 @@ class Diagnosis:
             Finding(check="settings", level="warning", told=one, hint="in the settings or the configuration folder")
             for one in self._warnings
         ]
-        found = [*self._passes(), *self._held(), *self._dependencies(), *settings]
+        found = [*self._passes(), *self._held(), *self._dependencies(), *self._hosts(), *settings]
         return plain([*examine_store(self._store, self._clock), *found])
 
     def stalled(self) -> list[str]:
@@ -245,6 +251,14 @@ class Diagnosis:
             for name in sorted(begun - held)
         ]
         return found or [Finding(check="lease", level="ok", told="every lease is held")]
+
+    def _hosts(self) -> list[Finding]:
+        try:
+            silent = self._silent_hosts()
+        except FleetError:
+            return []  # the store is named as what is wrong
+        hint = "start that host's plane, or correct `host:` in fleet.yml"
+        return [Finding(check="host", level="error", told=one, hint=hint) for one in silent]
 
     def _dependencies(self) -> list[Finding]:
         found = []

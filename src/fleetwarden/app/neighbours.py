@@ -10,6 +10,7 @@ import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from fleetwarden.app.offline import evidence_age_s
 from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.heartbeat import Heartbeat
 from fleetwarden.controllers.placement import PlacedConfiguration
@@ -91,8 +92,8 @@ class Neighbours:
         if self._bell is not None:
             self._bell.close()
 
-    def warnings(self, max_age_s: float) -> list[str]:
-        """Hosts with services whose planes have not been heard of for `max_age_s`.  Raises StoreUnavailable."""
+    def warnings(self) -> list[str]:
+        """Hosts with services whose planes have not been heard of lately.  Raises StoreUnavailable."""
         now, hosts = self._store.read(lambda tx: (tx.now(), {one.host: one for one in tx.hosts.all()}))
         services = self.configuration.current().last_good_fleet.services.values()
         used = {one.process.host for one in services if one.process is not None} - {"", self.host}
@@ -101,7 +102,7 @@ class Neighbours:
             looked_at = None if host not in hosts else hosts[host].looked_at
             if looked_at is None:
                 told.append(f"no plane of host {host} was ever heard of: its services are unobserved")
-            elif now - looked_at > int(max_age_s * SECOND):
+            elif now - looked_at > int(evidence_age_s(self._settings) * SECOND):
                 told.append(
                     f"host {host} has not been heard of since {rfc3339(looked_at)}: its services are unobserved and "
                     "nothing is done about them"

@@ -14,7 +14,7 @@ from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339
 from fleetwarden.ports.stores import Store, StoredToken, Tx
 
-__all__ = ["FROM_SETTINGS", "OVERLAP_MAX_S", "live_admins", "rotate"]
+__all__ = ["FROM_SETTINGS", "OLD", "OVERLAP_MAX_S", "live_admins", "rotate"]
 
 OVERLAP_MAX_S = 30 * 86_400
 OLD = ".old"
@@ -59,13 +59,7 @@ def rotate(store: Store, caller: Caller, name: str, *, overlap_s: float, for_s: 
         if old is None:
             raise NotFound(f"no token that is valid is named {name!r}", hint="token list names them all")
         ends = _retired(tx, old, live, now + int(overlap_s * SECOND) if overlap_s else None)
-        span = (
-            int(for_s * SECOND)
-            if for_s is not None
-            else None
-            if old.expires_at is None
-            else old.expires_at - old.created_at
-        )
+        span = _span(old) if for_s is None else int(for_s * SECOND)
         made = tx.tokens.add(
             name=name,
             secret_digest=secret_digest(secret),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fleetwarden.app.identity import Role, local_admin
+from fleetwarden.app.rotation import rotate
 from fleetwarden.controllers.epochs import begin_restored
 from fleetwarden.ports.stores import WorkDraft
 from tests.acceptance.http.world import World
@@ -103,3 +104,12 @@ def test_an_unreadable_store_is_the_first_thing_that_is_told(world: World) -> No
     body = world.client(Role.VIEWER).get("/doctor").json()
     assert (body["findings"][0]["check"], body["findings"][0]["level"]) == ("store", "error")
     assert any("store" in one for one in world.bare.get("/readyz").json()["stalled"])
+
+
+@pytest.mark.req("RUN-11", "RUN-14")
+def test_a_secret_that_a_rotation_replaced_ends_without_a_warning(world: World) -> None:
+    world.store.transact("add", lambda tx: tx.tokens.add(name="ci", secret_digest="d", roles=("admin",), person="ci"))
+    rotate(world.store, local_admin(), "ci", overlap_s=60, for_s=None)
+    for seconds in (0, 120):
+        world.clock.advance(seconds)
+        assert [level for level, _ in findings(world)["tokens"]] == ["ok"]

@@ -31,6 +31,7 @@ def test_the_leader_proposes_and_the_plane_of_the_host_carries_out(make_hosts: M
     far = hosts.h1.services()["far"]
     assert (far["observed"], far["reason_code"]) == (None, "host_silent")
     assert "no plane of host h2 was ever heard of: its services are unobserved" in hosts.h1.ask("/status")["warnings"]
+    assert [one["level"] for one in hosts.h1.ask("/doctor")["findings"] if "host h2" in one["told"]] == ["error"]
 
     second = hosts.h2.up()
     assert re.search(r"✓ web +2 of 2 ready", second.text), second.text
