@@ -47,4 +47,5 @@ def history(
     show_history(call.screen, answered.body, answered.at)
     if answered.body.get("next") is not None:
         more = f"history {service} --cursor {answered.body['next']}"
+        more += "" if since is None else f" --since {given['since']}"
         call.screen.line(f"older ones:  {call.command(more)}")

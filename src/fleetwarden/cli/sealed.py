@@ -24,17 +24,22 @@ __all__ = ["ledger"]
 
 ledger = group("ledger", "verify", "Prove that nothing that was sealed has been changed.")
 
+TELL_EVERY = 20_000  # items: some seconds of work
 KeyOption = Annotated[
     Path | None,
     typer.Option("--key", metavar="FILE", help="The checkpoints' key.  Default: the data folder's."),
 ]
 
 
-def _items(authority: Authority) -> Iterator[dict[str, Any]]:
-    cursor = None
+def _items(call: Call, authority: Authority) -> Iterator[dict[str, Any]]:
+    cursor, count = None, 0
     while True:
         page = authority.ledger_page(cursor)
-        yield from page["items"]
+        for item in page["items"]:
+            yield item
+            count += 1
+            if count % TELL_EVERY == 0:
+                call.progress(f"read {count:,} items of the ledger")
         cursor = page["next"]
         if cursor is None:
             return
@@ -61,7 +66,7 @@ def verify(call: Call, key: KeyOption = None) -> None:
 
     verifier = Verifier(_key(call, key))
     with call.authority() as authority:
-        for item in _items(authority):
+        for item in _items(call, authority):
             verifier.take(item)
     report = verifier.end()
     if call.as_json:
@@ -78,16 +83,19 @@ def export(
 ) -> None:
     from fleetwarden.domain.identifiers import canonical_json
 
-    count = 0
+    count, made = 0, False
     with call.authority() as authority:
         try:
             with file.open("xb") as opened:
-                for item in _items(authority):
+                made = True
+                for item in _items(call, authority):
                     opened.write(canonical_json(item) + b"\n")
                     count += 1
         except FileExistsError as error:
             raise Conflict(f"{file} exists already; it is not overwritten", hint="name another file") from error
         except OSError as error:
+            if made:  # half an export would be taken for a whole one, and be in the way of the next
+                file.unlink(missing_ok=True)
             raise Misconfigured(f"{file} cannot be written: {error.strerror}") from error
         except BaseException:
             file.unlink(missing_ok=True)

@@ -38,6 +38,7 @@ def test_an_override_is_set_survives_the_plane_and_is_cleared(world: World) -> N
     assert "admin cleared override O-1" in history.out
     assert "scale_service" in history.out
     assert world.json("history", "web", "--limit", "1", "--json")["next"]
+    assert " --since 20" in world.run("history", "web", "--limit", "1", "--since", "2h").out
 
     unexplained = world.run("override", "set", "web", "--replicas", "2", "--for", "1h")
     assert (unexplained.code, unexplained.err) == (0, "")
