@@ -203,3 +203,16 @@ def test_a_version_that_ran_before_proves_no_rollout() -> None:
     assert found.done is False
     early = judge(record(Kind.DEPLOY, before=BEFORE, version="1.1"), look(HORIZON, running(0, "1.0", "earlier")))
     assert early.done is None
+
+
+@pytest.mark.req("PRO-6")
+@pytest.mark.parametrize(("alive", "ends"), [(0, (False, "partial")), (1, (True, ""))])
+def test_a_rollout_is_not_done_while_a_replica_that_was_dead_is_not_replaced(
+    alive: int, ends: tuple[bool, str]
+) -> None:
+    were = [{"id": str(slot), "status": "down", "identity": f"old-{slot}", "version": "1"} for slot in (0, 1)]
+    begun = record(Kind.ROLLBACK, before={"existing": alive, "total": 2, "instances": were}, version="1")
+    replaced = ObservedInstance(id="0", status=InstanceStatus.UP, key=KEY, identity="new", version="1")
+    left = ObservedInstance(id="1", status=InstanceStatus.DOWN, key="earlier", identity="old-1", version="1")
+    told = judge(begun, look(HORIZON + 1, replaced, left))
+    assert (told.done, told.code) == ends

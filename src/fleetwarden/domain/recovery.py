@@ -126,7 +126,20 @@ def _rolled_out(record: OutboxRecord, observed: ObservedService) -> tuple[bool |
     before = [str(one.get("version", "")) for one in record.request.evidence.facts.get("instances", ())]
     changed = bool(made) or any(version != wanted for version in before)
     told = f"{len(there)} of {len(slots)} replicas run version {wanted}, {len(made)} were started by this action"
+    if dead := _left_dead(record, slots):
+        return False, bool(made), f"{told}; not replaced: {dead} of those that were dead before"
     return len(there) == len(slots) and changed, bool(made), told
+
+
+def _left_dead(record: OutboxRecord, slots: Sequence[ObservedInstance]) -> int:
+    """How many dead replicas a rollout did not reach, at least: it replaces them whichever version they had."""
+    facts, known = record.request.evidence.facts, _identities_before(record)
+    if known is None or "existing" not in facts:
+        return 0
+    unwell = {one.get("id") for one in facts["instances"] if one.get("status") != InstanceStatus.UP}
+    same = sum(one.id in unwell and one.key != record.key and one.identity in known for one in slots)
+    dead = int(facts.get("total", 0)) - int(facts["existing"])
+    return max(0, same - max(0, len(unwell) - dead))  # one that is unwell and lives is left as it is
 
 
 def _identities_before(record: OutboxRecord) -> frozenset[str] | None:
