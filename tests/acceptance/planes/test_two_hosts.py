@@ -41,7 +41,8 @@ def test_the_leader_proposes_and_the_plane_of_the_host_carries_out(make_hosts: M
     assert hosts.done() == [("start_service", "web", "succeeded"), ("start_service", "far", "succeeded")]
     fences = dict(hosts.rows("SELECT target, fence::json->>'shard' FROM outbox"))
     assert fences == {"web": "h1", "far": "h2"}
-    assert hosts.rows("SELECT service, host FROM placements") == [("web", "h1")]
+    placed = [("far", "h2"), ("web", "h1")]
+    eventually(lambda: hosts.rows("SELECT service, host FROM placements ORDER BY service") == placed, hosts.told)
     leads = [host.ask("/status")["controllers"]["fleet_reconciler"]["leads"] for host in hosts.all]
     assert leads == [True, False]
 
