@@ -31,6 +31,7 @@ def test_the_leader_proposes_and_the_plane_of_the_host_carries_out(make_hosts: M
     far = hosts.h1.services()["far"]
     assert (far["observed"], far["reason_code"]) == (None, "host_silent")
     assert "no plane of host h2 was ever heard of: its services are unobserved" in hosts.h1.ask("/status")["warnings"]
+    assert [one["level"] for one in hosts.h1.ask("/doctor")["findings"] if "host h2" in one["told"]] == ["error"]
 
     second = hosts.h2.up()
     assert re.search(r"✓ web +2 of 2 ready", second.text), second.text
@@ -40,7 +41,8 @@ def test_the_leader_proposes_and_the_plane_of_the_host_carries_out(make_hosts: M
     assert hosts.done() == [("start_service", "web", "succeeded"), ("start_service", "far", "succeeded")]
     fences = dict(hosts.rows("SELECT target, fence::json->>'shard' FROM outbox"))
     assert fences == {"web": "h1", "far": "h2"}
-    assert hosts.rows("SELECT service, host FROM placements") == [("web", "h1")]
+    placed = [("far", "h2"), ("web", "h1")]
+    eventually(lambda: hosts.rows("SELECT service, host FROM placements ORDER BY service") == placed, hosts.told)
     leads = [host.ask("/status")["controllers"]["fleet_reconciler"]["leads"] for host in hosts.all]
     assert leads == [True, False]
 
