@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from fleetwarden.app import views
 from fleetwarden.app.freezing import Freezing
 from fleetwarden.app.identity import Caller, Role, new_secret, read_roles, require, require_somewhere, secret_digest
-from fleetwarden.app.rotation import live_admins, rotate
+from fleetwarden.app.rotation import live_admins, overlapping, rotate
 from fleetwarden.controllers.recovery import Recovery
 from fleetwarden.domain import policy as policies
 from fleetwarden.domain.approvers import read_teams
@@ -129,6 +129,7 @@ class Administration(Freezing):
 
         def run(tx: Tx) -> views.Item:
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
+            _refuse_other_spelling(tx, person or name)
             made = tx.tokens.add(
                 name=name,
                 secret_digest=secret_digest(secret),
@@ -154,20 +155,22 @@ class Administration(Freezing):
         return rotate(self._store, caller, name, overlap_s=overlap_s, for_s=for_s)
 
     def revoke_token(self, caller: Caller, name: str) -> views.Item:
-        """Ends a token at once.  Raises NotFound; Conflict for the last live admin token."""
+        """Ends a token at once, with its earlier secret.  Raises NotFound; Conflict for the last live admin token."""
         require(caller, Role.ADMIN)
 
         def run(tx: Tx) -> views.Item:
-            admins = live_admins(tx.tokens.all(), tx.now())
-            if [one.name for one in admins] == [name]:
+            tokens = tx.tokens.all()
+            names = [name, *overlapping(tokens, name, tx.now())]
+            admins = {one.name for one in live_admins(tokens, tx.now())}
+            if admins and admins <= set(names):
                 raise Conflict(f"{name} is the last admin token", hint="create another admin token first")
-            ended = tx.tokens.revoke(name)
+            ended, *_ = [tx.tokens.revoke(one) for one in names]
             tx.journal.write(
                 topic="token",
                 actor=caller.person,
                 subject=name,
                 severity="warning",
-                summary=f"{caller.person} revoked the token {name}",
+                summary=f"{caller.person} revoked the token {' and '.join(names)}",
             )
             return views.token(ended)
 
@@ -177,3 +180,14 @@ class Administration(Freezing):
         require(caller, Role.ADMIN)
         rows = self._store.read(lambda tx: tx.tokens.all())
         return {"items": [views.token(one) for one in reversed(rows)], "next": None}
+
+
+def _refuse_other_spelling(tx: Tx, person: str) -> None:
+    """Two spellings of one name would be two voters, and one of them could approve what the other asked for."""
+    known = {one.person for one in tx.tokens.all()}
+    alike = sorted(one for one in known if one.casefold().split() == person.casefold().split())
+    if alike and person not in known:
+        raise Conflict(
+            f"{person!r} differs from {alike[0]!r} only in case or spaces, and would count as another person",
+            hint=f"use --person {alike[0]!r} for the same person, or a name that tells them apart",
+        )

@@ -14,7 +14,7 @@ from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339
 from fleetwarden.ports.stores import Store, StoredToken, Tx
 
-__all__ = ["FROM_SETTINGS", "OVERLAP_MAX_S", "live_admins", "rotate"]
+__all__ = ["FROM_SETTINGS", "OVERLAP_MAX_S", "live_admins", "overlapping", "rotate"]
 
 OVERLAP_MAX_S = 30 * 86_400
 OLD = ".old"
@@ -25,6 +25,11 @@ NAME_MAX = 63
 def live_admins(tokens: Sequence[StoredToken], now: Micros) -> list[StoredToken]:
     """Admin tokens that open something now."""
     return [one for one in tokens if _lives(one, now) and Role.ADMIN.value in one.roles]
+
+
+def overlapping(tokens: Sequence[StoredToken], name: str, now: Micros) -> list[str]:
+    """The name under which an earlier secret of this token is still valid, if one is."""
+    return [one.name for one in tokens if one.name == name + OLD and one.expires_at is not None and _lives(one, now)]
 
 
 def _lives(one: StoredToken, now: Micros) -> bool:
@@ -94,7 +99,8 @@ def _span(old: StoredToken) -> Micros | None:
 def _retired(tx: Tx, old: StoredToken, live: Sequence[StoredToken], until: Micros | None) -> Micros | None:
     """End the old secret now, or let it go on under another name; returns until when."""
     if until is None:
-        tx.tokens.revoke(old.name)
+        for name in (old.name, *overlapping(live, old.name, tx.now())):
+            tx.tokens.revoke(name)
         return None
     aside = old.name + OLD
     if any(one.name == aside for one in live):

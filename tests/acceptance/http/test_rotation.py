@@ -112,3 +112,18 @@ def test_a_rotation_is_attributed_and_its_secret_is_nowhere(world: World) -> Non
     assert entries[0].actor == "admin-person"
     assert "rotated the token ana" in entries[0].summary
     assert secret not in str(entries) + str(world.store.read(lambda tx: tx.tokens.all()))
+
+
+@pytest.mark.req("RUN-14")
+@pytest.mark.parametrize(("method", "path"), [("DELETE", "/tokens/ana"), ("POST", "/tokens/ana/rotate")])
+def test_a_token_that_is_ended_at_once_takes_its_earlier_secret_along(world: World, method: str, path: str) -> None:
+    old = world.token("ana", "viewer")
+    new = rotated(world, "ana", overlap_s=3600)["secret"]
+    assert world.client().request(method, path, json={}).is_success
+    assert (opens(world, old), opens(world, new)) == (False, False)
+
+
+@pytest.mark.req("RUN-14")
+def test_its_own_earlier_secret_is_no_second_admin_token(world: World) -> None:
+    rotated(world, "admin", overlap_s=60)
+    assert world.client().delete("/tokens/admin").status_code == 409

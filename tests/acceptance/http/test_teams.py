@@ -179,3 +179,12 @@ def test_expiry_runs_while_the_fleet_is_not_healthy(two: World) -> None:
     two.clock.advance(86_401)
     two.plane.tick("expiry")
     assert two.client().get(f"/approvals/{approval['short_id']}").json()["status"] == "expired"
+
+
+@pytest.mark.req("POL-18")
+@pytest.mark.parametrize("person", ["Ada", "ada "])
+def test_another_spelling_of_a_name_makes_no_second_voter(two: World, person: str) -> None:
+    two.token("ada", "approver", person="ada")
+    refused = two.client().post("/tokens", json={"name": "phone", "roles": ["approver"], "person": person})
+    assert refused.status_code == 409
+    assert "--person 'ada'" in refused.text
