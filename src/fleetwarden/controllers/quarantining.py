@@ -7,13 +7,13 @@ never stops a repair: what runs is restarted in the version that it had.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 from fleetwarden.domain.actions import ActionRequest, Kind
 from fleetwarden.domain.deploy_watch import DeployWatch, Quarantine
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.identifiers import JsonValue, Micros
-from fleetwarden.domain.versions import ROLLOUTS, kept_from_start
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.versions import ROLLOUTS, kept_from_start, ran_by
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["Marks", "marks_of", "quarantine", "refused"]
@@ -60,16 +60,9 @@ def refused(tx: Tx, request: ActionRequest, declared: Service | None) -> str:
     aside = {one.version: one.words for one in tx.quarantines.standing() if one.service == request.target}
     if request.kind in ROLLOUTS:
         return aside.get(str(request.params.get("version", "")), "")
-    return "" if declared is None else kept_from_start(declared, _ran(request.evidence.facts), aside)
+    return "" if declared is None else kept_from_start(declared, ran_by(request.evidence.facts), aside)
 
 
 def _from_nothing(request: ActionRequest) -> bool:
     """Whether it makes the first replicas, which get the version that ran last, as those of a start do."""
     return request.params.get("replicas") != 0 and request.evidence.facts.get("total") == 0
-
-
-def _ran(facts: Mapping[str, JsonValue]) -> Sequence[str]:
-    """What the look that a request rests on said of its versions; see `versions.ran_last`."""
-    told = facts.get("instances")
-    slots = [str(one.get("version", "")) for one in told if isinstance(one, Mapping)] if isinstance(told, list) else []
-    return [one for one in slots if one] or [str(facts.get("version", ""))]

@@ -14,7 +14,7 @@ import msgspec
 
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
-from fleetwarden.domain.identifiers import digest
+from fleetwarden.domain.identifiers import JsonValue, digest
 
 __all__ = [
     "NOT_UP",
@@ -28,6 +28,7 @@ __all__ = [
     "listed",
     "not_up",
     "older_definition",
+    "ran_by",
     "ran_last",
     "runnable",
     "running",
@@ -82,19 +83,23 @@ def definition(service: Service, version: str) -> str:
 
 
 def irreversible(request: ActionRequest, service: Service | None) -> str:
-    """Why this rollout cannot be undone, by what the registry says of its version; "" if nothing says so.
+    """Why this request cannot be undone, by what the registry says of its version; "" if nothing says so.
 
     Asked of the registry and not of the request, which whoever asks has written.
     """
-    if request.kind not in ROLLOUTS or service is None or service.process is None:
+    if service is None or service.process is None:
         return ""
-    versions = service.process.versions
-    wanted = versions.get(str(request.params.get("version", "")))
-    if wanted is not None and wanted.irreversible:
+    marked = {name for name, one in service.process.versions.items() if one.irreversible}
+    if not marked:
+        return ""
+    ran = [one for one in ran_by(request.evidence.facts) if one]
+    if request.kind in ROLLOUTS and str(request.params.get("version", "")) in marked:
         return f"version {request.params['version']} is marked irreversible"
-    declared = versions.get(service.version)
-    if request.kind == Kind.ROLLBACK and declared is not None and declared.irreversible:
-        return f"version {service.version}, which it would leave, is marked irreversible"
+    if request.kind == Kind.ROLLBACK and (left := marked & {service.version, *ran}):
+        return f"version {min(left)}, which it would leave, is marked irreversible"
+    starts = request.kind in (Kind.START, Kind.RESTART) or (request.kind == Kind.SCALE and request.direction != "down")
+    if starts and service.version in marked and ran and not any(runnable(service, one) for one in ran):
+        return f"version {ran[0]} is no longer listed, so it starts {service.version}, which is marked irreversible"
     return ""
 
 
@@ -118,6 +123,13 @@ def brought_back(service: Service, ran: Sequence[str]) -> Sequence[str]:
 def ran_last(observed: ObservedService) -> Sequence[str]:
     """For `brought_back`: what was seen of it, whether it is there or was stopped."""
     return [one.version for one in observed.instances if one.version] or [observed.version]
+
+
+def ran_by(facts: Mapping[str, JsonValue]) -> Sequence[str]:
+    """What the look that a request rests on said of its versions; see `ran_last`."""
+    told = facts.get("instances")
+    slots = [str(one.get("version", "")) for one in told if isinstance(one, Mapping)] if isinstance(told, list) else []
+    return [one for one in slots if one] or [str(facts.get("version", ""))]
 
 
 def kept_from_start(service: Service, ran: Sequence[str], aside: Mapping[str, str]) -> str:
