@@ -16,7 +16,7 @@ from fleetwarden.cli.listed import group
 from fleetwarden.cli.options import Duration
 from fleetwarden.cli.times import shown
 from fleetwarden.cli.wording import asked_for, freeze_words
-from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.errors import Misconfigured, StoreUnavailable
 
 __all__ = ["freeze"]
 
@@ -55,9 +55,13 @@ def on(
 ) -> None:
     """Freeze the whole fleet, or one group, kind or service of it: nothing is begun there until it is lifted."""
     scope, value = _scope(group, kind, service)
-    with call.authority(makes=True) as authority:
-        body = authority.freeze(reason=reason, for_s=for_s, scope=scope or "all", value=value)
-        now = authority.now()
+    try:
+        with call.authority(makes=True) as authority:
+            body = authority.freeze(reason=reason, for_s=for_s, scope=scope or "all", value=value)
+            now = authority.now()
+    except StoreUnavailable as error:
+        error.hint = "to freeze without the store, create a file FREEZE in the configuration folder of every plane"
+        raise
     if call.as_json:
         call.show_json(body)
         return

@@ -89,3 +89,11 @@ def test_a_plane_moves_to_postgresql_and_repeats_nothing(world: World, postgresq
     assert world.run("ledger", "verify").code == 0  # what was sealed on the old store, and what is on the new one
     assert world.run("db", "backup", "server.backup").code == 0
     assert world.run("db", "migrate", "--check").code == 0
+
+
+@pytest.mark.req("POL-12")
+def test_a_freeze_that_cannot_reach_the_store_names_the_file_that_needs_none(world: World) -> None:
+    world.write(".env", f"{SETTINGS}FLEET_STORE_URL=postgresql://nobody@127.0.0.1:1/none\n")
+    refused = world.run("freeze", "on")
+    assert refused.code == 1
+    assert "create a file FREEZE" in refused.err
