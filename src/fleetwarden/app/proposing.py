@@ -15,6 +15,7 @@ import msgspec
 from fleetwarden.app import views
 from fleetwarden.app.asking import check_asking, key_of, other_body
 from fleetwarden.app.identity import Caller, Role, require, require_somewhere
+from fleetwarden.controllers.equivalents import EQUIVOCAL, refuse_bypass
 from fleetwarden.controllers.gate import Admission, Answer, Gate
 from fleetwarden.controllers.holding import held_by
 from fleetwarden.controllers.reconciler import request_for
@@ -25,8 +26,9 @@ from fleetwarden.domain import versions
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionDecision, ActionRequest, Kind, Source
 from fleetwarden.domain.convergence import Need
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused, Retryable
-from fleetwarden.domain.fleet import Mode, ObservedService, Service
+from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.port_ranges import check_ports
 from fleetwarden.domain.rollback_target import way_back
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -172,6 +174,13 @@ class Proposing:
                 code="not_declared",
                 hint="declare the version, or roll back to one that ran",
             )
+        if kind == Kind.SCALE and service.desired is DesiredState.STOPPED and params.get("replicas"):
+            raise Refused(
+                f"{service.name} is asked to be stopped: the next pass would stop what is started by scaling it",
+                code="stopped",
+                hint="propose start_service, which takes a count",
+            )
+        check_ports(service, params.get("replicas"), self._configuration.current().fleet)
         seen = self._seen(service)
         need = Need(kind=Kind(kind), params=params, reason=reason, direction=_direction(kind, params, seen))
         request = request_for(
@@ -180,6 +189,9 @@ class Proposing:
         request = msgspec.structs.replace(request, holds=True, break_glass=break_glass)
         if (why := self._refusal(request, service)) is not None:
             raise Refused(f"nothing was proposed: {why}", code="not_served")
+        if kind in EQUIVOCAL:
+            files, freeze_file = self._configuration.current(), self._configuration.freeze_file()
+            self._store.read(lambda tx: refuse_bypass(tx, files, freeze_file, request, service, seen))
         return request
 
     def _admitted(self, admission: Admission) -> dict[str, JsonValue]:

@@ -16,6 +16,7 @@ from fleetwarden.domain.desired import ForeignChange, ForeignState, Override
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, rfc3339
+from fleetwarden.domain.port_ranges import check_ports
 from fleetwarden.domain.service_entry import PROCESS_REPLICAS_MAX, REPLICAS_MAX
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.desired import OverrideDraft
@@ -90,6 +91,7 @@ class Wishes:
         self._require(caller, name)
         service = self._service(name)
         wanted = _checked(service, replicas, state, for_s, reason)
+        check_ports(service, replicas, self._configuration.current().fleet)
 
         def run(tx: Tx) -> views.Item:
             tx.lock_admission(exclusive=True)

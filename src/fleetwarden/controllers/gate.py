@@ -422,12 +422,19 @@ def _claimed(tx: Tx, approval: ActionApproval) -> bool:
 
 def _replaces(request: ActionRequest, pending: ActionApproval) -> bool:
     """Whether another request takes a pending one's place: a person's own always, a controller's only if the pending
-    one became invalid (declared differently) or the direction turned."""
+    one became invalid (declared differently) or, unless it is a person's, the direction turned.
+
+    The same action is another request where it breaks the glass, or is a person's beside a controller's that nobody
+    answered yet: that one is void once the fleet does not need it.
+    """
+    old, people = pending.request, (Source.OPERATOR, Source.API)
     if pending.digest == request.digest():
-        return False
-    if request.source in (Source.OPERATOR, Source.API):
+        takes_over = request.holds and old.source == Source.RECONCILER and not pending.votes
+        return takes_over or (request.break_glass and not old.break_glass)
+    if request.source in people:
         return True
-    old = pending.request
+    if old.source in people:
+        return old.identity != request.identity
     return old.identity != request.identity or old.direction != request.direction or old.kind == Kind.SCALE
 
 

@@ -330,7 +330,7 @@ class Reconciler:
         return list(first.values())
 
     def _beside(self, need: Need, service: Service, observed: ObservedService) -> list[ActionRequest]:
-        """A second request for what is down in another version than the declared one; see `convergence.beside`."""
+        """A second request for where the first one may not be met; see `convergence.beside`."""
         other = beside(need, service, observed)
         if other is None:
             return []

@@ -11,7 +11,7 @@ from typing import TypedDict
 from fleetwarden.domain.deploy_watch import DeployWatch
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["KnownVersions", "known_versions"]
+__all__ = ["HISTORY_MAX", "KnownVersions", "known_versions"]
 
 VERDICTS_MAX = 200
 HISTORY_MAX = 200

@@ -78,7 +78,7 @@ def converge(service: Service, observed: ObservedService | None) -> Need | Rest:
     if observed.presence is not Presence.STARTED:
         return _towards_started(service, observed)
     bad = [one for one in observed.instances if one.status is InstanceStatus.DOWN]
-    if observed.status is ServiceStatus.DOWN:
+    if observed.status is ServiceStatus.DOWN and not (bad and service.replicas == 0):
         return _repair(service, observed, bad)
     if observed.total != service.replicas:
         return _count(service, observed, bad)
@@ -204,8 +204,12 @@ def beside(need: Need, service: Service, observed: ObservedService) -> Need | No
     """What is needed just as well, where the first need may not be met.
 
     What is down is restarted first, in the version that it had.  Where policy no longer allows that, the version may be
-    what ails it, and the declared one is deployed.
+    what ails it, and the declared one is deployed.  A count that waits for a person, or is denied, holds up no repair.
     """
+    if need.kind is Kind.SCALE:
+        bad = [one for one in observed.instances if one.status is InstanceStatus.DOWN]
+        repair = _repair(service, observed, bad) if bad and service.replicas else None
+        return repair if isinstance(repair, Need) else None
     differs = versions.differing(service, observed) if need.kind is Kind.RESTART else None
     return None if differs is None or service.rolled_back or service.quarantined else _rollout(service, differs)
 
