@@ -19,6 +19,11 @@ SECRET = "s3cr3t-Value_42"
     [
         "connecting to postgresql://app:s3cr3t-Value_42@db:5432/app",
         "amqp://:s3cr3t-Value_42@queue",
+        r'{"body": "{\"password\": \"s3cr3t-Value_42\"}"}',
+        r'{"password": "a\"s3cr3t-Value_42"}',
+        'password="s3cr3t-Value_42 and the line is cut',
+        "{'password': b's3cr3t-Value_42'}",
+        '{"password"=>"s3cr3t-Value_42"}',
         "GET https://s3cr3t-Value_42@example.org/feed",
         "Authorization: Bearer s3cr3t-Value_42",
         "> authorization: Basic s3cr3t-Value_42==",

@@ -23,6 +23,12 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
     # scheme://user:password@host, scheme://token@host
     (("://",), re.compile(r"(?i)\b([a-z][a-z0-9+.-]{0,30}://)([^\s/@:]{0,256}):[^\s/]{1,1024}@"), rf"\1\2:{MASK}@"),
     (("://",), re.compile(r"(?i)\b([a-z][a-z0-9+.-]{0,30}://)[^\s/@:]{8,512}@"), rf"\1{MASK}@"),
+    # quoted values in JSON within JSON, after =>, as bytes, with an escaped quote in them, or cut off
+    (
+        _NAMES,
+        re.compile(rf"(?i)\b({_NAMED}(?:\\?[\"'])?\s{{0,8}}(?:=>|[:=])\s{{0,8}}[b\\]?([\"']))(?:\\.|(?!\2).)++"),
+        rf"\1{MASK}",
+    ),
     # headers, up to the end of a quoted value or of the line
     (
         ("authorization",),
