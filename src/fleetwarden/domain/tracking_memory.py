@@ -38,14 +38,16 @@ def merge_old(starts: list[Micros], times: list[Micros], now: Micros, join: Call
     """
     if len(times) < GRAIN or len(times) % MERGE_EVERY:  # a list that grows comes by here
         return
-    place = 0
-    while place + 2 < len(times):
-        if (times[place + 1] - starts[place]) * GRAIN > now - times[place + 1]:
-            place += 1
-            continue
-        starts[place + 1] = starts[place]
-        join(place)
-        del starts[place], times[place]
+    ends = np.fromiter(times, np.int64, len(times))[1:-1]
+    due = (ends - np.fromiter(starts, np.int64, len(ends))) * GRAIN <= now - ends
+    merged = 0
+    for before in due.nonzero()[0].tolist():
+        place = before - merged
+        if (times[place + 1] - starts[place]) * GRAIN <= now - times[place + 1]:  # the last merge may have widened it
+            starts[place + 1] = starts[place]
+            join(place)
+            del starts[place], times[place]
+            merged += 1
 
 
 class Memory:

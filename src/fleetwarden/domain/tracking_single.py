@@ -60,6 +60,46 @@ class Glance:
 _Recommended: TypeAlias = tuple[int, int, bool, bool, bool, bool, bool, bool, bool]
 
 
+class _Peak:
+    """The highest value of a window.  It is searched for only when the entry that had it has left the window."""
+
+    __slots__ = ("_at", "_times", "_value", "_values", "_window_us")
+
+    def __init__(self, times: list[Micros], window_us: Micros) -> None:
+        """`times`: of the entries, ascending; the caller keeps them."""
+        self._times, self._window_us = times, window_us
+        self._values: list[int] = []
+        self._value, self._at = -BIG, 0
+
+    def at_least(self, value: int, now: Micros) -> int:
+        """The highest of this value and those in the window."""
+        since = now - self._window_us
+        if self._at <= since:
+            if not self._window_us or not (known := self._values[bisect_right(self._times, since) :]):
+                self._value = -BIG
+                return value
+            known.reverse()  # of equal values the newest lasts longest
+            self._value = max(known)
+            self._at = self._times[-1 - known.index(self._value)]
+        return max(value, self._value)
+
+    def append(self, at: Micros, value: int) -> None:
+        self._values.append(value)
+        if value >= self._value:
+            self._value, self._at = value, at
+
+    def join(self, place: int) -> None:
+        """Merge an entry into its next, whose later date can bring its value back into the window."""
+        value = self._values.pop(place)
+        if value > self._values[place]:
+            self._values[place] = value
+            if value > self._value:
+                self._value, self._at = value, self._times[place + 1]
+
+    def drop_oldest(self) -> None:
+        del self._values[0]
+
+
 class Single:
     """One service, and what is remembered of it.  `streak` and `count` as in `Memory`."""
 
@@ -69,7 +109,6 @@ class Single:
         "_behaved",
         "_block",
         "_down_samples",
-        "_down_window_us",
         "_fresh",
         "_high",
         "_highs",
@@ -87,7 +126,6 @@ class Single:
         "_targets",
         "_times",
         "_up_samples",
-        "_up_window_us",
         "_upper",
         "_warmup_us",
         "count",
@@ -108,7 +146,6 @@ class Single:
         self._up_samples, self._down_samples = int(table.up_samples[0]), int(table.down_samples[0])
         self._warmup_us = int(table.warmup_us[0])
         self._longest_us = int(table.window_us[0])
-        self._up_window_us, self._down_window_us = int(table.up_window_us[0]), int(table.down_window_us[0])
         self._affordable = None if block.cost is None else block.cost.affordable
         self._scheduled = bool(table.scheduled)
         self.streak = self.count = 0
@@ -117,8 +154,8 @@ class Single:
         self._sighted_at: Micros = 0
         self._starts: list[Micros] = []
         self._times: list[Micros] = []
-        self._highs: list[int] = []
-        self._lows: list[int] = []
+        self._highs = _Peak(self._times, int(table.down_window_us[0]))
+        self._lows = _Peak(self._times, int(table.up_window_us[0]))  # negated, so that the lowest is the peak
 
     def begin_window(self, now: Micros, count: int) -> None:
         """A stabilization window of which nothing is known begins with the count that is there."""
@@ -247,13 +284,13 @@ class Single:
 
     def _windowed(self, seen: Glance, found: _Recommended, now: Micros) -> int:
         """What is asked for, held by the window's recommendations; this tick's is kept."""
-        replicas, wanted, _, news, _, missing, *_ = found
+        replicas, wanted, _, news, _, missing, _, _, _ = found
         times, current = self._times, seen.current
-        low = high = wanted
-        if self._up_window_us and (known := self._lows[bisect_right(times, now - self._up_window_us) :]):
-            low = min(low, min(known))  # noqa: PLW3301 -- unpacking would copy
-        if self._down_window_us and (known := self._highs[bisect_right(times, now - self._down_window_us) :]):
-            high = max(high, max(known))  # noqa: PLW3301
+        held = current
+        if wanted > current:
+            held = max(current, -self._lows.at_least(-wanted, now))
+        elif wanted < current:
+            held = min(current, self._highs.at_least(wanted, now))
         evaluated = seen.reason is None
         usable, blind = news and evaluated, seen.status is not Words.UNOBSERVED and (missing or not evaluated)
         most, least = (replicas, replicas) if usable else (NOTHING_HIGH, NOTHING_LOW)
@@ -264,20 +301,20 @@ class Single:
         self._append(now, most, least)
         merge_old(self._starts, times, now, self._join)
         while times and now - times[0] >= self._longest_us:
-            del self._starts[0], times[0], self._highs[0], self._lows[0]
-        return min(max(current, low), max(low, high))
+            del self._starts[0], times[0]
+            self._highs.drop_oldest()
+            self._lows.drop_oldest()
+        return held
 
     def _append(self, at: Micros, high: int, low: int) -> None:
         self._starts.append(at)
         self._times.append(at)
-        self._highs.append(high)
-        self._lows.append(low)
+        self._highs.append(at, high)
+        self._lows.append(at, -low)
 
     def _join(self, place: int) -> None:
-        highs, lows = self._highs, self._lows
-        highs[place + 1] = max(highs[place], highs[place + 1])
-        lows[place + 1] = min(lows[place], lows[place + 1])
-        del highs[place], lows[place]
+        self._highs.join(place)
+        self._lows.join(place)
 
     def _standing(self, seen: Glance, found: _Recommended, direction: int) -> Reason | None:
         """Why nothing is counted: known before the equation, or no evidence for this direction."""

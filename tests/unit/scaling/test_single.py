@@ -157,3 +157,20 @@ def test_rounding_up_is_that_of_the_columns(quotient: float) -> None:
     for share in (1 + 9e-11, 1 + 2.9e-10, 1 - 9e-10, 1 + 1.1e-9):
         near = quotient * share
         assert _ceil(near) == int(ceil_exact(np.array([near]))[0])
+
+
+@pytest.mark.req("ASC-14", "ASC-15")
+@pytest.mark.parametrize(("up_s", "down_s"), [(100, 150), (150, 100)])
+def test_the_extremes_of_two_windows_are_those_of_the_columns_while_entries_merge(up_s: int, down_s: int) -> None:
+    rules = {"scaleUp": {"stabilizationWindowSeconds": up_s}, "scaleDown": {"stabilizationWindowSeconds": down_s}}
+    one = block({"max": 9000, "signal": "q", "target": 1, "behavior": rules})
+    table, chance = compile_blocks([("web", one)]), Random(up_s)
+    memory, single, glance, seen = new_memory(table), Single(one), Glance(1), Seen.blank(table)
+    seen.status[0] = glance.status = Words.UP
+    now = 0
+    for number in range(600):
+        now += chance.choice([100_000, 300_000, 1_500_000])
+        value, current = 1000.0 + abs(number - 300) * 5 + chance.randint(0, 9), chance.choice([1, 9000])
+        seen.current[0] = seen.ready[0] = seen.existing[0] = glance.current = glance.ready = glance.existing = current
+        seen.value[0], glance.values, seen.fault[0], glance.faults = value, [value], 0, [0]
+        assert single.tick(glance, now)[0] == evaluate(table, seen, memory, now).desired[0], number
