@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
-from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.convergence import scalable
+from fleetwarden.domain.fleet import DesiredState, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.sample_use import Use, use_of
 from fleetwarden.domain.signal_rules import check
@@ -80,7 +81,7 @@ def see(
         held = (Reason.SKIP_INVALID, "it is not declared any more") if service is None else _standing(service, rollouts)
         if held is not None:
             columns.reason[row], standing[row] = held
-        _observe(columns, row, observed.get(name), now, warmup=bool(table.warmup_us[row]))
+        _observe(columns, row, service, observed.get(name), now, warmup=bool(table.warmup_us[row]))
         _fewer(table, memory, row, observed.get(name), now)
     readings: list[Reading] = []
     thin: dict[int, str] = {}
@@ -171,13 +172,15 @@ def _standing(service: Service, rollouts: Mapping[str, str]) -> tuple[Reason, st
     return None
 
 
-def _observe(columns: Seen, row: int, seen: ObservedService | None, now: Micros, *, warmup: bool) -> None:
+def _observe(
+    columns: Seen, row: int, service: Service | None, seen: ObservedService | None, now: Micros, *, warmup: bool
+) -> None:
     if seen is None:
         return
     columns.current[row] = seen.total
     columns.ready[row] = seen.ready
     columns.existing[row] = seen.existing
-    empty = seen.total == 0 and seen.presence is Presence.STARTED
+    empty = seen.total == 0 and service is not None and scalable(service, seen)
     columns.status[row] = Words.UP if empty else _STATUS[seen.status]  # 0 of 0 is scaled to zero, not down
     if warmup:
         born = [one.started_at for one in seen.instances if one.started_at is not None]

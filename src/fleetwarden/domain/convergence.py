@@ -27,7 +27,7 @@ from fleetwarden.domain.fleet import (
 from fleetwarden.domain.identifiers import JsonValue, digest
 from fleetwarden.domain.intent_requests import stands_for_intent
 
-__all__ = ["Need", "Rest", "beside", "converge", "facts", "identity", "still_needed", "undecidable"]
+__all__ = ["Need", "Rest", "beside", "converge", "facts", "identity", "scalable", "still_needed", "undecidable"]
 
 
 DETAIL_MAX = 300  # characters of an observer's own words: evidence is bounded, whatever was seen
@@ -264,6 +264,13 @@ def still_needed(request: ActionRequest, service: Service, observed: ObservedSer
     return None
 
 
+def scalable(service: Service, observed: ObservedService) -> bool:
+    """Whether load can change its count: it was started, or no start will come because its count is zero."""
+    if observed.presence is Presence.STARTED:
+        return True
+    return service.replicas == 0 and observed.presence in (Presence.NEVER_STARTED, Presence.STOPPED_BY_US)
+
+
 def _scale_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
     """What follows load is needed while its service still follows load, and the way to its count is the same."""
     if service.scaling is None or service.scaling.controller_mode != "native":
@@ -272,7 +279,7 @@ def _scale_still_needed(request: ActionRequest, service: Service, observed: Obse
         return f"the scaling of {service.name} is paused by now"
     if service.count_wish is not None:
         return f"the count of {service.name} is held by {service.count_wish.words}"
-    if service.desired is DesiredState.STOPPED or observed.presence is not Presence.STARTED:
+    if service.desired is DesiredState.STOPPED or not scalable(service, observed):
         return f"{service.name} is not running by now"
     wanted = int(request.params.get("replicas", -1))
     if observed.total == wanted:
