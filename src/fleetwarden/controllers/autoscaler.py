@@ -123,7 +123,7 @@ class Autoscaler:
         look = self._sightings.look(list(services.values()))
         seen = {name: one for name, one in look.seen.items() if not trouble(envelopes.of(services[name].substrate))}
         self._consume(look.at)
-        answers = self._signals(look.at)
+        answers, answered = self._signals(look.at)
         sight = see(
             self._table,
             self._pairs,
@@ -135,6 +135,8 @@ class Autoscaler:
             self._memory,
             look.at,
         )
+        if not answered:
+            sight.hold_all()
         self._begin_windows(sight, look.at)
         verdicts = evaluate(self._table, sight.columns, self._memory, look.at)
         self.shadowing.note(self._table, services, sight.columns, verdicts, look.at, fence)
@@ -201,19 +203,19 @@ class Autoscaler:
         for row, at in rows.items():
             self._memory.changed_at[row] = max(at, int(self._memory.changed_at[row]))
 
-    def _signals(self, now: Micros) -> Mapping[Pair, Reading]:
-        """One batch for the whole table.  A provider that fails leaves every pair without a sample, and says why."""
+    def _signals(self, now: Micros) -> tuple[Mapping[Pair, Reading], bool]:
+        """One batch for the whole table, and whether the provider answered.  If not, every pair says why."""
         try:
             answers = self.provider.signal_values(self._pairs, now)
         except FleetError as error:
             self._supervision.signals(now, str(error), error_class=type(error).__name__)
-            return self._unanswered(str(error))
+            return self._unanswered(str(error)), False
         except Exception as error:  # a provider may be anybody's code, and must not end the tick
             log.exception("signal provider failed", provider=self.provider.name)
             self._supervision.signals(now, f"{type(error).__name__}: {error}", error_class=type(error).__name__)
-            return self._unanswered(f"{type(error).__name__}: {error}"[:300])
+            return self._unanswered(f"{type(error).__name__}: {error}"[:300]), False
         self._supervision.signals(now, "")
-        return answers
+        return answers, True
 
     def _unanswered(self, why: str) -> Mapping[Pair, Reading]:
         return {

@@ -51,6 +51,11 @@ class Sight:
         self.standing = standing
         self.used = used
 
+    def hold_all(self) -> None:
+        """The provider failed as a whole: autoscaling is not ready, and not even a bound moves a count."""
+        columns = self.columns
+        columns.reason[(columns.reason == _OPEN) & (columns.status >= Words.DEGRADED)] = Reason.SKIP_METRICS
+
     def of(self, table: BlockTable, row: int) -> list[Reading]:
         """The readings of one row's signals."""
         return list(self.readings[table.pairs_of(row)])

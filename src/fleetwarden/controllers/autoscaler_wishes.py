@@ -167,7 +167,7 @@ class Movers:
             desired=mover.desired,
             observed=mover.current,
             signal=SignalSummaryRef(
-                digest=summary_digest, window_start=min(times), window_end=max(times), signals=len(times)
+                digest=summary_digest, window_start=min(times), window_end=max(times), signals=len(summary)
             ),
             request=request,
             cooldown_s=block.cooldown_s(up=up),
@@ -224,4 +224,6 @@ def _reason(mover: Mover) -> str:
         for one, target in zip(mover.readings, mover.targets, strict=True)
         if isinstance(one, Sample)
     ]
-    return f"{mover.current} → {mover.desired} replicas: {', '.join(told)}"
+    bound = "below its minimum or a scheduled floor" if mover.desired > mover.current else "above its maximum"
+    why = ", ".join(told) or f"the count is {bound}; no sample is usable"
+    return f"{mover.current} → {mover.desired} replicas: {why}"

@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-import numpy as np
-
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.scaling_block import ScalingBlock
 from fleetwarden.domain.signals import Aggregation
@@ -84,7 +82,7 @@ def with_rates(
     if block.behavior is None or reason not in (Reason.SCALE_UP, Reason.SCALE_DOWN):
         return desired, reason
     allowed = limited(block.behavior, current, desired, changes)
-    allowed = int(np.clip(allowed, min(current, block.min), max(current, block.max)))
+    allowed = min(max(allowed, min(desired, block.min)), block.max)  # no rate holds a count outside its bounds
     return allowed, reason if allowed != current else Reason.RATE_LIMIT
 
 

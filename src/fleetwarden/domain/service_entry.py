@@ -148,6 +148,8 @@ def build_service(
     if findings.problems or replicas is None:
         return None, ()
     scaling, scaling_error, warnings = _scaling(keys.get("scaling"), held, most)
+    if scaling is not None and "replicas" not in keys:
+        replicas = min(max(replicas, scaling.min), scaling.max)
     service = Service(
         name=entry.name,
         group=group,

@@ -15,6 +15,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 import numpy as np
+from numpy.typing import NDArray
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.tracking_columns import (
@@ -199,6 +200,7 @@ def _decide(table: BlockTable, seen: Seen, memory: Memory, found: _Recommended, 
         goes_on = keeps & ~(counting & (grows | (direction == 0)))
         memory.fresh = measured & goes_on[table.pair_row]
 
+    _into_bounds(table, seen, np.flatnonzero(outside), low, reason, bounded)
     desired = current.copy()
     _go(table, np.flatnonzero(reason == Reason.SCALE_UP), bounded, desired, up=True)
     _go(table, np.flatnonzero(reason == Reason.SCALE_DOWN), bounded, desired, up=False)
@@ -213,6 +215,24 @@ def _decide(table: BlockTable, seen: Seen, memory: Memory, found: _Recommended, 
     )
     _afford(table, current, verdicts)
     return verdicts
+
+
+def _into_bounds(
+    table: BlockTable, seen: Seen, rows: Ints, low: Ints, reason: NDArray[np.uint8], bounded: Ints
+) -> None:
+    """Move those of these rows, all outside their bounds, that need no sample for it.
+
+    A floor holds without a sample: a service at zero may have nothing to measure.  With `behavior` the maximum does
+    too, and the count goes to the bound before load is heard, as in HPA.
+    """
+    current, behaved, said = seen.current[rows], table.with_behavior[rows], reason[rows]
+    below = current < low[rows]
+    placed = np.minimum(seen.ready[rows], seen.existing[rows]) >= current
+    blind = (seen.reason[rows] == OPEN) & ((said == Reason.SKIP_METRICS) | (said == Reason.BLOCKED_DOWN))
+    moves = blind & np.where(below, placed, behaved)
+    reason[rows[moves]] = np.where(below[moves], Reason.SCALE_UP, Reason.SCALE_DOWN)
+    first = behaved & (current > 0) & (~below | (current < table.low[rows]))
+    bounded[rows] = np.where(moves | first, np.where(below, low[rows], table.high[rows]), bounded[rows])
 
 
 def _standing(seen: Seen, found: _Recommended) -> np.ndarray[tuple[int, ...], np.dtype[np.uint8]]:

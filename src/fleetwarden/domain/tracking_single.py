@@ -185,7 +185,8 @@ class Single:
                     self._fresh = measured or self._fresh
                 else:
                     self._begin_anew()
-                return current, replicas if usable else current, standing
+                desired, standing = self._into_bounds(seen, low, standing)
+                return desired, replicas if usable else current, standing
         if direction == 0:
             if asked < replicas and asked == current < self._high:
                 self._fresh = measured or self._fresh
@@ -193,6 +194,8 @@ class Single:
             self._begin_anew()
             return current, replicas, self._still(current, held, found, low)
         outside = current < low or current > self._high
+        if self._behaved and current and not self._low <= current <= self._high:
+            bounded = low if current < low else self._high
         self._grow(direction, grows=direction > 0 or outside, measured=measured)
         needed = 1 if outside else self._up_samples if direction > 0 else self._down_samples
         if self.count < needed:
@@ -203,6 +206,17 @@ class Single:
             return current, replicas, Reason.NOT_PLACED
         desired = self._up(current, bounded)
         return desired, replicas, Reason.SCALE_UP if desired != current else Reason.SKIP_COST
+
+    def _into_bounds(self, seen: Glance, low: int, standing: Reason) -> tuple[int, Reason]:
+        """What the bounds ask for where samples are missing; else the count and the reason as they are."""
+        current = seen.current
+        if seen.reason is None and standing in (Reason.SKIP_METRICS, Reason.BLOCKED_DOWN):
+            if current < low and min(seen.ready, seen.existing) >= current:
+                desired = self._up(current, low)
+                return desired, Reason.SCALE_UP if desired != current else Reason.SKIP_COST
+            if current > self._high and self._behaved:
+                return self._high, Reason.SCALE_DOWN
+        return current, standing
 
     def _still(self, current: int, held: int, found: _Recommended, low: int) -> Reason:
         """Why nothing is asked for where the count is as it should be."""

@@ -18,3 +18,25 @@ def test_a_service_that_is_declared_with_no_replicas_is_woken_by_load(bench: Ben
     scaling.load(30, "idle")
     scaling.round()
     assert (scaling.count("idle"), scaling.states()) == (3, ["executed"])
+
+
+ALWAYS = [{"window": "00:00-13:00", "min": 4}, {"window": "12:00-01:00", "min": 4}]
+
+
+@pytest.mark.req("ASC-13", "ASC-16", "ASC-7")
+@pytest.mark.parametrize("floor", [{"min": 4}, {"schedules": ALWAYS}])
+def test_a_floor_holds_without_a_sample_unless_the_provider_fails(bench: Bench, floor: dict[str, object]) -> None:
+    scaling = Scaling(bench, scaled("web", **floor))
+    scaling.signals.fail("it is down")
+    scaling.round()
+    assert (scaling.code(), scaling.states()) == ("skip_metrics", [])
+    scaling.signals.fail("")
+    scaling.round()
+    assert (scaling.count(), scaling.intents()[0].intent.signal.signals) == (4, 0)
+
+
+@pytest.mark.req("SGP-1")
+def test_without_behavior_a_count_above_the_maximum_waits_for_a_sample(bench: Bench) -> None:
+    scaling = Scaling(bench, scaled(max=1))
+    scaling.round()
+    assert (scaling.code(), scaling.count()) == ("skip_metrics", 2)

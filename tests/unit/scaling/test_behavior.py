@@ -115,3 +115,11 @@ def test_without_a_say_the_window_downwards_is_300_seconds() -> None:
     found = recommend(block, current=5, signals={"load": 3}, aggregation={}, history=[(299, 5)])
     assert (found.desired, found.reason) == (5, "window")
     assert recommend(block, current=5, signals={"load": 3}, aggregation={}, history=[(300, 5)]).desired == 3
+
+
+@pytest.mark.req("ASC-15", "ASC-16")
+@pytest.mark.parametrize("load", [0, 7, 500, float("nan")])
+@pytest.mark.parametrize("rate", [{}, rules(select="Disabled"), rules(("Pods", 1, 600))])
+def test_a_count_outside_its_bounds_goes_to_the_bound_whatever_load_and_rates_say(load: float, rate: Any) -> None:
+    assert ask(20, load, 4, 9, down=rate).desired == 9
+    assert ask(1, load, 4, 9, up=rate).desired == 4
