@@ -6,7 +6,8 @@ HPA would not accept is not accepted here, so that no field of it is ever silent
 
 from __future__ import annotations
 
-from fleetwarden.domain.located import Node
+from fleetwarden.domain.hpa_metrics import quantity
+from fleetwarden.domain.located import Findings, Node
 from fleetwarden.domain.located_values import problem_of_number, problem_of_whole, quoted
 from fleetwarden.domain.scaling_block import HPA_BEHAVIOR, Behavior, PolicyType, RatePolicy, Rules, Select
 from fleetwarden.domain.scaling_parts import PartProblem, read_mapping
@@ -15,6 +16,7 @@ __all__ = ["read_behavior"]
 
 _RULES = ("policies", "selectPolicy", "stabilizationWindowSeconds", "tolerance")
 POLICIES_MAX = 16
+TOLERANCE_MAX = 1000
 
 
 def read_behavior(node: Node) -> Behavior:
@@ -41,12 +43,18 @@ def _rules(node: Node, field: str, default: Rules) -> Rules:
             raise PartProblem(one, f"{field}.stabilizationWindowSeconds", problem)
         window = int(one.value)
     if "tolerance" in keys:
-        one = keys["tolerance"]
-        if problem := problem_of_number(one, 0, 1):
-            raise PartProblem(one, f"{field}.tolerance", problem)
-        tolerance = float(one.value)
+        tolerance = _tolerance(keys["tolerance"], f"{field}.tolerance")
     policies = _policies(keys["policies"], f"{field}.policies") if "policies" in keys else default.policies
     return Rules(policies=policies, select=select, window_s=window, tolerance=tolerance)
+
+
+def _tolerance(node: Node, field: str) -> float:
+    """A number, or a quantity as Kubernetes prints it: 0.05 comes back from a cluster as 50m."""
+    if isinstance(node.value, str) and (value := quantity(Findings(), field, node)) is not None:
+        node = Node(float(value), node.file, node.line, text=node.text)
+    if problem := problem_of_number(node, 0, TOLERANCE_MAX):
+        raise PartProblem(node, field, problem)
+    return float(node.value)
 
 
 def _policies(node: Node, field: str) -> tuple[RatePolicy, ...]:

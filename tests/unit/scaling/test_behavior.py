@@ -123,3 +123,10 @@ def test_without_a_say_the_window_downwards_is_300_seconds() -> None:
 def test_a_count_outside_its_bounds_goes_to_the_bound_whatever_load_and_rates_say(load: float, rate: Any) -> None:
     assert ask(20, load, 4, 9, down=rate).desired == 9
     assert ask(1, load, 4, 9, up=rate).desired == 4
+
+
+@pytest.mark.req("ASC-15")
+@pytest.mark.parametrize(("tolerance", "edge"), [("50m", 105), ("0.05", 105), (1.5, 250), ("2", 300)])
+def test_a_tolerance_is_a_quantity_and_may_be_above_one(tolerance: object, edge: int) -> None:
+    assert ask(100, edge, up={"tolerance": tolerance}).reason == "deadband"
+    assert ask(100, edge + 1, up={"tolerance": tolerance}).reason == "scale_up"
