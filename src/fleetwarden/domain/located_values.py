@@ -70,8 +70,13 @@ def number(findings: Findings, field: str, node: Node, low: float, high: float) 
     return float(node.value)
 
 
-def text(findings: Findings, field: str, node: Node, *, longest: int = 4096, show: bool = True) -> str | None:
-    """Text of 1 to `longest` characters without control characters.  `show` false keeps a secret out of the message."""
+def text(
+    findings: Findings, field: str, node: Node, *, longest: int = 4096, show: bool = True, lines: bool = False
+) -> str | None:
+    """Text of 1 to `longest` characters without control characters.
+
+    `show` false keeps a secret out of the message; `lines` allows line breaks and tabs.
+    """
     value = node.value
     if not isinstance(value, str):
         plain = type(value) in (int, float, bool)
@@ -83,7 +88,7 @@ def text(findings: Findings, field: str, node: Node, *, longest: int = 4096, sho
         findings.problem(node, f"{field}: empty text")
     elif len(value) > longest:
         findings.problem(node, f"{field}: {len(value):,} characters, the limit is {longest:,}")
-    elif not CONTROL.isdisjoint(value):
+    elif not (CONTROL - {"\n", "\t"} if lines else CONTROL).isdisjoint(value):
         findings.problem(node, f"{field}: control characters (a line break?) cannot stand here")
     else:
         return value

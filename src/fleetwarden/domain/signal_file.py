@@ -307,7 +307,7 @@ def _asking(
         return source, "", "", ""
     if not source:
         own.problem(node, f"{about}: no source: declare one under sources:, or write source: {PUSHED}")
-    query = text(own, f"{about}.query", keys["query"], longest=QUERY_BYTES_MAX) if "query" in keys else None
+    query = text(own, f"{about}.query", keys["query"], longest=QUERY_BYTES_MAX, lines=True) if "query" in keys else None
     if "query" not in keys:
         own.problem(node, f"{about}: query is missing")
     if query is not None and len(query.encode()) > QUERY_BYTES_MAX:

@@ -20,7 +20,8 @@ from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.identity import local_admin
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.signal_file import SourceSpec
+from fleetwarden.domain.located import located
+from fleetwarden.domain.signal_file import SourceSpec, read_signals_file
 from fleetwarden.domain.signal_rules import check
 from fleetwarden.domain.signals import (
     Aggregation,
@@ -220,3 +221,12 @@ def _end(plane: Plane) -> None:
     plane.stop()
     for pid in pids:
         os.kill(pid, signal.SIGKILL)
+
+
+@pytest.mark.req("SGP-8")
+def test_a_query_may_have_several_lines_and_comments(server: str, exporter: Exporter) -> None:
+    exporter.values = {("jobs", "shop"): 12}
+    jobs = {"kind": "queue", "aggregation": "fleet_total", "unit": "items", "by": "service", "age_of": "jobs"}
+    jobs["query"] = "sum by (service) (\n  jobs  # waiting\n)  # of all queues"
+    document = read_signals_file(located({"signals": {"jobs": jobs}}, "signals.yml"), default_url=server)
+    eventually(lambda: values(server, document.definitions["jobs"], "shop") == {"shop": 12})

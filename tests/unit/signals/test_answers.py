@@ -296,3 +296,10 @@ def test_of_many_queries_all_signals_of_a_service_meet_in_some_batch(
             break
     source.close()
     assert len(met) == services
+
+
+@pytest.mark.req("SGP-1", "SGP-4")
+def test_a_negative_series_is_not_hidden_in_a_sum() -> None:
+    with answering([value("a", "120", instance="1"), value("a", "-110", instance="2"), at("a", str(NOW))]) as url:
+        found, _ = ask(url, definition(), "a")
+    assert fault(found["a"]) == SampleFault.NEGATIVE

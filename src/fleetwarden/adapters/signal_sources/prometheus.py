@@ -89,7 +89,8 @@ def expression(definition: Definition, *, counted: bool = False) -> str:
     selector = definition.age_of or definition.query
     by = f" by ({definition.by})" if definition.by else ""
     times = f"min{by} (timestamp({selector}))"
-    parts = [(definition.query, "value"), (times, "at")]
+    end = "\n" if "#" in definition.query else ""  # a comment must not swallow what follows the query
+    parts = [(definition.query + end, "value"), (times, "at")]
     if counted:
         parts.append((f"count{by} ({selector})", "count"))
     return " or ".join(f'label_replace({query}, "{MARK}", "{part}", "", "")' for query, part in parts)
@@ -324,6 +325,8 @@ def _reading(
         return _none(pair, SampleFault.STALE, "nothing says when what it is made of was scraped", source)
     mean = definition.aggregation is Aggregation.PER_REPLICA
     value = sum(found) / len(found) if mean else sum(found)
+    if value >= 0 > min(found):  # a sum that is negative itself is refused as any sample is
+        return _none(pair, SampleFault.NEGATIVE, f"one of its series is {min(found):g}, below 0", source)
     known = versions.get(key, set())
     return Sample(
         service=pair.service,
