@@ -6,7 +6,8 @@ Thin names over the layers.  `recommend` is the very evaluation of a running pla
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from numbers import Integral, Real
 from typing import Final, Protocol
 
 from fleetwarden.app.autoscaling import Autoscaling
@@ -80,6 +81,9 @@ def recommend(
 
     Raises Misconfigured for a block that is not valid, naming field and reason, and for an argument out of range.
     """
+    history, changes = _entries("history", history, 0), _entries("changes", changes, -COUNT_MAX)
+    for what, given in (("scaling block", scaling), ("signals", signals), ("aggregation", aggregation)):
+        _require_mapping(what, given)
     block = read_block(located(dict(scaling), "scaling"), on_kubernetes=True)
     if isinstance(block, ScalingError):
         field = f"{block.field}: " if block.field else ""
@@ -93,23 +97,33 @@ def recommend(
     for name, value in signals.items():
         if not _number(value):
             raise Misconfigured(f"signal {name}: {value!r} is no number")
-    for what, entries in (("history", history), ("changes", changes)):
-        for one in entries:
-            least = 0 if what == "history" else -COUNT_MAX
-            if not (_pair(one) and _number(one[0]) and 0 <= one[0] <= SECONDS_MAX and _count(one[1], least)):
-                raise Misconfigured(f"{what}: {one!r} is no entry", hint="(age in seconds, a count)")
     known = {one.signal for one in block.signals}
     kinds = {name: _aggregation(name, text) for name, text in aggregation.items()}
     return recommendation_for(
         block,
-        current=current,
+        current=int(current),
         signals={name: _float(value) for name, value in signals.items() if name in known},
         aggregation=kinds,
-        now=round(now * 1_000_000),
+        now=round(float(now) * 1_000_000),
         history=history,
         changes=changes,
         streak=streak,
     )
+
+
+def _require_mapping(what: str, given: object) -> None:
+    if not isinstance(given, Mapping):
+        raise Misconfigured(f"{what}: {type(given).__name__} was given, a mapping is needed")
+
+
+def _entries(what: str, given: object, least: int) -> list[tuple[float, int]]:
+    if not isinstance(given, Iterable):
+        raise Misconfigured(f"{what}: {type(given).__name__} was given, a list is needed")
+    entries = list(given)
+    for one in entries:
+        if not (_pair(one) and _number(one[0]) and 0 <= one[0] <= SECONDS_MAX and _count(one[1], least)):
+            raise Misconfigured(f"{what}: {one!r} is no entry", hint="(age in seconds, a count)")
+    return [(float(age), int(count)) for age, count in entries]
 
 
 def _pair(value: object) -> bool:
@@ -117,11 +131,11 @@ def _pair(value: object) -> bool:
 
 
 def _number(value: object) -> bool:
-    return type(value) in (int, float)
+    return isinstance(value, Real) and not isinstance(value, bool)
 
 
 def _count(value: object, least: int = 0) -> bool:
-    return type(value) is int and least <= value <= COUNT_MAX
+    return isinstance(value, Integral) and not isinstance(value, bool) and least <= int(value) <= COUNT_MAX
 
 
 def _float(value: float) -> float:

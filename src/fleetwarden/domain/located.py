@@ -111,7 +111,14 @@ class Findings:
 
 def located(value: JsonValue, file: str, line: int = 0) -> Node:
     """Wrap plain values (an API body, a stored override) as a tree whose every place is `file:line`."""
-    return Node(_wrap(value, file, line), file, line, text=str(value), mapping=isinstance(value, dict))
+    return Node(_wrap(value, file, line), file, line, text=_text(value), mapping=isinstance(value, dict))
+
+
+def _text(value: JsonValue) -> str:
+    try:
+        return str(value)
+    except ValueError:  # Python refuses to print such an int
+        return "a number of thousands of digits"
 
 
 def _wrap(value: JsonValue, file: str, line: int) -> JsonValue:

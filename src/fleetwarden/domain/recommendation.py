@@ -58,6 +58,8 @@ def recommendation_for(
     seen = Seen.blank(table)
     seen.current[0] = seen.ready[0] = seen.existing[0] = current
     seen.status[0] = Words.UP
+    if block.paused:
+        seen.reason[0] = Reason.SKIP_PAUSED
     for pair, name in enumerate(table.pair_signal):
         if (value := signals.get(name)) is not None:
             seen.value[pair], seen.fault[pair] = value, 0
@@ -96,6 +98,7 @@ def _limits(block: ScalingBlock, current: int, raw: int, desired: int, reason: R
         Reason.RATE_LIMIT: "rate",
         Reason.BLOCKED_DOWN: "missing_signal",
         Reason.INACTIVE: "activation",
+        Reason.SKIP_PAUSED: "paused",
     }
     found = []
     if raw > block.max:
