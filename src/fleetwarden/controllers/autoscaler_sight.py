@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
-from fleetwarden.domain.convergence import scalable
+from fleetwarden.domain.convergence import in_service
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.sample_use import Use, use_of
@@ -185,7 +185,7 @@ def _observe(
     columns.current[row] = seen.total
     columns.ready[row] = seen.ready
     columns.existing[row] = seen.existing
-    empty = seen.total == 0 and service is not None and scalable(service, seen)
+    empty = seen.total == 0 and service is not None and in_service(service, seen)
     columns.status[row] = Words.UP if empty else _STATUS[seen.status]  # 0 of 0 is scaled to zero, not down
     if warmup:
         born = [one.started_at for one in seen.instances if one.started_at is not None]
