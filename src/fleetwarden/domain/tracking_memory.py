@@ -38,16 +38,14 @@ def merge_old(starts: list[Micros], times: list[Micros], now: Micros, join: Call
     """
     if len(times) < GRAIN or len(times) % MERGE_EVERY:  # a list that grows comes by here
         return
-    ends = np.fromiter(times, np.int64, len(times))[1:-1]
-    due = (ends - np.fromiter(starts, np.int64, len(ends))) * GRAIN <= now - ends
-    merged = 0
-    for before in due.nonzero()[0].tolist():
-        place = before - merged
-        if (times[place + 1] - starts[place]) * GRAIN <= now - times[place + 1]:  # the last merge may have widened it
-            starts[place + 1] = starts[place]
+    place, start = 0, starts[0]
+    for end in times[1:-1]:
+        if (end - start) * GRAIN > now - end:
+            place += 1
+            start = starts[place]
+        else:
             join(place)
-            del starts[place], times[place]
-            merged += 1
+            del starts[place + 1], times[place]
 
 
 class Memory:
