@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+import msgspec
+
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Tier
 from fleetwarden.domain.budgets import BlastRadius, RateLimit
 from fleetwarden.domain.convergence import identity
@@ -50,7 +52,7 @@ def a_service(name: str = "web", *, process: bool = False, **fields: Any) -> Ser
 def a_fleet(*services: Service, **fields: Any) -> Fleet:
     """A fleet of these services; none given: one `web`."""
     known = services or (a_service(),)
-    fields.setdefault("digest", digest(list(known)))
+    fields.setdefault("digest", digest(msgspec.json.encode(list(known), order="sorted", enc_hook=str)))
     return Fleet(services={one.name: one for one in known}, **fields)
 
 

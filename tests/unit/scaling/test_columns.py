@@ -52,7 +52,7 @@ def tenth_digit(whole: int) -> Fraction:
 def model(one: ScalingBlock, current: int, value: float, per_replica: bool, streak: tuple[int, int]) -> tuple[Any, ...]:
     """One tick of one service in exact arithmetic: (desired, direction, count)."""
     if not math.isfinite(value) or value < 0:
-        return current, 0, 0
+        return max(current, min(one.min, current + one.up_step.of(current))), 0, 0  # only the floor moves it
     target = Fraction(one.signals[0].target)
     total = Fraction(value) * (max(current, 1) if per_replica else 1)
     quotient = total / target
