@@ -93,6 +93,7 @@ class Wishes:
 
         def run(tx: Tx) -> views.Item:
             tx.lock_admission(exclusive=True)
+            self._refuse_over_quota(tx, service, replicas)
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
             made = tx.service_overrides.put(
                 OverrideDraft(
@@ -113,6 +114,18 @@ class Wishes:
             return override_view(made)
 
         return self._store.transact("put_service_override", run)
+
+    def _refuse_over_quota(self, tx: Tx, service: Service, replicas: int | None) -> None:
+        """A count that the contract always denies would only stop the autoscaler, and leave the count where it is."""
+        unit = self._configuration.current().last_good_fleet.catalogue.units.get(service.name)
+        if replicas is None or unit is None or service.scaling is None or replicas <= unit.quota.max_units:
+            return
+        if replicas > tx.allocations.all().get(service.name, service.replicas):  # shrinking always fits
+            raise Refused(
+                f"{replicas} replicas of {service.name} are more than its quota of {unit.quota.max_units} units",
+                code="quota",
+                hint="ask for fewer, or raise its unit.max_units (by default scaling.max) in the registry",
+            )
 
     def clear_override(self, caller: Caller, name: str, *, reason: str) -> views.Item:
         """End a service's override: the files count again.  Raises Forbidden, NotFound."""

@@ -5,6 +5,11 @@ from __future__ import annotations
 import msgspec
 import pytest
 
+from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.app.identity import local_admin
+from fleetwarden.app.wishes import Wishes
+from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.registry import read_fleet
 from tests.contract.pipeline.conftest import Bench
 from tests.contract.pipeline.scaling import Scaling, scaled
 
@@ -40,3 +45,15 @@ def test_without_behavior_a_count_above_the_maximum_waits_for_a_sample(bench: Be
     scaling = Scaling(bench, scaled(max=1))
     scaling.round()
     assert (scaling.code(), scaling.count()) == ("skip_metrics", 2)
+
+
+@pytest.mark.req("AUT-12", "CON-5")
+@pytest.mark.parametrize(("unit", "most"), [("", 6), (", unit: {max_units: 8}", 8)])
+def test_an_override_above_the_quota_is_refused_and_suspends_nothing(bench: Bench, unit: str, most: int) -> None:
+    text = "services: [{name: web, scaling: {max: 6, signal: q, target: 10}" + unit + "}]"
+    bench.files.declare(fleet=read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "sha256:0"))
+    wishes = Wishes(bench.store, bench.files, bench.wakes)
+    with pytest.raises(Refused, match=f"quota of {most} units"):
+        wishes.put_override(local_admin(), "web", replicas=most + 1, state=None, for_s=None, reason="sale")
+    assert not bench.store.read(lambda tx: tx.service_overrides.standing())
+    assert wishes.put_override(local_admin(), "web", replicas=most, state=None, for_s=None, reason="sale")
