@@ -123,9 +123,21 @@ def answers_of(
                 ):
                     refused[pair] = one
     return {
-        pair: _answer(pair, definition, best.get(pair), refused.get(pair), now, name, cut=cut)
+        pair: _ambiguous(pair, definition, by_service[pair.service], name)
+        or _answer(pair, definition, best.get(pair), refused.get(pair), now, name, cut=cut)
         for pair, definition in wanted.items()
     }
+
+
+def _ambiguous(pair: Pair, own: Definition, asked: Sequence[tuple[Pair, Definition]], name: str) -> NoSample | None:
+    """No sample, where another signal of the service fits the same samples: a sample does not name its signal."""
+    for other, one in asked:
+        if other != pair and (one.kind, one.unit, one.aggregation) == (own.kind, own.unit, own.aggregation):
+            reason = f"its samples cannot be told from those of {other.signal}: declare another kind for one of them"
+            return NoSample(
+                service=pair.service, signal=pair.signal, fault=SampleFault.MISMATCH, reason=reason, source=name
+            )
+    return None
 
 
 def _at(sample: SentSample) -> Micros:
