@@ -17,7 +17,7 @@ import structlog
 
 from fleetwarden.controllers.autoscaler_report import AutoscaleEvaluation, AutoscaleVerdict, ServiceEvaluation
 from fleetwarden.controllers.autoscaler_rows import Rows, Told
-from fleetwarden.controllers.autoscaler_sight import Declared, Sight, see
+from fleetwarden.controllers.autoscaler_sight import OF_THE_SOURCE, Declared, Sight, see
 from fleetwarden.controllers.autoscaler_wishes import Mover, Movers
 from fleetwarden.controllers.intent_desk import IntentDesk, Put, PutAnswer
 from fleetwarden.controllers.missing_replicas import MissingWatch
@@ -32,7 +32,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.health import trouble
 from fleetwarden.domain.identifiers import Micros, plain
-from fleetwarden.domain.signals import NoSample, Pair, Reading, SampleFault
+from fleetwarden.domain.signals import NoSample, Pair, Reading, Sample, SampleFault
 from fleetwarden.domain.tracking import evaluate, new_memory
 from fleetwarden.domain.tracking_columns import BlockTable, Reason, Verdicts, Words, compile_blocks
 from fleetwarden.domain.tracking_memory import Memory
@@ -123,7 +123,7 @@ class Autoscaler:
         look = self._sightings.look(list(services.values()))
         seen = {name: one for name, one in look.seen.items() if not trouble(envelopes.of(services[name].substrate))}
         self._consume(look.at)
-        answers, answered = self._signals(look.at)
+        answers = self._signals(look.at)
         sight = see(
             self._table,
             self._pairs,
@@ -135,8 +135,6 @@ class Autoscaler:
             self._memory,
             look.at,
         )
-        if not answered:
-            sight.hold_all()
         self._begin_windows(sight, look.at)
         verdicts = evaluate(self._table, sight.columns, self._memory, look.at)
         self.shadowing.note(self._table, services, sight.columns, verdicts, look.at, fence)
@@ -203,19 +201,19 @@ class Autoscaler:
         for row, at in rows.items():
             self._memory.changed_at[row] = max(at, int(self._memory.changed_at[row]))
 
-    def _signals(self, now: Micros) -> tuple[Mapping[Pair, Reading], bool]:
-        """One batch for the whole table, and whether the provider answered.  If not, every pair says why."""
+    def _signals(self, now: Micros) -> Mapping[Pair, Reading]:
+        """One batch for the whole table.  A provider that fails leaves every pair without a sample, and says why."""
         try:
             answers = self.provider.signal_values(self._pairs, now)
         except FleetError as error:
             self._supervision.signals(now, str(error), error_class=type(error).__name__)
-            return self._unanswered(str(error)), False
+            return self._unanswered(str(error))
         except Exception as error:  # a provider may be anybody's code, and must not end the tick
             log.exception("signal provider failed", provider=self.provider.name)
             self._supervision.signals(now, f"{type(error).__name__}: {error}", error_class=type(error).__name__)
-            return self._unanswered(f"{type(error).__name__}: {error}"[:300]), False
-        self._supervision.signals(now, "")
-        return answers, True
+            return self._unanswered(f"{type(error).__name__}: {error}"[:300])
+        self._supervision.signals(now, _failed_sources(answers.values()))
+        return answers
 
     def _unanswered(self, why: str) -> Mapping[Pair, Reading]:
         return {
@@ -324,6 +322,13 @@ class Autoscaler:
         self._store.transact("autoscale_report", run)
         log.info("tick", status=report.status, verdicts=len(report.verdicts), deferred=report.deferred)
         return report
+
+
+def _failed_sources(readings: Collection[Reading]) -> str:
+    """Why sources failed without giving a single sample, also where others answer; "" if none did."""
+    failed = {one.source: one.reason for one in readings if isinstance(one, NoSample) and one.fault in OF_THE_SOURCE}
+    answered = {one.source for one in readings if isinstance(one, Sample)} if failed else set()
+    return "; ".join(f"{source}: {why}" for source, why in failed.items() if source not in answered)[:300]
 
 
 def _scaled_since(tx: Tx, since: Micros) -> dict[str, Micros]:

@@ -18,7 +18,7 @@ from fleetwarden.domain.tracking_columns import BlockTable, Reason, Seen, Words
 from fleetwarden.domain.tracking_memory import Ints, Memory
 from fleetwarden.domain.unit_check import UTILISATION, declared_problem, looks_like_a_fraction, looks_like_percent
 
-__all__ = ["Declared", "Sight", "see"]
+__all__ = ["OF_THE_SOURCE", "Declared", "Sight", "see"]
 
 Declared = Callable[[str, str], Definition | None]  # what a signal of a service is declared as
 _STATUS = {
@@ -28,6 +28,7 @@ _STATUS = {
     ServiceStatus.UNKNOWN: Words.UNKNOWN,
 }
 _OPEN = 255
+OF_THE_SOURCE = (SampleFault.SOURCE_FAILED, SampleFault.TIMED_OUT, SampleFault.WARNINGS, SampleFault.TOO_MANY_SERIES)
 
 
 class Sight:
@@ -50,11 +51,6 @@ class Sight:
         self.readings = readings
         self.standing = standing
         self.used = used
-
-    def hold_all(self) -> None:
-        """The provider failed as a whole: autoscaling is not ready, and not even a bound moves a count."""
-        columns = self.columns
-        columns.reason[(columns.reason == _OPEN) & (columns.status >= Words.DEGRADED)] = Reason.SKIP_METRICS
 
     def of(self, table: BlockTable, row: int) -> list[Reading]:
         """The readings of one row's signals."""
@@ -90,6 +86,7 @@ def see(
         _fewer(table, memory, row, observed.get(name), now)
     readings: list[Reading] = []
     thin: dict[int, str] = {}
+    failed: set[int] = set()
     for number, pair in enumerate(pairs):
         last = int(memory.last_used[number])
         definition = declared(pair.service, pair.signal)
@@ -124,7 +121,18 @@ def see(
                 columns.no_down[number], thin[number] = True, f"{pair.signal}: {lost}"
         elif reading.fault is SampleFault.NOT_ASKED:
             columns.fault[number] = 2
+        elif reading.fault in OF_THE_SOURCE:
+            failed.add(int(table.pair_row[number]))
+    _hold(table, columns, failed)
     return Sight(columns, readings, standing, memory.last_used.copy(), thin)
+
+
+def _hold(table: BlockTable, columns: Seen, failed: set[int]) -> None:
+    """Where a row's source failed and it has no other sample, not even a bound moves its count."""
+    for row in failed:
+        evaluated = columns.reason[row] == _OPEN and columns.status[row] >= Words.DEGRADED
+        if evaluated and columns.fault[table.pairs_of(row)].all():
+            columns.reason[row] = Reason.SKIP_METRICS
 
 
 def _unit(table: BlockTable, memory: Memory, number: int, sample: Sample, current: int) -> tuple[Reading, str]:
