@@ -300,10 +300,22 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Answer, so
             values.setdefault(key, []).append(number)
             if "version" in one.metric:
                 versions.setdefault(key, set()).add(one.metric["version"])
-    return {
+    found = {
         pair: _reading(definition, pair, key, values, times, versions, counts, source)
         for pair in pairs
         for key in ((pair.service if definition.by else ""),)
+    }
+    return _warned(found, answer.warnings)
+
+
+def _warned(found: dict[Pair, Reading], warnings: Sequence[str]) -> dict[Pair, Reading]:
+    """The readings with the answer's first warning.  Some versions list advice on the query there, which is none."""
+    warning = next((one[:200] for one in warnings if not one.startswith("PromQL info")), "")
+    if not warning:
+        return found
+    return {
+        pair: msgspec.structs.replace(one, warning=warning) if isinstance(one, Sample) else one
+        for pair, one in found.items()
     }
 
 
