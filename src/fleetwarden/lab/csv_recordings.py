@@ -61,7 +61,7 @@ def parse_csv(text: str, name: str, signals: Sequence[str]) -> Recording:
     made = _Reading(name, signals)
     try:
         for row in rows:
-            if row and any(row):
+            if any(map(str.strip, row)):
                 made.take(rows.line_num, row)
     except csv.Error as error:
         made.problem(rows.line_num, f"is no CSV: {error}")
@@ -194,6 +194,8 @@ def _time(text: str) -> Micros:
         raise _BadCell(f"{_short(text)} is no time: seconds since 1970, or such as 2026-12-01T08:00:00Z") from None
     if at < 0:
         raise _BadCell(f"{text.strip()} lies before 1970")
+    if at > SECONDS_MAX:
+        raise _BadCell(f"{text.strip()} lies thousands of years ahead")
     return round(at * SECOND)
 
 

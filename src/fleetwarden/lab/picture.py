@@ -67,7 +67,8 @@ def picture(name: str, load: Load, run: Backtest, top: int) -> str:
 
 
 def _grid(top: int, y: Height) -> Iterator[str]:
-    step = next(one for size in (1, 10, 100, 1000, 10_000) for one in (size, 2 * size, 5 * size) if top / one <= 5)
+    size = 10 ** max(len(str(top)) - 2, 0)
+    step = next(one * size for one in (1, 2, 5, 10, 20) if top <= 5 * one * size)
     for count in range(0, top + 1, step):
         yield f'<path class="grid" d="M{LEFT} {y(count):.1f}H{WIDTH - RIGHT}"/>'
         yield f'<text x="{LEFT - 6}" y="{y(count) + 4:.1f}" text-anchor="end">{count}</text>'

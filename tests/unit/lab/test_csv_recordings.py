@@ -128,3 +128,10 @@ def test_files_that_cannot_be_read_are_told_as_such(tmp_path: Path) -> None:
     good.write_bytes("\ufefftime,q\r\n1,2\r\n3,4\r\n".encode())
     found: Recording = read_csv(good, ["q"])
     assert (list(found.times), list(found.values["q"])) == ([1_000_000, 3_000_000], [2, 4])
+
+
+@pytest.mark.req("ASC-14")
+def test_a_line_of_spaces_is_empty_and_a_time_at_the_end_of_the_calendar_is_named() -> None:
+    assert len(parse_csv("0,1\n15,2\n  \n", "load.csv", ["q"]).times) == 2
+    with pytest.raises(Misconfigured, match="1 line"):
+        parse_csv("0,1\n9999-12-31T23:59:59-23:00,2\n", "load.csv", ["q"])

@@ -10,7 +10,7 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from fleetwarden.lab.comparison import Comparison, compare
-from fleetwarden.lab.picture import TITLES_MAX, picture
+from fleetwarden.lab.picture import TITLES_MAX, _grid, picture
 from fleetwarden.lab.report import page, span_words
 from tests.unit.lab.test_backtest import block, ticks
 
@@ -85,3 +85,9 @@ def test_the_picture_shows_need_replicas_gaps_and_actions(count: int) -> None:
 
 def test_spans_are_told_in_the_unit_that_fits() -> None:
     assert [span_words(one) for one in (0, 119, 3600, 10_800, 400_000)] == ["0 s", "119 s", "60 min", "3.0 h", "4.6 d"]
+
+
+@pytest.mark.req("ASC-14")
+@pytest.mark.parametrize("top", [1, 9, 10, 99, 250_001, 2**31])
+def test_a_picture_of_any_height_has_a_few_grid_lines(top: int) -> None:
+    assert 2 <= "".join(_grid(top, lambda _: 0.0)).count("<path") <= 6
