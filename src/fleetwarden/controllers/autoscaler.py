@@ -35,7 +35,7 @@ from fleetwarden.domain.identifiers import Micros, plain
 from fleetwarden.domain.signals import NoSample, Pair, Reading, Sample, SampleFault
 from fleetwarden.domain.tracking import evaluate, new_memory
 from fleetwarden.domain.tracking_columns import BlockTable, Reason, Verdicts, Words, compile_blocks
-from fleetwarden.domain.tracking_memory import Memory
+from fleetwarden.domain.tracking_memory import BLIND_US, Memory
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import ScalingSignalProvider
 from fleetwarden.ports.stores import Page, Store, Tx
@@ -93,6 +93,7 @@ class Autoscaler:
         self._since: Micros = 0  # executions up to here have consumed their streaks
         self._status = ""
         self._why = ""  # why the last tick evaluated nothing
+        self._evaluated: tuple[int, Micros] = (0, 0)  # number and time of the last tick that evaluated
         self.ticks = 0
         self.paused = False
         self.last: AutoscaleEvaluation | None = None
@@ -156,7 +157,12 @@ class Autoscaler:
 
     def _begin_windows(self, sight: Sight, now: Micros) -> None:
         """A stabilization window of which nothing is remembered begins with the count that is there, as HPA's does:
-        after a restart it can hold a count longer, and never let it go earlier."""
+        after a restart it can hold a count longer, and never let it go earlier.  So does one after an outage, in which
+        ticks were not ready or failed."""
+        (number, at), self._evaluated = self._evaluated, (self.ticks, now)
+        if self.ticks > number + 1:
+            windows = self._table.window_us
+            self._unbegun.update(int(row) for row in self._memory.windowed if now - at >= min(windows[row], BLIND_US))
         status, current = sight.columns.status, sight.columns.current
         seen = {row: int(current[row]) for row in self._unbegun if status[row] != Words.UNOBSERVED}
         if seen:

@@ -12,6 +12,9 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.registry import read_fleet
 from tests.contract.pipeline.conftest import Bench
 from tests.contract.pipeline.scaling import Scaling, scaled
+from tests.contract.pipeline.test_scaling import sqlite, timed
+
+__all__ = ["sqlite", "timed"]  # the fixtures
 
 
 @pytest.mark.req("ASC-13")
@@ -57,3 +60,27 @@ def test_an_override_above_the_quota_is_refused_and_suspends_nothing(bench: Benc
         wishes.put_override(local_admin(), "web", replicas=most + 1, state=None, for_s=None, reason="sale")
     assert not bench.store.read(lambda tx: tx.service_overrides.standing())
     assert wishes.put_override(local_admin(), "web", replicas=most, state=None, for_s=None, reason="sale")
+
+
+@pytest.mark.req("ASC-11")
+def test_a_reason_that_no_database_keeps_does_not_end_the_tick(bench: Bench) -> None:
+    scaling = Scaling(bench)
+    scaling.signals.fail("a\0b")
+    scaling.tick()
+    assert bench.store.read(lambda tx: tx.autoscale_rows.all())["web"].reason == "skip_metrics"
+
+
+@pytest.mark.req("ASC-13", "ASC-7")
+def test_a_window_does_not_run_out_while_ticks_evaluate_nothing(timed: Bench) -> None:
+    world = Scaling(timed, scaled(stabilization_window_s=60, scale_down_stabilization_samples=1))
+    world.load(20)
+    world.tick()
+    world.autoscaler.paused = True
+    assert {world.tick(5).status for _ in range(15)} == {"not_ready"}
+    world.autoscaler.paused = False
+    world.load(0)
+    for _ in range(12):
+        world.tick(5)
+        assert world.code() == "window"
+    world.tick()
+    assert world.states() == ["intent_accepted"]
