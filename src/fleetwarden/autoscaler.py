@@ -135,7 +135,7 @@ def _number(value: object) -> bool:
 
 
 def _count(value: object, least: int = 0) -> bool:
-    return isinstance(value, Integral) and not isinstance(value, bool) and least <= int(value) <= COUNT_MAX
+    return isinstance(value, Integral) and _number(value) and least <= int(value) <= COUNT_MAX
 
 
 def _float(value: float) -> float:
