@@ -17,7 +17,7 @@ import structlog
 
 from fleetwarden.controllers.autoscaler_report import AutoscaleEvaluation, AutoscaleVerdict, ServiceEvaluation
 from fleetwarden.controllers.autoscaler_rows import Rows, Told
-from fleetwarden.controllers.autoscaler_sight import Declared, Sight, see
+from fleetwarden.controllers.autoscaler_sight import OF_THE_SOURCE, Declared, Sight, see
 from fleetwarden.controllers.autoscaler_wishes import Mover, Movers
 from fleetwarden.controllers.intent_desk import IntentDesk, Put, PutAnswer
 from fleetwarden.controllers.missing_replicas import MissingWatch
@@ -35,7 +35,7 @@ from fleetwarden.domain.identifiers import Micros, plain
 from fleetwarden.domain.signals import NoSample, Pair, Reading, Sample, SampleFault
 from fleetwarden.domain.tracking import evaluate, new_memory
 from fleetwarden.domain.tracking_columns import BlockTable, Reason, Verdicts, Words, compile_blocks
-from fleetwarden.domain.tracking_memory import Memory
+from fleetwarden.domain.tracking_memory import BLIND_US, Memory
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import ScalingSignalProvider
 from fleetwarden.ports.stores import Page, Store, Tx
@@ -48,7 +48,6 @@ CHUNK = 64  # wishes that are put in one transaction
 LIST_MAX = 1_000  # under a raised budget; commit 1 waits behind a list, and its start window is short
 CHUNKS_MAX = 16  # and how many of these a tick tries, so that a fleet that all waits costs a bounded time
 SIGNALS = "signals"
-_OF_THE_SOURCE = (SampleFault.SOURCE_FAILED, SampleFault.TIMED_OUT, SampleFault.WARNINGS, SampleFault.TOO_MANY_SERIES)
 
 
 class Autoscaler:
@@ -95,6 +94,7 @@ class Autoscaler:
         self._since: Micros = 0  # executions up to here have consumed their streaks
         self._status = ""
         self._why = ""  # why the last tick evaluated nothing
+        self._evaluated: tuple[int, Micros] = (0, 0)  # number and time of the last tick that evaluated
         self.ticks = 0
         self.paused = False
         self.last: AutoscaleEvaluation | None = None
@@ -158,7 +158,12 @@ class Autoscaler:
 
     def _begin_windows(self, sight: Sight, now: Micros) -> None:
         """A stabilization window of which nothing is remembered begins with the count that is there, as HPA's does:
-        after a restart it can hold a count longer, and never let it go earlier."""
+        after a restart it can hold a count longer, and never let it go earlier.  So does one after an outage, in which
+        ticks were not ready or failed."""
+        (number, at), self._evaluated = self._evaluated, (self.ticks, now)
+        if self.ticks > number + 1:
+            windows = self._table.window_us
+            self._unbegun.update(int(row) for row in self._memory.windowed if now - at >= min(windows[row], BLIND_US))
         status, current = sight.columns.status, sight.columns.current
         seen = {row: int(current[row]) for row in self._unbegun if status[row] != Words.UNOBSERVED}
         if seen:
@@ -329,7 +334,7 @@ class Autoscaler:
 
 def _failed_sources(readings: Collection[Reading]) -> str:
     """Why sources failed without giving a single sample, also where others answer; "" if none did."""
-    failed = {one.source: one.reason for one in readings if isinstance(one, NoSample) and one.fault in _OF_THE_SOURCE}
+    failed = {one.source: one.reason for one in readings if isinstance(one, NoSample) and one.fault in OF_THE_SOURCE}
     answered = {one.source for one in readings if isinstance(one, Sample)} if failed else set()
     return "; ".join(f"{source}: {why}" for source, why in failed.items() if source not in answered)[:300]
 

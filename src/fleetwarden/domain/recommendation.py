@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-import numpy as np
-
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.scaling_block import ScalingBlock
 from fleetwarden.domain.signals import Aggregation
@@ -60,6 +58,8 @@ def recommendation_for(
     seen = Seen.blank(table)
     seen.current[0] = seen.ready[0] = seen.existing[0] = current
     seen.status[0] = Words.UP
+    if block.paused:
+        seen.reason[0] = Reason.SKIP_PAUSED
     for pair, name in enumerate(table.pair_signal):
         if (value := signals.get(name)) is not None:
             seen.value[pair], seen.fault[pair] = value, 0
@@ -84,7 +84,7 @@ def with_rates(
     if block.behavior is None or reason not in (Reason.SCALE_UP, Reason.SCALE_DOWN):
         return desired, reason
     allowed = limited(block.behavior, current, desired, changes)
-    allowed = int(np.clip(allowed, min(current, block.min), max(current, block.max)))
+    allowed = min(max(allowed, min(desired, block.min)), block.max)  # no rate holds a count outside its bounds
     return allowed, reason if allowed != current else Reason.RATE_LIMIT
 
 
@@ -98,6 +98,7 @@ def _limits(block: ScalingBlock, current: int, raw: int, desired: int, reason: R
         Reason.RATE_LIMIT: "rate",
         Reason.BLOCKED_DOWN: "missing_signal",
         Reason.INACTIVE: "activation",
+        Reason.SKIP_PAUSED: "paused",
     }
     found = []
     if raw > block.max:

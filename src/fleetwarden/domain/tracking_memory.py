@@ -38,14 +38,14 @@ def merge_old(starts: list[Micros], times: list[Micros], now: Micros, join: Call
     """
     if len(times) < GRAIN or len(times) % MERGE_EVERY:  # a list that grows comes by here
         return
-    place = 0
-    while place + 2 < len(times):
-        if (times[place + 1] - starts[place]) * GRAIN > now - times[place + 1]:
+    place, start = 0, starts[0]
+    for end in times[1:-1]:
+        if (end - start) * GRAIN > now - end:
             place += 1
-            continue
-        starts[place + 1] = starts[place]
-        join(place)
-        del starts[place], times[place]
+            start = starts[place]
+        else:
+            join(place)
+            del starts[place + 1], times[place]
 
 
 class Memory:

@@ -89,7 +89,8 @@ def expression(definition: Definition, *, counted: bool = False) -> str:
     selector = definition.age_of or definition.query
     by = f" by ({definition.by})" if definition.by else ""
     times = f"min{by} (timestamp({selector}))"
-    parts = [(definition.query, "value"), (times, "at")]
+    end = "\n" if "#" in definition.query else ""  # a comment must not swallow what follows the query
+    parts = [(definition.query + end, "value"), (times, "at")]
     if counted:
         parts.append((f"count{by} ({selector})", "count"))
     return " or ".join(f'label_replace({query}, "{MARK}", "{part}", "", "")' for query, part in parts)
@@ -299,10 +300,22 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Answer, so
             values.setdefault(key, []).append(number)
             if "version" in one.metric:
                 versions.setdefault(key, set()).add(one.metric["version"])
-    return {
+    found = {
         pair: _reading(definition, pair, key, values, times, versions, counts, source)
         for pair in pairs
         for key in ((pair.service if definition.by else ""),)
+    }
+    return _warned(found, answer.warnings)
+
+
+def _warned(found: dict[Pair, Reading], warnings: Sequence[str]) -> dict[Pair, Reading]:
+    """The readings with the answer's first warning.  Some versions list advice on the query there, which is none."""
+    warning = next((one[:200] for one in warnings if not one.startswith("PromQL info")), "")
+    if not warning:
+        return found
+    return {
+        pair: msgspec.structs.replace(one, warning=warning) if isinstance(one, Sample) else one
+        for pair, one in found.items()
     }
 
 
