@@ -12,6 +12,7 @@ from collections.abc import Mapping
 
 from fleetwarden.controllers.intent_moves import approval_withdrawn
 from fleetwarden.controllers.settlement import end_record
+from fleetwarden.controllers.watch_again import ask_again
 from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.errors import Conflict, Misconfigured
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, show_id
@@ -98,6 +99,7 @@ def _end_requests(tx: Tx, taken: str) -> None:
         note = f"the store was restored from the backup of {taken}: this may have been answered since; it is asked anew"
         approval_withdrawn(tx, one, note)
         tx.approvals.move(one.seq, came_from=one.status, to=ApprovalState.EXPIRED, note=note)
+        ask_again(tx, one.request)
 
 
 def begin_copied(tx: Tx, origin: Mapping[str, JsonValue], *, by: str) -> Epoch:

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fleetwarden.controllers.watch_opening import step_of
-from fleetwarden.domain.actions import Kind, OutboxRecord, Source
+from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.deploy_watch import DeployWatch, OnFail, WatchStatus
 from fleetwarden.domain.identifiers import digest
-from fleetwarden.domain.lifecycles import OutboxState
+from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["ATTEMPTS_MAX", "came_to_nothing", "follow_again", "key_of_attempt"]
+__all__ = ["ATTEMPTS_MAX", "ask_again", "came_to_nothing", "follow_again", "key_of_attempt"]
 
 ATTEMPTS_MAX = 3  # of one watch's rollback that came to nothing
 WATCHES_READ = 200
@@ -38,8 +38,13 @@ def key_of_attempt(tx: Tx, watch: DeployWatch) -> str | None:
 
 def follow_again(tx: Tx, record: OutboxRecord) -> None:
     """Put the follow-up back whose rollback this was, if nothing came of it.  Part of what ended the record."""
-    request = record.request
-    if request.kind != Kind.ROLLBACK or request.source != Source.DEPLOY_WATCH or not came_to_nothing(record):
+    if came_to_nothing(record):
+        ask_again(tx, record.request)
+
+
+def ask_again(tx: Tx, request: ActionRequest) -> None:
+    """Put the follow-up back that asked for this, if it is a watch's rollback: no pass would ask for it again."""
+    if request.kind != Kind.ROLLBACK or request.source != Source.DEPLOY_WATCH:
         return
     first = request.key.partition(".")[0]  # a grant's request has the key of the one that was asked about in front
     for watch in tx.watches.of_versions(request.target, WATCHES_READ):
@@ -62,4 +67,6 @@ def _lost(tx: Tx, key: str) -> bool:
         return False
     asked = decision.approval_seq
     record = tx.outbox.by_key(key) if asked is None else tx.outbox.by_approval(asked)
-    return record is not None and came_to_nothing(record)
+    if record is None:
+        return asked is not None and tx.approvals.get(asked).status is ApprovalState.EXPIRED
+    return came_to_nothing(record)
