@@ -49,7 +49,7 @@ def check_policy(path: Path, *, folder: Path | None = None) -> PolicyFindings:
         return PolicyFindings(file=name, problems=tuple(sorted(error.problems)) or (Problem(name, 0, error.message),))
     fleet, unread = _fleet(folder or path.parent)
     throttled = policy_advice.throttle_warnings(found, fleet)
-    warnings = tuple(sorted({*found.warnings, *throttled, *unread}))
+    warnings = tuple(sorted({*found.warnings, *throttled, *policy_advice.target_warnings(found, fleet), *unread}))
     return PolicyFindings(file=name, warnings=warnings, rules=len(found.rules), digest=found.digest)
 
 

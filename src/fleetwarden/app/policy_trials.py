@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from fleetwarden.adapters.files.documents import read_document, read_tree
-from fleetwarden.domain import policy_cases, registry
+from fleetwarden.domain import policy_advice, policy_cases, registry
 from fleetwarden.domain import policy_explain as explaining
 from fleetwarden.domain.actions import Kind, Record
 from fleetwarden.domain.errors import Misconfigured, Problem
@@ -22,7 +22,7 @@ from fleetwarden.domain.policy_cases import Case
 from fleetwarden.domain.policy_explain import Explained
 from fleetwarden.domain.policy_plain import Rows, micros_of, override_of, request_of, request_problem
 
-__all__ = ["Tried", "explain", "known_services", "policy_of", "try_cases"]
+__all__ = ["Tried", "doubts", "explain", "known_services", "policy_of", "try_cases"]
 
 REGISTRY, OVERRIDE = "fleet.yml", "desired-state.yml"
 STAND_INS: Mapping[str, dict[str, JsonValue]] = {Kind.SCALE: {"replicas": 1}, Kind.DEPLOY: {"version": "any"}}
@@ -87,6 +87,13 @@ def explain(
     rules = [rule for one in overrides if (rule := override_of(one)) is not None]
     said = explaining.explain(policy, rules, request_of(request, {}), Rows(()), Situation(), _moment(at))
     return said, request
+
+
+def doubts(kind: str, target: str, fleet: Fleet) -> list[str]:
+    """Why an answer may be about something else than was meant."""
+    unknown = fleet and target not in fleet
+    told = f"{target!r} is not in {REGISTRY}: its group and substrate are only what --group and --substrate say"
+    return [one for one in (policy_advice.mistyped_kind(kind), told if unknown else "") if one]
 
 
 def _moment(at: str) -> Micros:

@@ -12,6 +12,7 @@ from typing import Annotated, Any
 
 import typer
 
+from fleetwarden.cli.action import SHORT
 from fleetwarden.cli.calling import Call
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.policy_screen import show_explained, show_tried
@@ -57,13 +58,14 @@ def explain(
     direction: Annotated[str, typer.Option("--direction", help="up or down: which way a count would move.")] = "",
     param: Annotated[list[str] | None, typer.Option("--param", metavar="K=V", help="Such as replicas=3.")] = None,
     at: Annotated[str, typer.Option("--at", metavar="TIME", help="Such as 2026-12-24T23:30:00Z.  Default: now.")] = "",
+    own: Annotated[bool, typer.Option("--own", help="KIND is one of your own: take it as it is written.")] = False,
 ) -> None:
     """Say which rules match a request, which one decides and why, and what each other one would have said."""
     from fleetwarden.app import policy_trials
 
     file, folder = chosen(call, policy)
     asked: dict[str, Any] = {
-        "kind": kind,
+        "kind": kind if own else SHORT.get(kind, kind),
         "target": target,
         "group": group,
         "source": source,
@@ -72,15 +74,17 @@ def explain(
         "params": _params(param or []),
     }
     running = None if policy is not None else _overrides(call)
+    fleet = policy_trials.known_services(folder or (file or Path()).parent)
     said, request = policy_trials.explain(
         policy_trials.policy_of(None if file is None else Path(from_here(file))),
         asked,
-        fleet=policy_trials.known_services(folder or (file or Path()).parent),
+        fleet=fleet,
         overrides=running or (),
         at=at,
     )
     body = {"request": request, "at": at or None, "overrides_of_a_plane": running is not None}
-    show_explained(call, said, body)
+    doubts = [] if own else policy_trials.doubts(asked["kind"], target, fleet)
+    show_explained(call, said, {**body, "warnings": doubts})
 
 
 def try_cases(

@@ -40,6 +40,8 @@ def show_explained(call: Call, said: Explained, body: dict[str, Any]) -> None:
     about += [f"{name}={value}" for name, value in request.get("params", {}).items()]
     screen.line(f"{request['kind']} {request['target']} ({', '.join(about)})", indent=2)
     screen.line(f"{verdict_word(ruling.verdict.value)}: {ruling.reason}", indent=2)
+    for warning in body["warnings"]:
+        screen.line(f"! {warning}", indent=2, tone="warn")
     screen.line()
     for place, one in enumerate(said.considered, 1):
         _show_rule(call, place, one)

@@ -21,12 +21,14 @@ from fleetwarden.domain.located import Findings, Node
 from fleetwarden.domain.policy_document import Policy, deciding_rule
 from fleetwarden.domain.policy_rules import Rule, ranked
 
-__all__ = ["throttle_warnings", "warn"]
+__all__ = ["mistyped_kind", "target_warnings", "throttle_warnings", "warn"]
 
 DEFAULT_COOLDOWN_S = 300.0  # what a scaling block has that says nothing
 SHORTEST_STEP_S = 1.0  # a cooldown of 0 still leaves a step no sooner than this
 NAMED = 5  # services that a warning names
 LIKELY = 0.85  # how alike two kinds must be for one to be taken as a slip of the pen
+LIKELY_NAME = 0.75  # the same for names of services, which are shorter
+STRAYS_COMPARED = 50  # each is compared with every service
 
 
 def warn(rules: Sequence[tuple[Node, Rule]], findings: Findings) -> None:
@@ -49,13 +51,31 @@ def _selection(rule: Rule) -> tuple[str, ...]:
     return rule.kind, rule.target, rule.group, rule.source, rule.substrate, rule.direction
 
 
+def mistyped_kind(kind: str) -> str:
+    """A warning if it is nearly a kind of ours, or the short form that the command line takes; else ""."""
+    if kind in KNOWN_KINDS:
+        return ""
+    whole = f"{kind}_service"
+    close = [whole] if whole in KNOWN_KINDS else get_close_matches(kind, [one.value for one in Kind], 1, LIKELY)
+    return f"kind {kind!r} is none of fleetwarden's own (did you mean {close[0]!r}?)" if close else ""
+
+
+def target_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
+    """Rules for one service that is not declared, where one of nearly that name is."""
+    names = {*fleet.services, *fleet.rejected}
+    strays = [rule for rule in policy.rules if rule.target_glob.exact and rule.target not in names]
+    return tuple(
+        _at(rule.where, f"target {rule.target!r} is no service of this fleet (did you mean {close[0]!r}?)")
+        for rule in strays[:STRAYS_COMPARED]
+        if (close := get_close_matches(rule.target, names, 1, LIKELY_NAME))
+    )
+
+
 def _warn_kind(node: Node, rule: Rule, findings: Findings) -> None:
     if not rule.kind_glob.exact:
         return
-    if rule.kind not in KNOWN_KINDS:
-        close = get_close_matches(rule.kind, [kind.value for kind in Kind], n=1, cutoff=LIKELY)
-        if close:
-            findings.warn(node, f"kind {rule.kind!r} is none of fleetwarden's own (did you mean {close[0]!r}?)")
+    if told := mistyped_kind(rule.kind):
+        findings.warn(node, told)
     if rule.source and not structure.may_ask(rule.source, rule.kind):
         findings.warn(node, f"this rule never matches: the {rule.source} does not ask for {rule.kind}")
 
@@ -161,7 +181,9 @@ def _named(names: Iterable[str]) -> str:
 
 
 def _problem(held: _Held, what: str) -> Problem:
-    file, _, line = held.where.rpartition(":")
-    if file and line.isdigit():
-        return Problem(file, int(line), f"{held.said} {what}")
-    return Problem(held.where, 0, f"{held.said} {what}")
+    return _at(held.where, f"{held.said} {what}")
+
+
+def _at(where: str, reason: str) -> Problem:
+    file, _, line = where.rpartition(":")
+    return Problem(file, int(line), reason) if file and line.isdigit() else Problem(where, 0, reason)

@@ -80,7 +80,12 @@ def judge(policy: Policy, case: Case) -> tuple[Ruling, Problem | None]:
 
 
 def _meets(name: str, wanted: str, got: str) -> bool:
-    """A rule may be named by its beginning: `restart_service web-*` for `restart_service web-*, auto, rate …`."""
+    """A rule may be named by its beginning: `restart_service web-*` for `restart_service web-*, auto, rate …`.
+
+    A source may have more or fewer folders in front: they depend on where the command is run.
+    """
+    if name == "source" and (got.endswith(f"/{wanted}") or wanted.endswith(f"/{got}")):
+        return True
     return got == wanted or (name == "rule" and got.startswith(f"{wanted}, "))
 
 

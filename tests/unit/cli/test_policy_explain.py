@@ -193,3 +193,36 @@ def test_the_example_of_the_page_is_true(shell: Shell) -> None:
         (shell.folder / "fleet" / name).write_text(text)
     ran = shell("policy", "test", "fleet/policy-cases.yml")
     assert (ran.code, ran.out) == (0, "5 cases passed, by fleet/policy.yml\n")
+
+
+@pytest.mark.req("POL-10")
+def test_a_short_kind_is_explained_as_what_action_propose_makes_of_it(shell: Shell, folder: Path) -> None:
+    assert considered(shell, "restart", "web-2") == considered(shell, "restart_service", "web-2")
+    assert len(considered(shell, "restart", "web-2", "--own")) == 1
+
+
+@pytest.mark.req("POL-10")
+def test_a_question_with_a_typo_is_answered_with_a_warning(shell: Shell, folder: Path) -> None:
+    told = shell("policy", "explain", "restart_servcie", "wbe-1").out
+    assert "did you mean 'restart_service'?" in told
+    assert "! 'wbe-1' is not in fleet.yml" in told
+    assert "!" not in shell("policy", "explain", "restart", "web-1").out
+
+
+@pytest.mark.req("POL-10")
+def test_check_warns_of_a_prohibition_that_would_forbid_nothing(shell: Shell, folder: Path) -> None:
+    rules = "{kind: stop, target: web-1, tier: forbidden}, {kind: stop_service, target: wbe-2, tier: forbidden}"
+    (folder / "policy.yml").write_text(f"version: 1\nrules: [{rules}, {{kind: migrate, target: orders, tier: auto}}]\n")
+    told = " ".join(shell("policy", "check").out.split())
+    assert "did you mean 'stop_service'?" in told
+    assert "did you mean 'web-2'?" in told
+    assert "2 warnings" in told
+
+
+@pytest.mark.req("POL-10")
+@pytest.mark.parametrize(("source", "code"), [("policy.yml:7", 0), ("ops/fleet/policy.yml:7", 0), ("icy.yml:7", 1)])
+def test_an_expected_source_holds_wherever_the_cases_are_run(
+    shell: Shell, folder: Path, source: str, code: int
+) -> None:
+    (folder / "cases.yml").write_text(CASES.replace("fleet/policy.yml:7", source))
+    assert shell("policy", "test", "fleet/cases.yml").code == code
