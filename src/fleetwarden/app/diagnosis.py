@@ -191,7 +191,7 @@ class Diagnosis:
         self._leased = leased
         self._warnings = warnings
 
-    def examine(self, caller: Caller) -> dict[str, JsonValue]:
+    def examine(self, caller: Caller, of_services: Sequence[Finding] = ()) -> dict[str, JsonValue]:
         """All findings of the plane and its store, with what is in order."""
         require(caller, Role.VIEWER)
         settings = [
@@ -199,7 +199,7 @@ class Diagnosis:
             for one in self._warnings
         ]
         found = [*self._passes(), *self._held(), *self._dependencies(), *settings]
-        return plain([*examine_store(self._store, self._clock), *found])
+        return plain([*examine_store(self._store, self._clock), *found, *of_services])
 
     def stalled(self) -> list[str]:
         """What does not move, in the words of a probe: no names of services, no secrets.  Never raises."""

@@ -15,7 +15,7 @@ from fleetwarden.controllers.gate import rule_on
 from fleetwarden.controllers.reconciler import request_for
 from fleetwarden.controllers.restraint import Held, Restraint
 from fleetwarden.controllers.wishes import as_asked
-from fleetwarden.domain.actions import ActionDecision, ActionRequest, Source, Verdict
+from fleetwarden.domain.actions import ActionDecision, ActionRequest, Kind, Source, Verdict
 from fleetwarden.domain.convergence import Need, Rest, converge
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service
@@ -67,7 +67,7 @@ class Explaining:
             "approval": item["approval"],
             "overrides": item["overrides"],
             "foreign": item["foreign"],
-            "notes": item["notes"],
+            "notes": [*item["notes"], *filter(None, [item.get("scaling_warning")])],
         }
         held = self._store.read(lambda tx: self._held(tx, service, seen, need))
         if held is not None:
@@ -198,14 +198,16 @@ def _would_change(ruling: Ruling, item: views.Item, name: str, kind: str) -> lis
         "error": ["the policy overrides can be read again (fleetwarden status names the problem)"],
     }.get(ruling.code, [])
     if ruling.verdict is Verdict.QUEUE_APPROVAL:
-        waiting = item["approval"]
-        told = [
-            f"a person grants it (fleetwarden approvals grant {waiting['short_id']})"
-            if waiting
-            else "a person grants it",
-            *told,
-        ]
+        told = [_a_grant(item, kind), *told]
     return told
+
+
+def _a_grant(item: views.Item, kind: str) -> str:
+    """With its command only where the request that waits is of that kind: people paste it."""
+    waiting = item["approval"]
+    if waiting is None or waiting["kind"] != kind:
+        return "a person grants it"
+    return f"a person grants it (fleetwarden approvals grant {waiting['short_id']})"
 
 
 def _signals(item: views.Item) -> list[JsonValue]:
@@ -262,8 +264,8 @@ def _scaling_would_change(item: views.Item, service: Service) -> list[str]:
     code = told["code"]
     if code == "skip_cooldown" and told["until"]:
         return [f"the time is after {told['until']}"]
-    if code == "waiting_for_approval" and item["approval"]:
-        return [f"a person grants it (fleetwarden approvals grant {item['approval']['short_id']})"]
+    if "waiting_for_approval" in (code, item["reason_code"]) and item["approval"]:
+        return [_a_grant(item, Kind.SCALE)]
     if code in ("skip_metrics", "blocked_down"):
         return ["every signal has a fresh sample (fleetwarden signals check)"]
     if code == "stabilizing":
@@ -276,10 +278,10 @@ def _scaling_would_change(item: views.Item, service: Service) -> list[str]:
     if code == "skip_override":
         return [f"the override ends (fleetwarden override clear {service.name})"]
     if code in ("at_max", "at_min"):
-        bound = "max" if code == "at_max" else "min"
-        return [f"scaling.{bound} is another one, or the load is (min {block.min}, max {block.max})"]
+        way = "falls, or scaling.max is raised" if code == "at_max" else "rises, or scaling.min is lowered"
+        return [f"the load {way} (min {block.min}, max {block.max})"]
     if code in ("deadband", "at_target"):
-        signals = ", ".join(f"{one.signal} leaves {one.target:g} a replica" for one in block.signals)
+        signals = ", ".join(f"{one.signal} differs from {one.target:g} a replica" for one in block.signals)
         return [f"{signals} by more than {_slack(block)}"]
     return []
 

@@ -21,7 +21,7 @@ from fleetwarden.controllers.storm_watch import known_storms
 from fleetwarden.controllers.supervision import Supervision
 from fleetwarden.controllers.wishes import as_asked
 from fleetwarden.domain import freezing
-from fleetwarden.domain.actions import ActionDecision, ActionExecution
+from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Kind
 from fleetwarden.domain.convergence import Rest, converge
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import Mode, ObservedService, Service, ServiceStatus
@@ -33,6 +33,8 @@ from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
 
 __all__ = ["FleetViews", "PlaneFacts"]
+
+APPROVALS_TOLD = 3  # of one service, besides the foremost; of more, how many
 
 
 class PlaneFacts:
@@ -85,7 +87,9 @@ class _Rows:
             for one in tx.outbox.in_state(OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
         }
         waiting = tx.approvals.in_state(ApprovalState.PENDING, ApprovalState.GRANTED)
-        self.waiting = {one.request.target: one for one in waiting}
+        self.waiting: dict[str, list[ActionApproval]] = {}
+        for asked in waiting:
+            self.waiting.setdefault(asked.request.target, []).append(asked)
         self.pending = sum(1 for one in waiting if one.status is ApprovalState.PENDING)
 
 
@@ -149,7 +153,8 @@ class FleetViews:
         seen = self.seen(service.name, rows.now)
         decision, execution = rows.decisions.get(service.name), rows.executions.get(service.name)
         standing = self._standing(service, seen)
-        opened, waiting = rows.open.get(service.name), rows.waiting.get(service.name)
+        opened, asked = rows.open.get(service.name), rows.waiting.get(service.name, [])
+        waiting = _foremost(asked, standing)
         status = ServiceStatus.UNKNOWN if seen is None else seen.status
         item: views.Item = {
             "id": service.name,
@@ -173,6 +178,7 @@ class FleetViews:
             "instances": [] if seen is None else [views.instance(one) for one in seen.instances],
             "last_decision": None if decision is None else views.decision(decision),
             "last_action": None if execution is None else views.execution(execution),
+            "last_counts": _counts(decision, execution),
             "open_action": None if opened is None else views.record(opened),
             "approval": None if waiting is None else views.approval(waiting),
             "reason": _reason(standing, self.facts.reconciler_on),
@@ -188,6 +194,9 @@ class FleetViews:
         if service.scaling_error is not None:
             item["scaling_error"] = plain(service.scaling_error)
         self._scaling.add(item, service, rows.scaling, rows.intents.get(service.name))
+        if service.quarantined and service.quarantined not in item["reason"]:
+            item["notes"].append(f"{service.name}: {service.quarantined}")
+        item["notes"] += _also_waiting(service, [one for one in asked if one is not waiting])
         return item
 
     def _standing(self, service: Service, seen: ObservedService | None) -> Standing | None:
@@ -327,6 +336,35 @@ class FleetViews:
     def ready(self) -> bool:
         """Whether this plane serves (readiness probe)."""
         return self._supervision.evidence().ready
+
+
+def _counts(decision: ActionDecision | None, execution: ActionExecution | None) -> list[JsonValue] | None:
+    """From and to how many replicas the last action scaled, while its decision is the newest."""
+    if decision is None or execution is None or execution.decision_seq != decision.seq:
+        return None
+    counts = [decision.request.evidence.facts.get("total"), decision.request.params.get("replicas")]
+    return counts if decision.request.kind == Kind.SCALE and None not in counts else None
+
+
+def _foremost(asked: Sequence[ActionApproval], standing: Standing | None) -> ActionApproval | None:
+    """The newest request for what the service needs now; without one, the newest of all."""
+    needed = [one for one in asked if standing is not None and one.request.kind == standing.kind]
+    return max(needed or asked, key=lambda one: one.seq, default=None)
+
+
+def _also_waiting(service: Service, others: Sequence[ActionApproval]) -> list[str]:
+    """One request must not hide another: a restart of a failed version waits beside its rollback."""
+    pending = [one for one in others if one.status is ApprovalState.PENDING]
+    told = []
+    for one in pending[:APPROVALS_TOLD]:
+        params = one.request.params
+        what = ", ".join(
+            [one.request.kind, *(f"{key} {params[key]}" for key in ("version", "replicas") if key in params)]
+        )
+        told.append(f"{service.name}: {one.id} also waits for approval: {what} (fleetwarden approvals show {one.id})")
+    if more := len(pending) - len(told):
+        told.append(f"{service.name}: and {more} more (fleetwarden approvals list)")
+    return told
 
 
 def _freezes_of(service: Service, rows: _Rows) -> list[views.Item]:

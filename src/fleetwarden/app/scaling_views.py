@@ -27,6 +27,7 @@ __all__ = ["ScalingViews", "evaluation_view"]
 
 SOURCES_TOLD = 5  # by name; of more, how many
 _AT_REST = frozenset({"follows_load", "count_not_ours", "as_declared", "intent_waits", "scaled_to_zero"})
+_CHANGES_NOTHING = frozenset({Reason.NO_NEWS.code, "intent_stands"})  # of a question that waits
 _ON_ITS_WAY = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED, IntentState.RECOVERY_PENDING, IntentState.EXECUTED)
 
 
@@ -77,6 +78,8 @@ class ScalingViews:
         if told is not None and item["reason_code"] in _AT_REST:
             item["reason"], item["reason_code"] = told["reason"], told["code"]
             item["retry_at"] = told["until"]
+            if told["code"] in _CHANGES_NOTHING and (asked := _asked(item)):
+                item["reason"], item["reason_code"] = asked, "waiting_for_approval"
 
     def warnings(self, fleet: Fleet, *, reconciler_on: bool) -> list[str]:
         """What an operator should know before trusting that counts follow load."""
@@ -111,6 +114,16 @@ class ScalingViews:
         ]
         more = len(failed) - len(told)
         return [*told, f"pushed samples of {more} more sources had none either"] if more else told
+
+
+def _asked(item: views.Item) -> str:
+    """The count that the autoscaler has asked a person about, in words; "" if there is none."""
+    waiting, intent = item["approval"], item["intent"]
+    if waiting is None or intent is None or waiting["status"] != "pending":
+        return ""
+    if waiting["decision_id"] != intent["decision_id"]:
+        return ""
+    return f"waiting for approval {waiting['short_id']}: {intent['observed']} → {intent['desired']} replicas"
 
 
 def evaluation_view(one: ServiceEvaluation) -> views.Item:

@@ -11,6 +11,7 @@ from typing import Any
 import typer
 
 from fleetwarden.cli.calling import Call, connected
+from fleetwarden.cli.wording import counted
 from fleetwarden.domain.errors import FleetError
 
 __all__ = ["doctor"]
@@ -58,5 +59,5 @@ def _show(call: Call, findings: list[dict[str, Any]], errors: int, warnings: int
         call.screen.line(f"{SIGNS[level]} {one['check']}: {call.words(one['told'])}", tone=TONES[level])
         if one["hint"] and level != "ok":
             call.screen.line(f"→ {call.words(one['hint'])}", indent=4)
-    told = f"{errors} to be put right, {warnings} to look at" if errors or warnings else "nothing is wrong"
+    told = f"{counted(errors, 'error')}, {counted(warnings, 'warning')}" if errors or warnings else "nothing is wrong"
     call.screen.line(told)

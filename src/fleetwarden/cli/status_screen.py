@@ -103,7 +103,8 @@ def last_action(item: Item, now: Any) -> str:
         return "–"
     decision = item.get("last_decision") or {}
     params = (decision.get("params") or {}) if decision.get("action_id") == done["id"] else {}
-    return f"{done_words(done, replica=params.get('replica'))} {ago(done['at'], now)}"
+    counts = "→".join(map(str, item.get("last_counts") or ()))
+    return f"{done_words(done, replica=params.get('replica'), counts=counts)} {ago(done['at'], now)}"
 
 
 def why(item: Item, now: Any) -> str:

@@ -96,11 +96,11 @@ def asked_for(item: Mapping[str, Any]) -> str:
     return f"would {words} (dry run)" if item.get("dry_run") else words
 
 
-def done_words(item: Mapping[str, Any], *, replica: object = None) -> str:
+def done_words(item: Mapping[str, Any], *, replica: object = None, counts: str = "") -> str:
     """An execution in words, without its target: `restarted`, `would restart (dry run)`, `restart failed: code`."""
     kind, state = str(item.get("kind")), item.get("state")
     verb, past = _VERBS.get(kind, (kind, f"{kind} done"))
-    which = "" if replica is None else f" #{replica}"
+    which = (counts and f" {counts}") if replica is None else f" #{replica}"
     if item.get("dry_run") or state == "simulated":
         return f"would {verb}{which} (dry run)"
     if state == "recovery_pending":

@@ -348,6 +348,7 @@ class Service(BaseModel):
     foreign: list[ForeignChange]
     notes: list[str]
     freeze: list[Freeze] | None
+    last_counts: list[int] | None = None
     scaling_warning: str = ""
     scaling_error: Json | None = None
     scaling: Evaluation | None = None

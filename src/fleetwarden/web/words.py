@@ -212,7 +212,8 @@ def last_action(service: Item) -> str:
         return f"{asked(opened)}: " + (f"running for {spelled(_age_s(begun, now))}" if begun else "about to begin")
     if ended is None:
         return "none yet"
-    return f"{execution_in_words(ended)} {ago(ended['at'], now)}"
+    counts = "→".join(map(str, service.get("last_counts") or ()))
+    return " ".join(filter(None, [execution_in_words(ended), counts, ago(ended["at"], now)]))
 
 
 def localised(text: str, now: str) -> str:

@@ -103,3 +103,9 @@ def test_an_unreadable_store_is_the_first_thing_that_is_told(world: World) -> No
     body = world.client(Role.VIEWER).get("/doctor").json()
     assert (body["findings"][0]["check"], body["findings"][0]["level"]) == ("store", "error")
     assert any("store" in one for one in world.bare.get("/readyz").json()["stalled"])
+
+
+@pytest.mark.req("RUN-11")
+def test_a_service_that_is_not_up_is_a_warning(world: World) -> None:
+    world.plane.tick("fleet_reconciler")  # it has looked, and nothing is started yet
+    assert {level for level, _ in findings(world)["service"]} == {"warning"}

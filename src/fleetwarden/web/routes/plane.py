@@ -8,6 +8,7 @@ from fastapi import APIRouter, BackgroundTasks, Depends, Request
 from pydantic import BaseModel
 from starlette.responses import Response
 
+from fleetwarden.app.service_findings import examine_services
 from fleetwarden.web import schemas
 from fleetwarden.web.answers import answer
 from fleetwarden.web.bodies import ClosedBody, documented, json_body
@@ -51,7 +52,7 @@ def get_health(_: AnyCaller, plane: Plane) -> Response:
 @router.get("/doctor", response_model=Diagnosis)
 def examine(caller: AnyCaller, plane: Plane) -> Response:
     """What is wrong with this plane and its store, and what to do about it."""
-    return answer(plane.diagnosis.examine(caller))
+    return answer(plane.diagnosis.examine(caller, examine_services(plane.fleet, caller)))
 
 
 @router.post("/shutdown", response_model=schemas.Stopping, status_code=202, openapi_extra=documented(ShutdownOrder))
