@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
+from typer.core import TyperGroup
 
 import fleetwarden
 from fleetwarden.cli import ending, fleet, serving, starting_out
@@ -33,13 +34,29 @@ from fleetwarden.cli.versions import logs, versions
 
 __all__ = ["app"]
 
+SUMMARY_MAX = 300  # characters
+
+
+class _WholeSentences(TyperGroup):
+    """Lists of commands wrap a summary, where they would cut it off in mid-sentence."""
+
+    def __init__(self, **given: Any) -> None:
+        super().__init__(**given)
+        below = list(self.commands.values())
+        while below:
+            command = below.pop()
+            command.short_help = command.get_short_help_str(SUMMARY_MAX)
+            below += command.commands.values() if isinstance(command, TyperGroup) else ()
+
+
 app = typer.Typer(
     name="fleetwarden",
+    cls=_WholeSentences,
     no_args_is_help=True,
     add_completion=False,
     rich_markup_mode=None,  # plain help: quick, and a bracket in it is a bracket
     pretty_exceptions_enable=False,
-    context_settings={"help_option_names": ["--help", "-h"]},
+    context_settings={"help_option_names": ["--help", "-h"], "max_content_width": 120},
 )
 
 

@@ -77,6 +77,8 @@ def changes(one: Item) -> str:
         chosen = instances if replica is None else [each for each in instances if str(each.get("id")) == str(replica)]
         which = counted(len(chosen), "process", "processes") if replica is None else f"{one['target']}#{replica}"
         return f"restart {which}{_places(chosen)}"
+    if kind in ("deploy_service", "rollback_service") and "version" in params:
+        return f"version {params['version']}" + (f" replaces {_named(instances)}" if instances else "")
     said = ", ".join(f"{name} {value}" for name, value in params.items())
     return f"{kind} {one['target']}" + (f" ({said})" if said else "")
 

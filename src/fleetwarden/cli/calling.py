@@ -124,7 +124,7 @@ class Call:
         if not running.url:
             raise Retryable(
                 f"process {running.pid} on {running.host} holds the data folder and has no address yet",
-                hint="a plane that starts, or another command: try again in a moment",
+                hint="the plane is still starting, or another command has the store open: try again in a moment",
             )
         return PlaneClient(running.url, self._token_for(running.url))
 

@@ -164,7 +164,9 @@ def show_list(screen: Screen, topic: str, body: Item, now: Any, *, more: Callabl
 def show_record(screen: Screen, item: Item, now: Any) -> None:
     """One record, whole: a line a value, nested values under their name; what was captured before it, or what was done
     about it, at the end."""
-    _values(screen, {key: value for key, value in item.items() if key not in ("captured", "remediation_log")}, now, 0)
+    own = {key: value for key, value in item.items() if key not in ("captured", "remediation_log", "history")}
+    history = item.get("history")
+    _values(screen, own if history == [own] else {**own, "history": history}, now, 0)  # not the same twice
     if item.get("remediation_log"):
         show_log(screen, item["remediation_log"], now)
     if item.get("captured"):

@@ -12,7 +12,7 @@ from fleetwarden.cli.screen import Screen
 
 __all__ = ["show_readings"]
 
-HEAD = ("SIGNAL", "SERVICE", "VALUE", "UNIT", "AGE", "SOURCE", "")
+HEAD = ("SIGNAL", "SERVICE", "VALUE", "UNIT", "AGE", "SOURCE", "DETAIL")
 
 
 def show_readings(screen: Screen, items: Sequence[Mapping[str, Any]]) -> None:

@@ -97,6 +97,9 @@ def _show_blocked(call: Call, body: Mapping[str, Any]) -> None:
     if also:
         call.screen.line(f"being stopped: {', '.join(also)}")
     call.screen.line(f"Nothing was ended, since {counted(len(blocked), 'stop')} could not be carried out.")
+    if any(one.get("approval_id") for one in body["asked"]):
+        alone = "if you run this fleet alone, set allow_self_approval: true under options: in policy.yml"
+        call.screen.line(f"→ grant them and run this again; {alone}", indent=2)
 
 
 def _obstacle(call: Call, one: Mapping[str, Any]) -> str:

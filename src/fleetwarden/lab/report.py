@@ -16,9 +16,9 @@ __all__ = ["lines", "page", "span_words"]
 ACTIONS_SHOWN = 200
 _STYLE = """
 :root{color-scheme:light dark;--ink:#1c2128;--soft:#656d76;--line:#d0d7de;--paper:#fff;--need:#d8dee4;--count:#0969da;
---up:#1a7f37;--down:#9a6700;--short:#cf222e}
+--up:#1a7f37;--down:#9a6700;--short:#cf222e;--blind:#fae17d}
 @media (prefers-color-scheme:dark){:root{--ink:#e6edf3;--soft:#9198a1;--line:#3d444d;--paper:#0d1117;--need:#343b44;
---count:#4493f8;--up:#3fb950;--down:#d29922;--short:#f85149}}
+--count:#4493f8;--up:#3fb950;--down:#d29922;--short:#f85149;--blind:#5c4708}}
 body{font:15px/1.45 system-ui,sans-serif;color:var(--ink);background:var(--paper);margin:2rem auto;max-width:64rem;
 padding:0 1rem}
 h1{font-size:1.5rem;margin:0 0 .2rem}h2{font-size:1.1rem;margin:2rem 0 .4rem}p,li{color:var(--soft)}
@@ -29,18 +29,18 @@ code{font:13px ui-monospace,monospace;overflow-wrap:anywhere}
 svg{width:100%;height:auto}svg text{font:11px system-ui,sans-serif;fill:var(--soft)}
 .grid{stroke:var(--line);stroke-width:.6;fill:none}.need{fill:var(--need)}
 .band{fill:var(--count);opacity:.35}.count{fill:none;stroke:var(--count);stroke-width:1.6}
-.blind{fill:var(--soft);opacity:.18}.short{fill:var(--short)}
+.blind{fill:var(--blind)}.short{fill:var(--short)}
 .up{stroke:var(--up);stroke-width:1.4}.down{stroke:var(--down);stroke-width:1.4}
 .key span{display:inline-block;margin-right:1.2rem}
 .key i{display:inline-block;width:.9rem;height:.7rem;margin-right:.4rem}
 """
 _KEY = (
-    ("need", "what the load needed"),
+    ("need", "replicas needed"),
     ("count", "replicas"),
     ("short", "fewer than needed"),
     ("up", "a change up"),
     ("down", "a change down"),
-    ("soft", "no sample"),
+    ("blind", "no sample"),
 )
 
 
@@ -63,7 +63,7 @@ _LINES: Sequence[tuple[str, Callable[[Backtest, float], str]]] = (
     ("replicas", lambda run, _: f"{run.lowest} to {run.highest}"),
     ("under-provisioned", _short),
     ("  of that, at the block's max", lambda run, _: span_words(run.at_max_s)),
-    ("  replica-hours that lacked", lambda run, _: f"{run.short_replica_hours:,.1f}"),
+    ("  missing replica-hours", lambda run, _: f"{run.short_replica_hours:,.1f}"),
     ("idle replica-hours", lambda run, _: f"{run.idle_replica_hours:,.1f}"),
     ("changes up", lambda run, _: f"{run.ups:,}"),
     ("changes down", lambda run, _: f"{run.downs:,}"),
@@ -99,7 +99,7 @@ def page(found: Comparison) -> str:
         f" ({span_words(found.seconds)}), a tick every {ticks.step_us / SECOND:g} s,"
         f" {found.empty_ticks:,} of {len(ticks.times):,} without a sample</p>"
         f"<table><thead><tr><th></th>{heads}</tr></thead><tbody>{rows}</tbody></table>"
-        f'<p class="key">{key}</p>{sections}<h2>To be read with</h2><ul>{notes}</ul></body></html>\n'
+        f'<p class="key">{key}</p>{sections}<h2>Assumptions</h2><ul>{notes}</ul></body></html>\n'
     )
 
 

@@ -170,11 +170,11 @@ def _growing(world: _World) -> None:
     world.round()
     world.look("each at 90: 3 × 90 / 60 = 4.5, which is 5, and max says 4", 4, world.count())
     [done] = world.executions()
-    world.look("carried out once, after a decision of policy", "True, a decision", f"{done.ok}, {_decided(done)}")
+    world.look("carried out once, after a decision of policy", "done, with a decision", _decided(done))
 
 
 def _decided(done: ActionExecution) -> str:
-    return "a decision" if done.decision_seq else "no decision"
+    return f"{'done' if done.ok else 'failed'}, {'with' if done.decision_seq else 'without'} a decision"
 
 
 def _cooling(world: _World) -> None:

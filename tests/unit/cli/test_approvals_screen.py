@@ -67,7 +67,10 @@ def test_a_dry_run_is_called_one(paper: Paper) -> None:
         ({"kind": "scale_service", "params": {"replicas": 5}}, "from 2 to 5 replicas"),
         ({"kind": "restart_service", "params": {"replica": 1}}, "restart web#1, pid 4712, port 9101"),
         ({"kind": "restart_service", "params": {}}, "restart 2 processes, pids 4711 4712, ports 9100 9101"),
-        ({"kind": "deploy_service", "params": {"version": "2.0"}}, "deploy_service web (version 2.0)"),
+        (
+            {"kind": "deploy_service", "params": {"version": "2.0"}},
+            "version 2.0 replaces 2 processes, pids 4711 4712, ports 9100 9101",
+        ),
     ],
 )
 def test_changes_say_what_would_be_done_to_what_exists(request_: dict[str, Any], told: str) -> None:
