@@ -264,7 +264,7 @@ def _scaling_would_change(item: views.Item, service: Service) -> list[str]:
     code = told["code"]
     if code == "skip_cooldown" and told["until"]:
         return [f"the time is after {told['until']}"]
-    if "waiting_for_approval" in (code, item["reason_code"]) and item["approval"]:
+    if "waiting_for_approval" in (code, item.get("reason_code")) and item["approval"]:
         return [_a_grant(item, Kind.SCALE)]
     if code in ("skip_metrics", "blocked_down"):
         return ["every signal has a fresh sample (fleetwarden signals check)"]

@@ -182,7 +182,10 @@ class StoredApprovals:
             raise Conflict(f"{approval.id} is {approval.status.value}: it takes no more votes", code="already_decided")
         self._refuse_if_expired(approval)
         if vote.decision == "approved" and (problem := vote_problem(approval.needed, vote.teams)) is not None:
-            raise Refused(f"{vote.by} cannot approve {approval.id}: {problem}", code="not_an_approver")
+            hint = "use a token of that team (token create --teams); no role stands in for it, not even admin"
+            if approval.needed.nobody:
+                hint = "name a team under approvers: in the policy, then reject this request to have it asked anew"
+            raise Refused(f"{vote.by} cannot approve {approval.id}: {problem}", code="not_an_approver", hint=hint)
         values = {
             "approval_seq": seq,
             "person": text("vote.by", vote.by),

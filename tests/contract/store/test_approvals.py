@@ -225,8 +225,9 @@ def test_approvals_are_counted_and_listed_by_status(store):
 @pytest.mark.req("POL-18", "POL-7")
 def test_a_yes_of_no_needed_team_is_refused_and_a_no_is_taken_from_anybody(store):
     approval = store.transact("file", lambda tx: file_approval(tx, teams=("dba",), needed=1))
-    with pytest.raises(Refused, match="needs an approver of team dba"):
+    with pytest.raises(Refused, match="needs an approver of team dba") as refused:
         store.transact("other team", lambda tx: tx.approvals.vote(approval.seq, vote("ann", teams=("web",))))
+    assert "token create --teams" in refused.value.hint
     store.transact("no", lambda tx: tx.approvals.vote(approval.seq, vote("ann", "denied")))
     assert store.transact("yes", lambda tx: grant(tx, approval, "bob", teams=("dba",))).status is GRANTED
 
