@@ -197,7 +197,7 @@ class Diagnosis:
         self._warnings = warnings
         self._silent_hosts = silent_hosts
 
-    def examine(self, caller: Caller) -> dict[str, JsonValue]:
+    def examine(self, caller: Caller, of_services: Sequence[Finding] = ()) -> dict[str, JsonValue]:
         """All findings of the plane and its store, with what is in order."""
         require(caller, Role.VIEWER)
         settings = [
@@ -205,7 +205,7 @@ class Diagnosis:
             for one in self._warnings
         ]
         found = [*self._passes(), *self._held(), *self._dependencies(), *self._hosts(), *settings]
-        return plain([*examine_store(self._store, self._clock), *found])
+        return plain([*examine_store(self._store, self._clock), *found, *of_services])
 
     def stalled(self) -> list[str]:
         """What does not move, in the words of a probe: no names of services, no secrets.  Never raises."""

@@ -113,3 +113,9 @@ def test_a_secret_that_a_rotation_replaced_ends_without_a_warning(world: World) 
     for seconds in (0, 120):
         world.clock.advance(seconds)
         assert [level for level, _ in findings(world)["tokens"]] == ["ok"]
+
+
+@pytest.mark.req("RUN-11")
+def test_a_service_that_is_not_up_is_a_warning(world: World) -> None:
+    world.plane.tick("fleet_reconciler")  # it has looked, and nothing is started yet
+    assert {level for level, _ in findings(world)["service"]} == {"warning"}
