@@ -7,7 +7,7 @@ never stops a repair: what runs is restarted in the version that it had.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.actions import ActionRequest, Kind
 from fleetwarden.domain.deploy_watch import DeployWatch, Quarantine
