@@ -10,10 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from enum import StrEnum
+from functools import partial
 
 import msgspec
 
-from fleetwarden.controllers import quarantining
+from fleetwarden.controllers import growing_starts, quarantining
 from fleetwarden.controllers.group_health import shortfall
 from fleetwarden.controllers.intent_moves import approval_withdrawn
 from fleetwarden.controllers.rehearsal import rehearsed
@@ -181,7 +182,8 @@ class Gate:
             return Admission(request=request, answer=Answer.STALE, reason=stale)
         if (done := simulated_already(tx, configuration, request)) is not None:
             return Admission(request=request, answer=Answer.REPEATED, reason=done)
-        ruling = rule_on(tx, configuration, freeze_file, request, standing=standing)
+        rule = partial(rule_on, tx, configuration, freeze_file, standing=standing)
+        ruling = growing_starts.ruling_of(tx, request, configuration.last_good_fleet.services.get(request.target), rule)
         waiting = _asked(tx, request)
         if ruling.verdict is Verdict.DENY:
             return self._deny(tx, request, ruling)
