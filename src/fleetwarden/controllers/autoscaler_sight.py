@@ -214,8 +214,6 @@ def _fewer(table: BlockTable, memory: Memory, row: int, seen: ObservedService | 
 
 def _incomplete(sample: Sample, seen: ObservedService | None) -> str:
     """Why a sample by itself is no reason to have fewer replicas, "" if nothing speaks against it."""
-    if sample.warning:
-        return f"its source warns: {sample.warning}"
     if sample.confidence < CONFIDENT:
         return f"its source is {sample.confidence:.0%} sure of it, {CONFIDENT:.0%} are needed for fewer"
     return "it leaves replicas out, or is of another version than runs" if _too_thin(sample, seen) else ""

@@ -83,7 +83,6 @@ class Sample(Record):
     version: str = ""  # of the instances that it comes from, where the source knows
     series: int = 0  # how many series it was made of; 0: nobody counted them
     confidence: float = 1.0  # how sure its source is of it, 0 to 1
-    warning: str = ""  # what its source warns of; it may be partial then, and shrinks nothing
 
 
 class SampleFault(StrEnum):

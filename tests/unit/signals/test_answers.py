@@ -130,6 +130,15 @@ def test_nothing_but_warnings_is_a_source_that_failed() -> None:
     assert "remote read failed" in why
 
 
+@pytest.mark.req("SGP-4")
+@pytest.mark.parametrize(("warning", "usable"), [("store down", False), ("PromQL info: might not be a counter", True)])
+def test_a_value_with_a_warning_is_no_data_and_one_with_advice_is(warning: str, usable: bool) -> None:
+    with answering([value("a", "1"), at("a", str(NOW))], [warning]) as url:
+        found, why = ask(url, definition(), "a")
+    assert isinstance(found["a"], Sample) == usable
+    assert (warning in why) != usable
+
+
 def count(key: str, number: int) -> dict[str, Any]:
     made = value(key, str(number))
     made["metric"] = {**made["metric"], MARK: "count"}

@@ -2,7 +2,7 @@
 
 An instant query is dated by its evaluation, which says nothing about the scrape.  So each query asks for two things at
 once: what is declared, and `timestamp()` of the series that it comes from; the oldest of these dates the sample.  What
-is empty, not a number, too much, or came with nothing but warnings is no data.  Nothing but what was declared is asked.
+is empty, not a number, too much, or came with a warning is no data.  Nothing but what was declared is asked.
 """
 
 from __future__ import annotations
@@ -258,7 +258,7 @@ class PrometheusSource:
 
 
 def _unusable(readings: Iterable[Reading]) -> str:
-    """Why an answer as a whole is none: nothing but warnings, or too many series; "" if it is one."""
+    """Why an answer as a whole is none: a warning, or too many series; "" if it is one."""
     for one in readings:
         if isinstance(one, NoSample) and one.fault in (SampleFault.WARNINGS, SampleFault.TOO_MANY_SERIES):
             return f"{one.source}: {one.reason}"
@@ -273,10 +273,13 @@ def _oldest(one: float, other: float) -> float:
 
 def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Answer, source: str) -> dict[Pair, Reading]:
     series = answer.data.result
+    # A warning may mean a partial response.  Some versions list advice on the query there too, which does not.
+    warning = next((one for one in answer.warnings if not one.startswith("PromQL info")), None)
+    if warning is not None:
+        told = f"{'the answer may be partial' if series else 'nothing but warnings'}: {warning}"[:200]
+        return {one: _none(one, SampleFault.WARNINGS, told, source) for one in pairs}
     if not series:
-        fault = SampleFault.WARNINGS if answer.warnings else SampleFault.MISSING
-        told = f"nothing but warnings: {answer.warnings[0]}"[:200] if answer.warnings else "the query has no result"
-        return {one: _none(one, fault, told, source) for one in pairs}
+        return {one: _none(one, SampleFault.MISSING, "the query has no result", source) for one in pairs}
     most = VECTOR_SERIES_MAX if definition.by else SERIES_MAX
     valued = sum(one.metric.get(MARK) not in ("at", "count") for one in series)
     if valued > most:
@@ -300,22 +303,10 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Answer, so
             values.setdefault(key, []).append(number)
             if "version" in one.metric:
                 versions.setdefault(key, set()).add(one.metric["version"])
-    found = {
+    return {
         pair: _reading(definition, pair, key, values, times, versions, counts, source)
         for pair in pairs
         for key in ((pair.service if definition.by else ""),)
-    }
-    return _warned(found, answer.warnings)
-
-
-def _warned(found: dict[Pair, Reading], warnings: Sequence[str]) -> dict[Pair, Reading]:
-    """The readings with the answer's first warning.  Some versions list advice on the query there, which is none."""
-    warning = next((one[:200] for one in warnings if not one.startswith("PromQL info")), "")
-    if not warning:
-        return found
-    return {
-        pair: msgspec.structs.replace(one, warning=warning) if isinstance(one, Sample) else one
-        for pair, one in found.items()
     }
 
 
