@@ -28,6 +28,7 @@ from fleetwarden.controllers import (
     open_questions,
     recheck,
 )
+from fleetwarden.controllers.executor import Executor
 from fleetwarden.domain import convergence
 from fleetwarden.domain.actions import ActionApproval, Tier
 from fleetwarden.domain.cooldown import CooldownState, CooldownView
@@ -201,6 +202,8 @@ class StaleIntentAtCommit1(OnLoad):
 
     def weaken(self, history: History) -> None:
         self.replace(intent_moves, "_drop_authorisation", ignore)
+        # The long wait that lets an intent go stale would by itself keep commit 1 from fencing.
+        self.replace(Executor, "_unless_late", lambda _, plan, __: plan)
 
     def tx(self, name: str, tx: Tx) -> Tx:
         return self._blind(tx) if name == "commit_1" else tx

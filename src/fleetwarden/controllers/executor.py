@@ -197,15 +197,13 @@ class Executor:
 
         def check(tx: Tx) -> Recheck:
             tx.lock_admission(exclusive=True)  # before anything is read: what people asked for counts up to here
-            if self._clock.monotonic() - sent >= self._limits.fence_gap_max_s:  # fenced now, it could only fail
-                return Recheck(fate=Fate.WAITS, reason="the store was busy for the whole start window", record=record)
             begun = commit_one(
                 tx,
                 record.seq,
                 fence=fence,
                 service=service,
                 observed=observed,
-                plan=plan,
+                plan=self._unless_late(plan, sent),
                 configuration=as_asked(tx, self._configuration.current(), [record.request.target]),
                 freeze_file=freeze_file,
                 limits=self._limits.intents,
@@ -224,6 +222,12 @@ class Executor:
         outcome = self._call(checked.record, service, observed, actuator, sent, plan)
         self._commit_two(checked.record, fence, outcome)
         return checked
+
+    def _unless_late(self, plan: CallPlan, sent: float) -> CallPlan:
+        """Where the start window has passed before commit 1 has its turn, the action waits: fenced, it must fail."""
+        if self._clock.monotonic() - sent < self._limits.fence_gap_max_s:
+            return plan
+        return msgspec.structs.replace(plan, unready="the store was busy for the whole start window")
 
     def _look_beside(self, service: Service, fleet: Mapping[str, Service]) -> Mapping[str, ObservedService]:
         """What the service depends on, as it is now; looked at first, so that the target's own look is the fresher."""
