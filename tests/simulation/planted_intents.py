@@ -196,6 +196,7 @@ class StaleIntentAtCommit1(OnLoad):
     name = "commit 1 does not read the latest intent again (nor is what was superseded taken back)"
     tilt: ClassVar[Mapping[str, Any]] = {**OnLoad.tilt, "planes": 1, "lease_ttl_s": 600.0, "rough_steps": 400}
     slow: ClassVar[Mapping[str, float]] = {"commit_1": 30.0}
+    shows_as = "which carries it out, is running"
     change = RESTLESS
     acts: ClassVar[tuple[str, ...]] = ("jump", "drop") * 10
     trouble = 0.0
