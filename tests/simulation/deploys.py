@@ -160,6 +160,14 @@ class Deploys:
             if self._differs(services[name]) and name not in held
         ]
 
+    def ran_what_is_set_aside(self, service: Service) -> bool:
+        """Whether a start would bring back a version in quarantine: then it rightly waits for a person."""
+        if not self.busy:
+            return False
+        last = self._history.substrates[service.substrate]._state(service.name).version
+        aside = self._history.engine.read(lambda tx: tx.quarantines.standing([service.name]))
+        return any(one.version == last for one in aside)
+
     def _held(self, tx: Tx) -> set[str]:
         """Services of which something was set aside or rolled back: what they run is for people to say."""
         latest = tx.versions.latest()

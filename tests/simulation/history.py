@@ -473,6 +473,8 @@ class History:
             return not any(slots.values())
         if service.replicas == 0:
             return substrate.presence(service.name) is not Presence.STARTED or not slots
+        if not slots and self.deploys.ran_what_is_set_aside(service):
+            return True
         return len(slots) == service.replicas and all(slots.values())
 
     def _product_uses(self) -> Mapping[tuple[str, str, int], int]:
