@@ -53,6 +53,7 @@ from tests.simulation.plan import Nature, Plan, draw
 from tests.simulation.plane import BACK_OFF_S, RECONCILER, START_WINDOW_S, WATCH_S, SimPlane
 from tests.simulation.planted import Planted
 from tests.simulation.voters import Voters
+from tests.simulation.watching import overdue
 from tests.simulation.weather import prepared
 
 __all__ = ["History", "Verdict", "run"]
@@ -450,7 +451,7 @@ class History:
                 for one in tx.work.list(Page(state=state.value, limit=500))
                 if one.kind in ("approved_action", "fleet_event_triage") or state is WorkState.LEASED
             ]
-            return [*records, *asked, *work]
+            return [*records, *asked, *work, *overdue(tx)]
 
         left = self.engine.read(read)
         left += [*self.load.left(), *self.alerts.left(), *self.deploys.left()]

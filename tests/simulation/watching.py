@@ -7,11 +7,13 @@ from typing import TYPE_CHECKING
 from fleetwarden.controllers.deploy_watch import DeployWatches, Terms
 from fleetwarden.controllers.intent_desk import IntentDesk
 from fleetwarden.controllers.watch_follow_up import WatchFollowUp
+from fleetwarden.ports.stores import Page, Tx
+from tests.simulation.auditor_of_watches import LATE
 
 if TYPE_CHECKING:
     from tests.simulation.plane import SimPlane
 
-__all__ = ["POLL_S", "watches_of"]
+__all__ = ["POLL_S", "overdue", "watches_of"]
 
 POLL_S = 5.0
 
@@ -38,3 +40,9 @@ def watches_of(plane: SimPlane) -> DeployWatches:
         lease_s=30.0,
         terms=Terms(poll_s=POLL_S),
     )
+
+
+def overdue(tx: Tx) -> list[str]:
+    """Watches long past their deadline: a stall may last into the calm, and a history must not end before it."""
+    running = tx.watches.list(Page(state="running", limit=500))
+    return [f"{one.id} is overdue" for one in running if one.deadline < tx.now() - LATE]
