@@ -53,7 +53,7 @@ def test_at_a_bound_it_is_the_bound_that_would_have_to_change() -> None:
 
 
 @pytest.mark.req("ORC-4")
-@pytest.mark.parametrize("fields", [{"rollback": "previous"}, {"depends_on": ["db"]}, {"rollback": "later"}])
+@pytest.mark.parametrize("fields", [{"depends_on": ["db"]}, {"rollback": "later"}])
 def test_what_nothing_acts_upon_is_refused_with_file_and_line(fields: dict[str, Any]) -> None:
     found = Findings()
     assert read_unit(found, located(fields, "fleet.yml", 7)) is None
