@@ -6,6 +6,8 @@ FLEETWARDEN_DEBUG=1 asks for it.
 
 from __future__ import annotations
 
+import atexit
+import gc
 import logging
 import os
 import sys
@@ -22,6 +24,7 @@ INTERRUPTED = 130  # as a shell says of a command that Ctrl-C ended
 
 def main() -> None:
     """Run the command line and exit."""
+    atexit.register(gc.freeze)  # the last collection of garbage is a tenth of a short command
     sys.exit(_run())
 
 

@@ -354,6 +354,7 @@ def serve() -> None:
     What a killed plane leaves behind becomes our child, and is reaped while we wait for the next one.
     """
     warm_up()
+    gc.freeze()  # a collection in a child would touch, and so copy, all that it shares with us
     libc = ctypes.CDLL(None)
     libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
