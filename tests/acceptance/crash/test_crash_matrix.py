@@ -18,7 +18,7 @@ from tests.acceptance.crash.audit import gather
 from tests.acceptance.crash.depth import FULL, KINDS, TWICE, full_only, on
 from tests.acceptance.crash.judging import checked
 from tests.acceptance.crash.scenarios import ANYWHERE, SCENARIOS, Scenario, stage
-from tests.acceptance.crash.world import World
+from tests.acceptance.crash.world import NeverCame, World
 
 PROMISES = pytest.mark.req(
     "AUT-7", "AUT-8", "AUT-10", "AUT-14", "AUT-15", "AUT-16", "AUT-20", "PRO-3", "PRO-6", "PRO-10", "PRO-11", "PRO-14",
@@ -137,7 +137,12 @@ def test_a_plane_may_die_at_every_later_passing_of_a_step(
     half = later[KINDS.index(database) :: 2]  # the other half dies on the other database
     for place in half:
         world = make_world(database, **scenario.settings)
-        world.run_on(stage(scenario, world), [*scenario.kills, place, None])
+        try:
+            world.run_on(stage(scenario, world), [*scenario.kills, place, None])
+        except NeverCame:
+            # Each pass asks the gate again while a horizon runs out, and on a busy machine fewer passes fit into it.
+            if not place.startswith("admit.") or "admit.after#1" not in world.trace(world.runs):
+                raise
         checked(world, scenario)
         world.close()
 

@@ -114,6 +114,10 @@ def registry(starts: Path, services: Sequence[Service]) -> str:
     return json.dumps({"version": 1, "services": [one.entry(starts) for one in services]})
 
 
+class NeverCame(AssertionError):
+    """The plane told its story to the end without passing the place where it was to die."""
+
+
 class Server:
     """The process that forks a plane for each plan."""
 
@@ -215,7 +219,7 @@ class World:
         if code not in (0, -signal.SIGKILL):
             raise AssertionError(f"the plane ended with {code}:\n{self.log()}")
         if code == 0 and kill is not None:
-            raise AssertionError(f"the plane never came to {kill}; it passed:\n{' '.join(self.trace(self.runs))}")
+            raise NeverCame(f"the plane never came to {kill}; it passed:\n{' '.join(self.trace(self.runs))}")
         if code != 0:
             self.kept.append({name: self.database.rows(f"SELECT * FROM {name} ORDER BY seq") for name in KEPT})
         return code != 0
