@@ -22,6 +22,7 @@ from fleetwarden.controllers.autoscaler_wishes import Mover, Movers
 from fleetwarden.controllers.intent_desk import IntentDesk, Put, PutAnswer
 from fleetwarden.controllers.missing_replicas import MissingWatch
 from fleetwarden.controllers.open_questions import OpenQuestions
+from fleetwarden.controllers.reporting import keep_report
 from fleetwarden.controllers.rollouts import rollouts_under_way
 from fleetwarden.controllers.shadowing import Shadowing
 from fleetwarden.controllers.sightings import Look, Sightings
@@ -325,7 +326,7 @@ class Autoscaler:
 
         def run(tx: Tx) -> None:
             tx.leases.check(fence)
-            tx.reports.append("autoscale", plain(report))
+            keep_report(tx, "autoscale", report)
 
         self._store.transact("autoscale_report", run)
         log.info("tick", status=report.status, verdicts=len(report.verdicts), deferred=report.deferred)

@@ -22,6 +22,7 @@ from fleetwarden.controllers.foreign import ForeignWatch
 from fleetwarden.controllers.gate import Admission, Answer, Gate
 from fleetwarden.controllers.intent_authorising import Authorised, IntentAuthorising
 from fleetwarden.controllers.rehearsal import rehearsed
+from fleetwarden.controllers.reporting import keep_report
 from fleetwarden.controllers.restraint import BACKING_OFF, Held, Restraint
 from fleetwarden.controllers.sightings import Look, Sightings
 from fleetwarden.controllers.supervision import Envelopes, Supervision
@@ -414,7 +415,7 @@ class Reconciler:
         def run(tx: Tx) -> None:
             if fence is not None:
                 tx.leases.check(fence)
-            tx.reports.append("reconcile", plain(report))
+            keep_report(tx, "reconcile", report)
 
         self._store.transact("report", run)
         log.info("pass", status=report.status, prepared=len(report.prepared), queued=len(report.queued))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fleetwarden.controllers import intent_authorising
+from fleetwarden.controllers import intent_authorising, reporting
 from fleetwarden.controllers.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.wishes import as_asked
 from fleetwarden.domain.actions import Tier
@@ -12,6 +12,7 @@ from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.ports.desired import OverrideDraft
+from fleetwarden.ports.stores import Page
 from fleetwarden.store.session import Session
 from fleetwarden.testing import FakeSubstrate, a_fleet, a_policy, a_request, a_service
 from tests.contract.pipeline.conftest import Bench
@@ -176,3 +177,14 @@ def test_an_action_whose_start_window_passed_in_the_queue_waits_and_does_not_fai
     bench.clock.advance(2)
     bench.act()
     assert bench.calls() == 1
+
+
+@pytest.mark.req("ASC-8", "REC-5")
+@pytest.mark.parametrize(("kind", "listed"), [("autoscale", "verdicts"), ("reconcile", "prepared")])
+def test_a_long_report_is_kept_whole_in_several_rows(bench: Bench, monkeypatch, kind: str, listed: str) -> None:
+    monkeypatch.setattr(reporting, "LISTED_MAX", 3)
+    accepted(bench, 8)
+    bench.look()
+    rows = [one.body for one in bench.store.read(lambda tx: tx.reports.list(Page(kind=kind, limit=3)))]
+    assert [(one["part"], one["parts"], len(one[listed])) for one in rows] == [(3, 3, 2), (2, 3, 3), (1, 3, 3)]
+    assert len({str(entry) for one in rows for entry in one[listed]}) == 8

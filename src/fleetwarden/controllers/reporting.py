@@ -1,0 +1,29 @@
+"""Keeping the report of a pass or a tick, in several rows where it names more services than fit into one.
+
+Nothing is cut, and a pass must not fail for having done much.
+"""
+
+from __future__ import annotations
+
+from math import ceil
+
+from fleetwarden.domain.actions import Record
+from fleetwarden.domain.identifiers import plain
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["keep_report"]
+
+LISTED_MAX = 200  # entries of one list in one row, which leaves over a kilobyte for each
+
+
+def keep_report(tx: Tx, kind: str, report: Record) -> None:
+    """Write one row; or, numbered by `part` of `parts`, several that share out its lists and repeat its counts."""
+    body = plain(report)
+    lists = {name: value for name, value in body.items() if isinstance(value, list | tuple)}
+    parts = ceil(max(map(len, lists.values()), default=0) / LISTED_MAX)
+    if parts <= 1:
+        tx.reports.append(kind, body)
+        return
+    for part in range(parts):
+        share = {name: value[part * LISTED_MAX : (part + 1) * LISTED_MAX] for name, value in lists.items()}
+        tx.reports.append(kind, {**body, **share, "part": part + 1, "parts": parts})
