@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from fleetwarden.store.opening import open_store
+from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock, a_fleet, a_service
-from tests.contract.pipeline.conftest import Bench
+from tests.controllers.conftest import Bench
 
 __all__ = ["at_rest"]
 

@@ -21,11 +21,11 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from fleetwarden.domain.actions import ActionRequest, Evidence
-from fleetwarden.domain.policy import Verdict
+from fleetwarden.domain.policy.engine import Verdict
 from fleetwarden.ports.stores import Store
-from fleetwarden.store.opening import open_store
+from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock, a_fleet, a_policy, a_service
-from tests.contract.pipeline.conftest import EXECUTOR, Bench
+from tests.controllers.conftest import EXECUTOR, Bench
 from tests.postgresql import Cluster, cluster
 
 ACTIONS = 200

@@ -13,12 +13,12 @@ import numpy as np
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
-from fleetwarden.domain.located import located
-from fleetwarden.domain.scaling import read_block
-from fleetwarden.domain.scaling_block import ScalingBlock
-from fleetwarden.domain.tracking import evaluate, new_memory
-from fleetwarden.domain.tracking_columns import Seen, Words, compile_blocks
-from fleetwarden.domain.tracking_single import Glance, Single
+from fleetwarden.domain.autoscaling.parser import read_block
+from fleetwarden.domain.autoscaling.tracking.columns import Seen, Words, compile_blocks
+from fleetwarden.domain.autoscaling.tracking.scalar import Glance, Single
+from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
+from fleetwarden.domain.parsing.nodes import located
+from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.lab.backtest import backtest, load_of
 from fleetwarden.lab.csv_recordings import parse_csv
 from fleetwarden.lab.recordings import Recording, at_ticks

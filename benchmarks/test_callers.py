@@ -18,13 +18,13 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from benchmarks.test_acting import STEP_S, ready, request_for
-from fleetwarden.cli.serving import SWITCH_S
-from fleetwarden.controllers.recheck import Fate
+from fleetwarden.cli.commands.up import SWITCH_S
+from fleetwarden.controllers.execution.preflight import Fate
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.ports.stores import Store, Tx
-from fleetwarden.store.opening import open_store
+from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock
-from tests.contract.pipeline.conftest import Bench
+from tests.controllers.conftest import Bench
 
 CALLERS = 8
 TWO_ROWS = 4_000

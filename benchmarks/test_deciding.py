@@ -14,8 +14,8 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from fleetwarden.domain.actions import ActionRequest
-from fleetwarden.domain.located import located
-from fleetwarden.domain.policy import Situation, Verdict, decide, read_policy
+from fleetwarden.domain.parsing.nodes import located
+from fleetwarden.domain.policy.engine import Situation, Verdict, decide, read_policy
 
 SIZES = [10, 100, 1_000, 10_000]
 GENERAL_MAX = 50  # general globs, however many rules

@@ -12,11 +12,11 @@ import numpy as np
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
-from fleetwarden.domain.located import located
-from fleetwarden.domain.scaling import read_block
-from fleetwarden.domain.scaling_block import ScalingBlock
-from fleetwarden.domain.tracking import evaluate, new_memory
-from fleetwarden.domain.tracking_columns import BlockTable, Seen, Words, compile_blocks
+from fleetwarden.domain.autoscaling.parser import read_block
+from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Seen, Words, compile_blocks
+from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
+from fleetwarden.domain.parsing.nodes import located
+from fleetwarden.domain.specs.scaling import ScalingBlock
 
 SIZES = [10_000, 1_000_000]
 STEP_US = 15_000_000

@@ -18,8 +18,8 @@ from pathlib import Path
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
+from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.bootstrap import Plane
-from fleetwarden.app.identity import local_admin
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.actions import OutboxRecord
 from fleetwarden.domain.lifecycles import OPEN_RECORDS

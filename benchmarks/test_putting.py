@@ -12,13 +12,13 @@ from time import process_time
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
-from fleetwarden.controllers.autoscaler import CADENCE, LIST_MAX
-from fleetwarden.controllers.autoscaler_wishes import Mover, Movers
-from fleetwarden.controllers.intent_desk import IntentDesk, PutAnswer, Wanted
-from fleetwarden.store.opening import open_store
+from fleetwarden.controllers.autoscaler.controller import CADENCE, LIST_MAX
+from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk, PutAnswer, Wanted
+from fleetwarden.controllers.autoscaler.proposals import Mover, Movers
+from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock, a_fleet, a_policy
-from tests.contract.pipeline.conftest import Bench
-from tests.contract.pipeline.scaling import scaled
+from tests.controllers.conftest import Bench
+from tests.controllers.scaling import scaled
 
 ALONE = 100
 

@@ -6,7 +6,7 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from fleetwarden.adapters.files.yaml_tree import parse
-from fleetwarden.domain.registry import read_fleet
+from fleetwarden.domain.registry.parser import read_fleet
 
 ENTRY = """  - name: service-{number}
     group: web

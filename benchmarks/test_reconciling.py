@@ -15,7 +15,7 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from benchmarks.fleets import at_rest
-from fleetwarden.controllers.reconciler import CADENCE
+from fleetwarden.controllers.reconciler.controller import CADENCE
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros
 

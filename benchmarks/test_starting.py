@@ -17,8 +17,8 @@ from time import monotonic
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
-from fleetwarden.app.running import running_plane
 from fleetwarden.app.settings import load_settings
+from fleetwarden.app.storage.data_dir import running_plane
 
 IMPORTS = ["msgspec", "sqlalchemy", "pydantic_settings", "fastapi", "uvicorn", "psutil", "yaml", "structlog", "httpx2",
            "prometheus_client", "alembic", "fleetwarden.app.bootstrap", "fleetwarden.web.application"]  # fmt: skip

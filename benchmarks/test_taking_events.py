@@ -19,13 +19,13 @@ from urllib.parse import urlsplit
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
+from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.bootstrap import Plane
-from fleetwarden.app.identity import local_admin
 from fleetwarden.app.settings import load_settings
 from fleetwarden.events import normalise
 from fleetwarden.web.server import serve
+from tests.domain.events.bodies import alert, group
 from tests.postgresql import cluster
-from tests.unit.events.bodies import alert, group
 
 CONNECTIONS, BODIES, ALERTS = 16, 40, 10
 

@@ -22,14 +22,14 @@ from pytest_benchmark.fixture import BenchmarkFixture
 
 from fleetwarden.adapters.files.signals import SignalsFile
 from fleetwarden.adapters.signal_sources.prometheus import expression
-from fleetwarden.app.signal_sources import DefinedSignals
-from fleetwarden.controllers.autoscaler import CADENCE, Autoscaler
-from fleetwarden.controllers.intent_desk import IntentDesk
+from fleetwarden.app.autoscaling.signal_sources import DefinedSignals
+from fleetwarden.controllers.autoscaler.controller import CADENCE, Autoscaler
+from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.store.opening import open_store
+from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock, a_fleet, a_policy
-from tests.contract.pipeline.conftest import Bench
-from tests.contract.pipeline.scaling import scaled
+from tests.controllers.conftest import Bench
+from tests.controllers.scaling import scaled
 from tests.prometheus import free_port, prometheus
 
 SERVICES = 10_000

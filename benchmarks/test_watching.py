@@ -14,9 +14,9 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from benchmarks.fleets import at_rest
-from fleetwarden.controllers.watch_opening import GRACE_S, open_watch
-from fleetwarden.domain.deploy_watch import WatchStatus
+from fleetwarden.controllers.state.watch_start import GRACE_S, open_watch
 from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.stores import Page, Tx
 from fleetwarden.ports.watches import WatchDraft
 

@@ -16,11 +16,11 @@ from pytest_benchmark.fixture import BenchmarkFixture
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings
-from fleetwarden.cli.serving import SWITCH_S
-from fleetwarden.store.opening import open_store
+from fleetwarden.cli.commands.up import SWITCH_S
+from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock, FakeConfiguration, FakeSignals, FakeSubstrate, a_fleet, a_policy
-from tests.contract.pipeline.conftest import Bench
-from tests.contract.pipeline.scaling import Scaling, scaled
+from tests.controllers.conftest import Bench
+from tests.controllers.scaling import Scaling, scaled
 
 BASELINE = 100
 PATIENCE_S = 280  # within the cooldown, so that no service is scaled twice

@@ -24,7 +24,7 @@ from typing import Any
 
 import psycopg
 
-from fleetwarden.store import revisions
+from fleetwarden.store import migrate
 from fleetwarden.store.schema import METADATA
 from scripts.components import COMPONENTS
 
@@ -77,7 +77,7 @@ class Cluster:
         with self._mutex:
             if not self._template:
                 self._template = self.empty_database()
-                revisions.ensure_postgresql(lambda: self.connect(self._template), "the template")
+                migrate.ensure_postgresql(lambda: self.connect(self._template), "the template")
         return self._create(self._template)
 
     @contextlib.contextmanager

@@ -10,17 +10,17 @@ from collections.abc import Iterable, Mapping, Sequence
 from numbers import Integral, Real
 from typing import Final, Protocol
 
-from fleetwarden.app.autoscaling import Autoscaling
-from fleetwarden.controllers.autoscaler import CADENCE
-from fleetwarden.controllers.autoscaler_report import AutoscaleEvaluation
-from fleetwarden.controllers.loop import Subscription
+from fleetwarden.app.autoscaling.setup import Autoscaling
+from fleetwarden.controllers.autoscaler.controller import CADENCE
+from fleetwarden.controllers.autoscaler.report import AutoscaleEvaluation
+from fleetwarden.controllers.runtime.scheduler import Subscription
+from fleetwarden.domain.autoscaling.parser import read_block
+from fleetwarden.domain.autoscaling.tracking.recommendation import Recommendation, recommendation_for
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import ScalingError
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.located import located
-from fleetwarden.domain.recommendation import Recommendation, recommendation_for
-from fleetwarden.domain.scaling import read_block
-from fleetwarden.domain.signals import Aggregation
+from fleetwarden.domain.parsing.nodes import located
+from fleetwarden.domain.signals.model import Aggregation
 
 __all__ = [
     "AutoscaleEvaluation",

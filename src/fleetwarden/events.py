@@ -5,8 +5,8 @@ Pure: no store, no clock, no fleet.  Which service an event is about is decided 
 
 from __future__ import annotations
 
-from fleetwarden.adapters.ingress.reading import UnreadableEvents, read_events
-from fleetwarden.domain.events import EventClass, FleetEvent, Phase, Severity, StoredEvent
+from fleetwarden.adapters.ingress.parser import UnreadableEvents, read_events
+from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity, StoredEvent
 
 __all__ = ["EventClass", "FleetEvent", "Phase", "Severity", "StoredEvent", "UnreadableEvents", "normalise"]
 

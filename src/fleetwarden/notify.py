@@ -3,7 +3,7 @@
 Thin names over the layers.  Give a notifier of your own to `set_default_notifier`, or to `Plane(…, notifier=…)`.
 """
 
-from fleetwarden.app.injection import send_notification, set_default_notifier
+from fleetwarden.app.plugins.injection import send_notification, set_default_notifier
 from fleetwarden.ports.system import Notice, Notifier
 
 __all__ = ["Notice", "Notifier", "send_notification", "set_default_notifier"]

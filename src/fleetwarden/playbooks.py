@@ -3,9 +3,9 @@
 Thin names over the layers.  A playbook is a list of `PlaybookStep`s, or a pure function that returns the next one.
 """
 
-from fleetwarden.app.failures import escalate_repeated_failure
-from fleetwarden.app.playbooks import PlaybookPlugin, register_playbook
-from fleetwarden.domain.playbooks import End, Playbook, PlaybookStep, StepKind, When
+from fleetwarden.app.embedding.failures import escalate_repeated_failure
+from fleetwarden.app.events.playbooks import PlaybookPlugin, register_playbook
+from fleetwarden.domain.playbooks.model import End, Playbook, PlaybookStep, StepKind, When
 
 __all__ = [
     "End",

@@ -2,7 +2,7 @@
 
 `evaluate` takes a policy as text or as a mapping, one request and the ledger's rows as plain values, and answers with
 plain values: for a notebook, a test of your own rules, or a check in a pipeline.  `ActionPolicy` is the same decision
-for programs that hold records.  Everything here stands on `fleetwarden.domain.policy`, which the live plane uses too;
+for programs that hold records.  It wraps `fleetwarden.domain.policy.engine`, which the live plane uses too;
 nothing is decided in this module, and whatever cannot be understood is answered with a denial, never with a guess.
 """
 
@@ -22,11 +22,11 @@ from fleetwarden.domain.actions import (
     Tier,
     Verdict,
 )
-from fleetwarden.domain.budgets import BudgetLedger
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest
-from fleetwarden.domain.located import Node, located
-from fleetwarden.domain.policy import (
+from fleetwarden.domain.parsing.nodes import Node, located
+from fleetwarden.domain.policy.budgets import BudgetLedger
+from fleetwarden.domain.policy.engine import (
     SHIPPED,
     Policy,
     Rule,
@@ -36,7 +36,7 @@ from fleetwarden.domain.policy import (
     read_policy,
     refuse,
 )
-from fleetwarden.domain.policy_plain import Rows, micros_of, override_of, request_of, request_problem
+from fleetwarden.domain.policy.inputs import Rows, micros_of, override_of, request_of, request_problem
 
 __all__ = [
     "SHIPPED",

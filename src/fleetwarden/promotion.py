@@ -4,6 +4,6 @@ Thin names over the layers.
 """
 
 from fleetwarden.adapters.actions_client import ActionsOverHttp
-from fleetwarden.app.promotion import Actions, GovernedAutoMerger, MergeState, PlaneActions, Promotion
+from fleetwarden.app.embedding.promotion import Actions, GovernedAutoMerger, MergeState, PlaneActions, Promotion
 
 __all__ = ["Actions", "ActionsOverHttp", "GovernedAutoMerger", "MergeState", "PlaneActions", "Promotion"]

@@ -6,12 +6,10 @@ samples are from is checked by a `SignalAuthenticator`.  Give `PagedSignals` to
 """
 
 from fleetwarden.adapters.signal_sources.attestation import KeyedAuthenticator, OpaqueReferenceAuthenticator
-from fleetwarden.controllers.paged_signals import PagedSignals
-from fleetwarden.controllers.signal_reading import SignalReader
-from fleetwarden.domain.signal_authority import Attestation, Rejection, SentSample, signed_bytes
-from fleetwarden.domain.signal_caps import GLOBAL_CAPS, SignalCaps
-from fleetwarden.domain.signal_file import AttestationKey, SignalsDocument
-from fleetwarden.domain.signal_pages import (
+from fleetwarden.controllers.signals.paged import PagedSignals
+from fleetwarden.controllers.signals.reader import SignalReader
+from fleetwarden.domain.signals.attestation import Attestation, Rejection, SentSample, signed_bytes
+from fleetwarden.domain.signals.pages import (
     PageRejection,
     ReplayGuard,
     SignalDecisionEvidence,
@@ -19,7 +17,8 @@ from fleetwarden.domain.signal_pages import (
     SignalSummary,
     Summing,
 )
-from fleetwarden.domain.signal_query import SignalFault, SignalQuery
+from fleetwarden.domain.signals.parser import AttestationKey, SignalsDocument
+from fleetwarden.domain.signals.query import GLOBAL_CAPS, SignalCaps, SignalFault, SignalQuery
 from fleetwarden.ports.attestation import SignalAuthenticator
 from fleetwarden.ports.signal_pages import SignalPageSource, SourcePage
 

@@ -4,8 +4,8 @@ Thin names over the layers.  Give a provider of your own to `fleetwarden.wiring.
 `Plane(…, signals=…)`.
 """
 
-from fleetwarden.controllers.local_gauges import LocalGauges
-from fleetwarden.domain.signals import (
+from fleetwarden.controllers.signals.gauges import LocalGauges
+from fleetwarden.domain.signals.model import (
     Aggregation,
     Definition,
     NoSample,

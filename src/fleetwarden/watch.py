@@ -3,7 +3,7 @@
 Thin names over the layers.
 """
 
-from fleetwarden.app.watch_asking import run_deploy_watch, watch_deploy
-from fleetwarden.domain.deploy_watch import DeployWatch, OnFail, Probe, WatchStatus
+from fleetwarden.app.embedding.watch import run_deploy_watch, watch_deploy
+from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, Probe, WatchStatus
 
 __all__ = ["DeployWatch", "OnFail", "Probe", "WatchStatus", "run_deploy_watch", "watch_deploy"]

@@ -10,7 +10,7 @@ What is set before a plane is built is used by it.  It never changes a plane tha
 
 from __future__ import annotations
 
-from fleetwarden.app.injection import (
+from fleetwarden.app.plugins.injection import (
     reset,
     set_default_notifier,
     set_fleet_actuator,

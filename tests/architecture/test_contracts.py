@@ -27,8 +27,11 @@ PLANTED = {
     "domain-is-pure": ("domain/planted.py", "import time"),
     "controllers-reach-through-ports": ("controllers/planted.py", "import fleetwarden.adapters"),
     "one-executor": ("controllers/planted.py", "import fleetwarden.ports.actuation"),
-    "autoscaler-cannot-act": ("controllers/autoscaler.py", "import fleetwarden.controllers.planted"),
-    "engine-local-writes-no-intent": ("store/commit_queue.py", "import fleetwarden.store.intents"),
+    "autoscaler-cannot-act": ("controllers/autoscaler/controller.py", "import fleetwarden.controllers.planted"),
+    "engine-local-writes-no-intent": (
+        "store/sqlite/commit_queue.py",
+        "import fleetwarden.store.repositories.autoscaling.intents",
+    ),
     "sql-in-store": ("app/planted.py", "import sqlalchemy"),
     "entry-points-translate": ("web/planted.py", "import fleetwarden.store"),
     "pydantic-at-the-edge": ("app/planted.py", "import pydantic"),

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.domain.events import EventClass, FleetEvent, Phase, Severity
+from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
 from fleetwarden.domain.identifiers import SECOND
 
 if TYPE_CHECKING:

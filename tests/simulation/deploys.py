@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from fleetwarden.app.identity import local_admin
-from fleetwarden.app.watch_views import Quarantining
+from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.app.rollouts.operations import Quarantining
 from fleetwarden.domain.actions import Kind, Source, Tier
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
 from fleetwarden.ports.stores import Tx

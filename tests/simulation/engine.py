@@ -14,9 +14,9 @@ from functools import cache
 from pathlib import Path
 
 from fleetwarden.ports.system import Clock
-from fleetwarden.store.opening import open_store
-from fleetwarden.store.sqlite_engine import SqliteStore
-from fleetwarden.store.sqlite_session import LedgerTime
+from fleetwarden.store.factory import open_store
+from fleetwarden.store.sqlite.engine import SqliteStore
+from fleetwarden.store.sqlite.session import LedgerTime
 from tests.simulation import trace
 from tests.simulation.baton import SimClock
 

@@ -22,8 +22,8 @@ from fleetwarden.domain.actions import Kind, Tier
 from fleetwarden.domain.fleet import DesiredState, Mode, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, WorkState
-from fleetwarden.domain.policy import Policy
-from fleetwarden.domain.policy_rules import Rule
+from fleetwarden.domain.policy.engine import Policy
+from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.stores import Page, Tx
 from fleetwarden.testing import (

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from fleetwarden.controllers.heartbeat import Heartbeat
-from fleetwarden.controllers.loop import Subscription
-from fleetwarden.controllers.placement import PlacedConfiguration
-from fleetwarden.controllers.publishing import CADENCE as HOST_OBSERVER
-from fleetwarden.controllers.publishing import LEADER, Publisher
+from fleetwarden.controllers.cluster.placement import PlacedConfiguration
+from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
+from fleetwarden.controllers.cluster.publisher import LEADER, Publisher
+from fleetwarden.controllers.runtime.heartbeat import Heartbeat
+from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import ActionRequest, Outcome
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import Micros

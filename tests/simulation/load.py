@@ -13,15 +13,14 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from fleetwarden.domain.declared_units import contract_of
+from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.fleet import DesiredState, Fleet, Mode, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import IntentState
-from fleetwarden.domain.located import Findings, located
-from fleetwarden.domain.scaling import read_block
-from fleetwarden.domain.scaling_block import ScalingBlock
-from fleetwarden.domain.signals import (
+from fleetwarden.domain.parsing.nodes import Findings, located
+from fleetwarden.domain.registry.parser import contract_of
+from fleetwarden.domain.signals.model import (
     Aggregation,
     Definition,
     NoSample,
@@ -32,6 +31,7 @@ from fleetwarden.domain.signals import (
     SignalKind,
     SignalScope,
 )
+from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.ports.stores import Tx
 
 if TYPE_CHECKING:

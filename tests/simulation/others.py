@@ -10,8 +10,8 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
-from fleetwarden.app.identity import local_admin
-from fleetwarden.app.wishes import Wishes
+from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.app.fleet.overrides import Wishes
 from tests.simulation.plane import SimPlane
 
 if TYPE_CHECKING:

@@ -11,10 +11,10 @@ from random import Random
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from fleetwarden.app.identity import Caller
-from fleetwarden.app.outside import OutsideActions
-from fleetwarden.app.rollout_gates import Hook, RolloutGates
-from fleetwarden.controllers.loop import Subscription
+from fleetwarden.app.actions.external import OutsideActions
+from fleetwarden.app.actions.rollout_gates import Hook, RolloutGates
+from fleetwarden.app.auth.identity import Caller
+from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.identifiers import parse_id
 
 if TYPE_CHECKING:

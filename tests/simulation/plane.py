@@ -12,33 +12,33 @@ from threading import Event
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
-from fleetwarden.controllers import autoscaler
+from fleetwarden.controllers.admission.gate import Gate
 from fleetwarden.controllers.approvals import WORK_KIND as APPROVED_ACTION
 from fleetwarden.controllers.approvals import ApprovalDesk
-from fleetwarden.controllers.condition import Condition
-from fleetwarden.controllers.deploy_watch import CADENCE as WATCHES
-from fleetwarden.controllers.executor import CADENCE as EXECUTOR
-from fleetwarden.controllers.executor import Executor, ExecutorLimits
-from fleetwarden.controllers.gate import Gate
-from fleetwarden.controllers.intent_desk import IntentDesk
-from fleetwarden.controllers.loop import Loop, Subscription
-from fleetwarden.controllers.publishing import published_elsewhere
-from fleetwarden.controllers.readiness import Readiness
-from fleetwarden.controllers.reconciler import CADENCE as RECONCILER
-from fleetwarden.controllers.reconciler import Reconciler
-from fleetwarden.controllers.recovery import Recovery
-from fleetwarden.controllers.restraint import Restraint
-from fleetwarden.controllers.sealer import CADENCE as SEALER
-from fleetwarden.controllers.sealer import Sealer
-from fleetwarden.controllers.sightings import Sightings
-from fleetwarden.controllers.supervision import Supervision
-from fleetwarden.controllers.wakes import Wakes
-from fleetwarden.controllers.worker import Worker
+from fleetwarden.controllers.autoscaler import controller
+from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk
+from fleetwarden.controllers.cluster.publisher import published_elsewhere
+from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
+from fleetwarden.controllers.execution.executor import Executor, ExecutorLimits
+from fleetwarden.controllers.execution.recovery import Recovery
+from fleetwarden.controllers.maintenance.sealer import CADENCE as SEALER
+from fleetwarden.controllers.maintenance.sealer import Sealer
+from fleetwarden.controllers.observation.collector import Sightings
+from fleetwarden.controllers.observation.conditions import Condition
+from fleetwarden.controllers.observation.health import Supervision
+from fleetwarden.controllers.reconciler.backoff import Restraint
+from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
+from fleetwarden.controllers.reconciler.controller import Reconciler
+from fleetwarden.controllers.rollouts.watcher import CADENCE as WATCHES
+from fleetwarden.controllers.runtime.readiness import Readiness
+from fleetwarden.controllers.runtime.scheduler import Loop, Subscription
+from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.worker import Worker
 from fleetwarden.domain.actions import ActionRequest, LeaseFence
 from fleetwarden.domain.errors import OutcomeUnknown, StoreUnavailable
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.storm import StormLimits
+from fleetwarden.domain.policy.circuit_breaker import StormLimits
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, StoreHealth, Tx
 from fleetwarden.testing import FakeIds
@@ -257,7 +257,7 @@ class SimPlane:
             return []
         self.signals = SimSignals(self.history, self.name)
         self.intents = IntentDesk(self.store, self.files, self.wakes, self.gate.texts)
-        self.autoscaler = autoscaler.Autoscaler(
+        self.autoscaler = controller.Autoscaler(
             self.store,
             self.files,
             self.sightings,
@@ -268,7 +268,7 @@ class SimPlane:
             acting=frozenset(self.history.substrates),
             actions_max=4,
         )
-        return [Subscription(name=autoscaler.CADENCE, interval_s=TICK_S, run=self._scale)]
+        return [Subscription(name=controller.CADENCE, interval_s=TICK_S, run=self._scale)]
 
     def start(self, after_s: float = 0.0) -> None:
         """Every loop an actor of its own, as `Loop.start` makes each a thread."""

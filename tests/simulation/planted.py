@@ -14,21 +14,24 @@ from unittest.mock import patch
 
 import msgspec
 
-from fleetwarden.controllers import approvals, executor, gate, recheck, recovery, restraint, settlement
-from fleetwarden.controllers.sightings import Look, Sightings
-from fleetwarden.domain import recovery as evidence
+from fleetwarden.controllers import approvals
+from fleetwarden.controllers.admission import gate
+from fleetwarden.controllers.execution import executor, preflight, recovery, settlement
+from fleetwarden.controllers.observation.collector import Look, Sightings
+from fleetwarden.controllers.reconciler import backoff
 from fleetwarden.domain.actions import ActionRequest, LeaseFence, OutboxRecord, Outcome, Tier, Verdict
-from fleetwarden.domain.budgets import Use
-from fleetwarden.domain.convergence import Need, converge
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.policy import Ruling
-from fleetwarden.domain.recovery import Judgement
+from fleetwarden.domain.policy.budgets import Use
+from fleetwarden.domain.policy.engine import Ruling
+from fleetwarden.domain.reconciliation import recovery as evidence
+from fleetwarden.domain.reconciliation.planner import Need, converge
+from fleetwarden.domain.reconciliation.recovery import Judgement
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
-from fleetwarden.store.approvals import StoredApprovals
-from fleetwarden.store.outbox import StoredOutbox
+from fleetwarden.store.repositories.actions.approvals import StoredApprovals
+from fleetwarden.store.repositories.actions.outbox import StoredOutbox
 from tests.simulation.plan import Nature, Plan
 from tests.simulation.plane import SimPlane, SimStore
 from tests.simulation.weather import NO_WEATHER
@@ -116,7 +119,7 @@ class NoPolicyAtCommit1(Planted):
 
     def into(self, history: History) -> None:
         allowed = Ruling(verdict=Verdict.ALLOW, code="ok", reason="", rule="", rule_source="", policy_digest="")
-        self.replace(recheck, "_policy_again", lambda *_: allowed)
+        self.replace(preflight, "_policy_again", lambda *_: allowed)
 
 
 class PolicyBesideCommit1(Planted):
@@ -125,7 +128,7 @@ class PolicyBesideCommit1(Planted):
     def into(self, history: History) -> None:
         self.told: dict[str, Any] = {}
         self.history = history
-        self.replace(recheck, "rule_on", lambda tx, c, f, request, **_: self.told[request.key])
+        self.replace(preflight, "rule_on", lambda tx, c, f, request, **_: self.told[request.key])
 
     def into_plane(self, plane: SimPlane) -> None:
         carry_out = plane.executor.execute
@@ -155,7 +158,7 @@ class NoFreezeAtCommit1(Planted):
             unfrozen = Through(tx, freezes=Through(tx.freezes, active=tuple))
             return gate.rule_on(unfrozen, configuration, "", request, **more)
 
-        self.replace(recheck, "rule_on", blind)
+        self.replace(preflight, "rule_on", blind)
 
 
 class FilesBesideTransactions(Planted):
@@ -227,14 +230,14 @@ class NotNeededAnyMore(Planted):
     tilt: ClassVar[Mapping[str, Any]] = {"tier": Tier.AUTO, "world": 0.25, "stall": 0.01, "rough_steps": 400}
 
     def into(self, history: History) -> None:
-        self.replace(recheck, "still_needed", ignore)
+        self.replace(preflight, "still_needed", ignore)
 
 
 class NoFreshLook(Planted):
     name = "commit 1 goes by the last look, and nobody compares its age (two fences)"
 
     def into(self, history: History) -> None:
-        self.replace(recheck, "stale_reason", ignore)
+        self.replace(preflight, "stale_reason", ignore)
         self.replace(gate, "stale_reason", ignore)
         self.replace(Sightings, "look_at", lambda self, service: self.last().get(service.name))
 
@@ -245,7 +248,7 @@ class NoHoldUntilHorizon(Remote):
 
     def into(self, history: History) -> None:
         self.replace(gate, "held_until", ignore)
-        self.replace(recheck, "held_until", ignore)
+        self.replace(preflight, "held_until", ignore)
 
 
 class NoPauses(Planted):
@@ -260,7 +263,7 @@ class NoPauses(Planted):
     }
 
     def into(self, history: History) -> None:
-        self.replace(restraint, "next_try_at", ignore)
+        self.replace(backoff, "next_try_at", ignore)
 
 
 class TwoOpenRecords(Planted):
@@ -497,7 +500,7 @@ class RejectedRuns(Planted):
 
     def into(self, history: History) -> None:
         self.replace(approvals, "_drop_prepared", ignore)
-        self.replace(recheck, "_never", lambda record, approval, service, plan: plan.refusal)
+        self.replace(preflight, "_never", lambda record, approval, service, plan: plan.refusal)
         self.replace(StoredOutbox, "_refuse_unless_granted", ignore)
 
 

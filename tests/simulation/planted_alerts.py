@@ -11,24 +11,27 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import msgspec
 
-from fleetwarden.controllers import playbook_steps, storm_watch, triage
-from fleetwarden.controllers.admission import Admission, Ticket
-from fleetwarden.controllers.event_placing import EventPlacing
-from fleetwarden.controllers.gate import Gate
-from fleetwarden.controllers.playbook_steps import Doing, Outcome, PlaybookSteps
-from fleetwarden.controllers.standing import Standing
-from fleetwarden.domain import playbooks, storm
+from fleetwarden.controllers.admission.context import Standing
+from fleetwarden.controllers.admission.gate import Gate
+from fleetwarden.controllers.events.matching import EventPlacing
+from fleetwarden.controllers.events.queue import Admission, Ticket
+from fleetwarden.controllers.observation import circuit_breaker
+from fleetwarden.controllers.playbooks import runner
+from fleetwarden.controllers.playbooks import steps as playbooks_steps
+from fleetwarden.controllers.playbooks.steps import Doing, Outcome, PlaybookSteps
 from fleetwarden.domain.actions import Kind, Source, Tier
-from fleetwarden.domain.convergence import Need, Rest, converge
-from fleetwarden.domain.correlation import place
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
-from fleetwarden.domain.events import FleetEvent, StoredEvent
+from fleetwarden.domain.events.correlation import place
+from fleetwarden.domain.events.model import FleetEvent, StoredEvent
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.storm import Storms
+from fleetwarden.domain.playbooks import model
+from fleetwarden.domain.policy import circuit_breaker as policy_circuit_breaker
+from fleetwarden.domain.policy.circuit_breaker import Storms
+from fleetwarden.domain.reconciliation.planner import Need, Rest, converge
 from fleetwarden.ports.events import Receipt
 from fleetwarden.ports.stores import Tx
-from fleetwarden.store import events as stored_events
-from fleetwarden.store.events import StoredEvents
+from fleetwarden.store.repositories.fleet import events as stored_events
+from fleetwarden.store.repositories.fleet.events import StoredEvents
 from tests.simulation.plane import SimStore
 from tests.simulation.planted import Planted, Through
 
@@ -114,12 +117,12 @@ class LateOnesAreAnswered(OnAlerts):
     name = "what came too late, or has ended by then, is answered like anything else"
 
     def into(self, history: History) -> None:
-        inert = playbooks.inert
+        inert = model.inert
 
         def eager(event: StoredEvent, *rest: Any) -> Any:
             return inert(msgspec.structs.replace(event, late=False, ended_at=None), *rest)
 
-        self.replace(triage, "inert", eager)
+        self.replace(runner, "inert", eager)
 
 
 class AgeBeginsAnew(OnAlerts):
@@ -127,13 +130,13 @@ class AgeBeginsAnew(OnAlerts):
     tilt: ClassVar[Mapping[str, Any]] = {**OnAlerts.tilt, "event_age_s": 20, "tier": Tier.AUTO, "people": 0.1}
 
     def into(self, history: History) -> None:
-        over = triage.Triage._over
+        over = runner.Triage._over
 
-        def patient(self: triage.Triage, event: StoredEvent) -> Any:
+        def patient(self: runner.Triage, event: StoredEvent) -> Any:
             now = self._store.read(lambda tx: tx.now())
             return over(self, msgspec.structs.replace(event, at=now))
 
-        self.replace(triage.Triage, "_over", patient)
+        self.replace(runner.Triage, "_over", patient)
 
 
 class StepsHaveNoNames(OnAlerts):
@@ -199,28 +202,28 @@ class WellIsRestarted(OnAlerts):
             well = isinstance(need, Rest) and need.code == "as_declared"
             return Need(kind=Kind.RESTART, params={}, reason="an alert says so") if well else need
 
-        self.replace(playbook_steps, "converge", needy)
+        self.replace(playbooks_steps, "converge", needy)
 
 
 class FlappingIsRestarted(OnAlerts):
     name = "nobody counts how often a service went down"
 
     def into(self, history: History) -> None:
-        built_in = playbooks.built_in
-        self.replace(triage, "built_in", lambda event, _: built_in(event, 1))
+        built_in = model.built_in
+        self.replace(runner, "built_in", lambda event, _: built_in(event, 1))
 
 
 class PressureIsRestarted(OnAlerts):
     name = "a resource that is short is answered by a restart"
 
     def into(self, history: History) -> None:
-        built_in = playbooks.built_in
+        built_in = model.built_in
 
         def blunt(event: StoredEvent, outages: int) -> Any:
             named, steps = built_in(event, outages)
-            return (named, playbooks._DOWN) if named == "resource_pressure" else (named, steps)
+            return (named, model._DOWN) if named == "resource_pressure" else (named, steps)
 
-        self.replace(triage, "built_in", blunt)
+        self.replace(runner, "built_in", blunt)
 
 
 class ToldBeside(OnAlerts):
@@ -293,8 +296,8 @@ class EachLookPages(OnAlerts):
     tilt = STORMY
 
     def into(self, history: History) -> None:
-        tell = storm_watch._tell
-        self.replace(storm_watch, "_tell", lambda tx, before, after: tell(tx, Storms(), after))
+        tell = circuit_breaker._tell
+        self.replace(circuit_breaker, "_tell", lambda tx, before, after: tell(tx, Storms(), after))
 
 
 class AlertsPageInAStorm(OnAlerts):
@@ -302,7 +305,7 @@ class AlertsPageInAStorm(OnAlerts):
     tilt: ClassVar[Mapping[str, Any]] = {**STORMY, "event_age_s": 60}
 
     def into(self, history: History) -> None:
-        for owner in (triage, playbook_steps):
+        for owner in (runner, playbooks_steps):
             self.replace(owner, "severity_in", lambda _, severity, __: severity)
 
 
@@ -311,7 +314,7 @@ class StormNeverOpens(OnAlerts):
     tilt = STORMY
 
     def into(self, history: History) -> None:
-        self.replace(storm_watch, "step", lambda storms, *_, **__: storms)
+        self.replace(circuit_breaker, "step", lambda storms, *_, **__: storms)
 
 
 class StormEndsAtOnce(OnAlerts):
@@ -319,7 +322,7 @@ class StormEndsAtOnce(OnAlerts):
     tilt = STORMY
 
     def into(self, history: History) -> None:
-        self.replace(storm, "CALM", 0)
+        self.replace(policy_circuit_breaker, "CALM", 0)
 
 
 class StormOpensEarly(OnAlerts):
@@ -327,8 +330,8 @@ class StormOpensEarly(OnAlerts):
     tilt: ClassVar[Mapping[str, Any]] = {**OnAlerts.tilt, "storm_least": 2, "world": 0.2}
 
     def into(self, history: History) -> None:
-        threshold = storm.StormLimits.threshold
-        self.replace(storm.StormLimits, "threshold", lambda self, total: threshold(self, total) - 1)
+        threshold = policy_circuit_breaker.StormLimits.threshold
+        self.replace(policy_circuit_breaker.StormLimits, "threshold", lambda self, total: threshold(self, total) - 1)
 
 
 ALERTS: Sequence[Callable[[], Planted]] = (

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from fleetwarden.controllers import recovery
-from fleetwarden.controllers.placement import PlacedConfiguration
-from fleetwarden.controllers.publishing import Publisher
+from fleetwarden.controllers.cluster.placement import PlacedConfiguration
+from fleetwarden.controllers.cluster.publisher import Publisher
+from fleetwarden.controllers.execution import recovery
 from fleetwarden.domain.actions import Tier
 from tests.simulation.hosts import LocalProcesses
 from tests.simulation.planted import Planted, ignore

@@ -13,34 +13,25 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import msgspec
 
-from fleetwarden.controllers import (
-    approvals,
-    autoscaler,
-    autoscaler_sight,
-    autoscaler_wishes,
-    convergence_watch,
-    gate,
-    intent_authorising,
-    intent_desk,
-    intent_moves,
-    intent_putting,
-    intent_recheck,
-    open_questions,
-    recheck,
-)
-from fleetwarden.controllers.executor import Executor
-from fleetwarden.domain import convergence
+from fleetwarden.controllers import approvals
+from fleetwarden.controllers.admission import gate, intent_validation
+from fleetwarden.controllers.autoscaler import controller, inputs, intent_batch, intent_writer, proposals
+from fleetwarden.controllers.execution import preflight
+from fleetwarden.controllers.execution.executor import Executor
+from fleetwarden.controllers.reconciler import intent_dispatch, intent_verification
+from fleetwarden.controllers.state import intent_approvals, intents
 from fleetwarden.domain.actions import ActionApproval, Tier
-from fleetwarden.domain.cooldown import CooldownState, CooldownView
+from fleetwarden.domain.autoscaling.cooldown import CooldownState, CooldownView
+from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, compile_blocks
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState
-from fleetwarden.domain.scaling_block import ScalingBlock, Step
-from fleetwarden.domain.signal_rules import check
-from fleetwarden.domain.signals import NoSample, Reading, Sample
-from fleetwarden.domain.tracking_columns import BlockTable, compile_blocks
+from fleetwarden.domain.reconciliation import planner
+from fleetwarden.domain.signals.model import NoSample, Reading, Sample
+from fleetwarden.domain.signals.validation import check
+from fleetwarden.domain.specs.scaling import ScalingBlock, Step
 from fleetwarden.ports.intents import IntentRow, NextRevision
 from fleetwarden.ports.stores import Tx
-from fleetwarden.store.intents import StoredIntents
+from fleetwarden.store.repositories.autoscaling.intents import StoredIntents
 from tests.simulation import load
 from tests.simulation.load import declared, with_load
 from tests.simulation.plan import Plan
@@ -137,8 +128,8 @@ class PutOverAnyRevision(PutUnderAnOldLease):
     def weaken(self, history: History) -> None:
         for index in ("intents_revision", "intents_identity"):
             history.engine._connection.execute(f"DROP INDEX {index}")
-        self.replace(intent_putting.Putting, "_other_revision", ignore)
-        self.replace(intent_putting.Putting, "_said_already", ignore)
+        self.replace(intent_batch.Putting, "_other_revision", ignore)
+        self.replace(intent_batch.Putting, "_said_already", ignore)
         self.replace(StoredIntents, "_refuse_unless_next", ignore)
 
 
@@ -148,8 +139,8 @@ class PutOverWhatRuns(OnLoad):
     change: ClassVar[Mapping[str, Any]] = {"cooldown_up_s": 0.0, "cooldown_down_s": 0.0}
 
     def weaken(self, history: History) -> None:
-        self.replace(autoscaler_wishes, "cooldown", over)
-        self.replace(intent_putting.Putting, "_busy", ignore)
+        self.replace(proposals, "cooldown", over)
+        self.replace(intent_batch.Putting, "_busy", ignore)
         self.replace(StoredIntents, "_refuse_if_under_way", ignore)
 
 
@@ -188,7 +179,7 @@ class AcceptedUnasked(OnLoad):
             tx.intents.move(row, IntentState.INTENT_ACCEPTED)
             return 1
 
-        self.replace(intent_desk.IntentDesk, "_tend_one", accept)
+        self.replace(intent_writer.IntentDesk, "_tend_one", accept)
 
 
 # -------------------------------------------------------------------------------------------------- commit 1
@@ -202,7 +193,7 @@ class StaleIntentAtCommit1(OnLoad):
     trouble = 0.0
 
     def weaken(self, history: History) -> None:
-        self.replace(intent_moves, "_drop_authorisation", ignore)
+        self.replace(intents, "_drop_authorisation", ignore)
         # The long wait that lets an intent go stale would by itself keep commit 1 from fencing.
         self.replace(Executor, "_unless_late", lambda _, plan, __: plan)
 
@@ -257,7 +248,7 @@ class NoCooldownAtCommit1(OnLoad):
 
     def weaken(self, history: History) -> None:
         self.history = history
-        self.replace(intent_recheck, "cooldown", over)
+        self.replace(intent_validation, "cooldown", over)
 
     def before(self, name: str, store: SimStore) -> None:
         """Somebody sets the count by hand between the two."""
@@ -273,7 +264,7 @@ class NoCooldown(OnLoad):
     name = "nobody asks for the cooldown (three places)"
 
     def weaken(self, history: History) -> None:
-        for owner in (autoscaler_wishes, intent_putting, intent_recheck):
+        for owner in (proposals, intent_batch, intent_validation):
             self.replace(owner, "cooldown", over)
 
 
@@ -288,7 +279,7 @@ class NoBoundsAtCommit1(OnLoad):
     tilt: ClassVar[Mapping[str, Any]] = {**OnLoad.tilt, "rough_steps": 400}
 
     def weaken(self, history: History) -> None:
-        self.replace(intent_recheck, "unit_refusal", ignore)
+        self.replace(intent_validation, "unit_refusal", ignore)
 
 
 class PausedIsScaled(OnLoad):
@@ -297,14 +288,14 @@ class PausedIsScaled(OnLoad):
 
     def weaken(self, history: History) -> None:
         self.history = history
-        needed = convergence._scale_still_needed
+        needed = planner._scale_still_needed
 
         def heedless(request: Any, service: Any, observed: Any) -> str | None:
             block = service.scaling and msgspec.structs.replace(service.scaling, paused=False)
             return needed(request, msgspec.structs.replace(service, scaling=block), observed)
 
-        self.replace(convergence, "_scale_still_needed", heedless)
-        self.replace(intent_recheck, "closed", ignore)
+        self.replace(planner, "_scale_still_needed", heedless)
+        self.replace(intent_validation, "closed", ignore)
 
     def before(self, name: str, store: SimStore) -> None:
         """Somebody pauses what is about to be carried out."""
@@ -329,7 +320,7 @@ class LateYes(Unanswered):
 
     def weaken(self, history: History) -> None:
         self.history = history
-        for owner in (approvals, intent_recheck):
+        for owner in (approvals, intent_validation):
             self.replace(owner, "evidence_gone", ignore)
 
     def before(self, name: str, store: SimStore) -> None:
@@ -357,7 +348,7 @@ class WithdrawnIsCarriedOut(Unanswered):
         def forgetful(tx: Tx, row: IntentRow, why: str) -> IntentRow:
             return tx.intents.move(row, IntentState.SUPERSEDED, note=why)
 
-        self.replace(open_questions, "supersede", forgetful)
+        self.replace(intent_approvals, "supersede", forgetful)
 
     def before(self, name: str, store: SimStore) -> None:
         """Somebody pauses what a person is asked about."""
@@ -384,9 +375,9 @@ class RefusedStaysAccepted(OnLoad):
     tilt: ClassVar[Mapping[str, Any]] = {**OnLoad.tilt, "last_tier": Tier.FORBIDDEN}
 
     def weaken(self, history: History) -> None:
-        for owner in (intent_authorising, recheck):
+        for owner in (intent_dispatch, preflight):
             self.replace(owner, "end_intent", ignore)
-        self.replace(intent_desk, "_end_if_old", lambda *_: 0)
+        self.replace(intent_writer, "_end_if_old", lambda *_: 0)
 
 
 class EndsWithoutItsApproval(OnLoad):
@@ -417,8 +408,8 @@ class SeenBefore(OnLoad):
     name = "a look from before the execution counts as evidence of it"
 
     def weaken(self, history: History) -> None:
-        self.replace(convergence_watch, "_newer", lambda row, observed: observed is not None)
-        judge = convergence_watch.ConvergenceWatch._judge
+        self.replace(intent_verification, "_newer", lambda row, observed: observed is not None)
+        judge = intent_verification.ConvergenceWatch._judge
         memory: dict[str, Any] = {}
 
         def older(self: Any, tx: Tx, seq: int, observed: Any) -> int:
@@ -427,7 +418,7 @@ class SeenBefore(OnLoad):
                 memory[observed.name] = observed
             return judge(self, tx, seq, told)
 
-        self.replace(convergence_watch.ConvergenceWatch, "_judge", older)
+        self.replace(intent_verification.ConvergenceWatch, "_judge", older)
 
 
 # -------------------------------------------------------------------------------------------------- signals
@@ -439,7 +430,7 @@ class BadSamplesCount(OnLoad):
         def believe(pair: Any, reading: Reading | None, *_: Any) -> Reading:
             return check(pair, None, None, 0, 0) if reading is None else reading
 
-        self.replace(autoscaler_sight, "check", believe)
+        self.replace(inputs, "check", believe)
 
 
 class MissingIsZero(OnLoad):
@@ -463,7 +454,7 @@ class MissingIsZero(OnLoad):
                 observed_at=now,
             )
 
-        self.replace(autoscaler_sight, "check", zero)
+        self.replace(inputs, "check", zero)
 
 
 class ReplaysCount(OnLoad):
@@ -474,7 +465,7 @@ class ReplaysCount(OnLoad):
     def weaken(self, history: History) -> None:
         self.replace(load, "BAD", ("replayed",))
         self.replace(
-            autoscaler_sight,
+            inputs,
             "check",
             lambda pair, reading, kind, now, _: check(pair, reading, kind, now, 0),
         )
@@ -490,7 +481,7 @@ class OneSampleIsEnough(OnLoad):
         def hasty(blocks: Sequence[tuple[str, ScalingBlock]]) -> BlockTable:
             return compiled([(name, msgspec.structs.replace(one, down_samples=1)) for name, one in blocks])
 
-        self.replace(autoscaler, "compile_blocks", hasty)
+        self.replace(controller, "compile_blocks", hasty)
 
 
 # -------------------------------------------------------------------------------------------------- writers
@@ -498,8 +489,8 @@ class DeclaredCountPutBack(OnLoad):
     name = "the reconciler puts back the declared count of what follows load"
 
     def weaken(self, history: History) -> None:
-        count = convergence._count
-        self.replace(convergence, "_count", lambda one, *more: count(msgspec.structs.replace(one, scaling=None), *more))
+        count = planner._count
+        self.replace(planner, "_count", lambda one, *more: count(msgspec.structs.replace(one, scaling=None), *more))
 
 
 class ExternalIsStopped(OnLoad):
@@ -508,7 +499,7 @@ class ExternalIsStopped(OnLoad):
     tilt: ClassVar[Mapping[str, Any]] = {**OnLoad.tilt, "people": 0.1, "people_share": 0.5}
 
     def weaken(self, history: History) -> None:
-        for owner in (convergence, gate):
+        for owner in (planner, gate):
             self.replace(owner, "not_ours", ignore)
 
 
@@ -517,9 +508,9 @@ class ExternalIsScaled(OnLoad):
     change: ClassVar[Mapping[str, Any]] = {"controller_mode": "external_hpa"}
 
     def weaken(self, history: History) -> None:
-        self.replace(autoscaler_wishes, "NATIVE", "external_hpa")
+        self.replace(proposals, "NATIVE", "external_hpa")
         self.replace(gate, "not_ours", ignore)
-        self.replace(intent_putting, "unit_refusal", ignore)
+        self.replace(intent_batch, "unit_refusal", ignore)
 
 
 INTENTS: Sequence[Callable[[], Planted]] = (

@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import msgspec
 import sqlalchemy as sa
 
-from fleetwarden.controllers import outside
-from fleetwarden.controllers.outside import OutsideAction, OutsideDesk
-from fleetwarden.controllers.settlement import end_record
+from fleetwarden.controllers.execution.settlement import end_record
+from fleetwarden.controllers.external import claims
+from fleetwarden.controllers.external.claims import OutsideAction, OutsideDesk
 from fleetwarden.domain.actions import LeaseFence, OutboxRecord, Tier, Verdict
 from fleetwarden.domain.errors import Conflict
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.outside import OutsideLimits, OutsideState, Stage, stage_of
-from fleetwarden.domain.policy import Ruling
+from fleetwarden.domain.policy.engine import Ruling
+from fleetwarden.domain.policy.external import OutsideLimits, OutsideState, Stage, stage_of
 from fleetwarden.ports.stores import Tx
 from fleetwarden.store import schema
-from fleetwarden.store.outbox import StoredOutbox
-from fleetwarden.store.statements import Statement, param
+from fleetwarden.store.repositories.actions.outbox import StoredOutbox
+from fleetwarden.store.sql.statements import Statement, param
 from tests.simulation.planted import Planted, ignore
 
 if TYPE_CHECKING:
@@ -96,7 +96,7 @@ class LapsedIsClaimed(OnOutsiders):
             longer = msgspec.structs.replace(limits, start_us=100 * limits.start_us)
             return stage_of(decision, approval, record, now, longer)
 
-        self.replace(outside, "stage_of", patient)
+        self.replace(claims, "stage_of", patient)
 
 
 class ClaimedUnasked(OnOutsiders):
@@ -110,7 +110,7 @@ class ClaimedUnasked(OnOutsiders):
                 return stage
             return Stage(state=OutsideState.AUTHORISED, reason="somebody will say yes", until=stage.until)
 
-        self.replace(outside, "stage_of", eager)
+        self.replace(claims, "stage_of", eager)
         self.replace(StoredOutbox, "_refuse_unless_granted", ignore)
 
 
@@ -122,16 +122,16 @@ class UnheardIsFailed(OnOutsiders):
             told = msgspec.structs.replace(outcome, unknown_outcome=False)
             return end_record(tx, record, OutboxState.FAILED, told, **more)
 
-        mark = outside._mark
+        mark = claims._mark
 
         def gone(tx: Tx, seq: int, fence: LeaseFence | None) -> int:
-            self.replace(outside, "end_record", failed)
+            self.replace(claims, "end_record", failed)
             try:
                 return mark(tx, seq, fence)
             finally:
                 self._patches.pop().stop()
 
-        self.replace(outside, "_mark", gone)
+        self.replace(claims, "_mark", gone)
 
 
 class TheLastWordCounts(OnOutsiders):
@@ -149,11 +149,11 @@ class TheLastWordCounts(OnOutsiders):
                     raise
 
             def over(tx: Tx) -> OutsideAction:
-                known = outside.read_outside(tx, decision_seq, desk.limits)
+                known = claims.read_outside(tx, decision_seq, desk.limits)
                 assert known.record is not None
                 assert isinstance(tx.outbox, StoredOutbox)
                 tx.outbox._session.change(_OVER, state="succeeded" if outcome.ok else "failed", of=known.record.seq)
-                return outside.read_outside(tx, decision_seq, desk.limits)
+                return claims.read_outside(tx, decision_seq, desk.limits)
 
             return desk._store.transact("report", over)
 

@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import sqlalchemy as sa
 
-from fleetwarden.domain import sealing
+from fleetwarden.domain import ledger as domain_ledger
 from fleetwarden.domain.identifiers import digest
-from fleetwarden.domain.sealing import Leaf, Seal
+from fleetwarden.domain.ledger import Leaf, Seal
 from fleetwarden.ports.stores import Tx
-from fleetwarden.store import ledger, schema
-from fleetwarden.store.ledger import StoredLedger
-from fleetwarden.store.statements import Statement, param
+from fleetwarden.store import schema
+from fleetwarden.store.repositories.audit import ledger
+from fleetwarden.store.repositories.audit.ledger import StoredLedger
+from fleetwarden.store.sql.statements import Statement, param
 from tests.simulation.planted import Planted, unfenced
 
 if TYPE_CHECKING:
@@ -75,26 +76,26 @@ class OneIsLeftOut(OnSeals):
     name = "a seal counts a row that its root leaves out"
 
     def into(self, history: History) -> None:
-        root = sealing.merkle_root
+        root = domain_ledger.merkle_root
 
         def shorter(leaves: Sequence[Leaf]) -> str:
             return root(leaves[:-1] or leaves)
 
-        self.replace(sealing, "merkle_root", shorter)
+        self.replace(domain_ledger, "merkle_root", shorter)
 
 
 class SealsStandAlone(OnSeals):
     name = "a seal does not name the one before it"
 
     def into(self, history: History) -> None:
-        sealed = sealing.sealed
+        sealed = domain_ledger.sealed
 
         def unchained(leaves: Sequence[Leaf], before: Seal | None, at: int) -> Seal:
             made = sealed(leaves, before, at)
             body = {name: getattr(made, name) for name in ("number", "first", "last", "count", "root", "at")}
-            return Seal(**body, previous="", digest=digest({"format": sealing.FORMAT, **body, "previous": ""}))
+            return Seal(**body, previous="", digest=digest({"format": domain_ledger.FORMAT, **body, "previous": ""}))
 
-        self.replace(sealing, "sealed", unchained)
+        self.replace(domain_ledger, "sealed", unchained)
 
 
 class NeverEntered(OnSeals):

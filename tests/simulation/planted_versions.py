@@ -5,19 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from fleetwarden.controllers import (
-    quarantining,
-    settlement,
-    watch_ending,
-    watch_follow_up,
-    watch_opening,
-    wishes,
-)
-from fleetwarden.controllers.watch_follow_up import WatchFollowUp
-from fleetwarden.controllers.worker import Step
+from fleetwarden.controllers.execution import settlement
+from fleetwarden.controllers.rollouts import rollback
+from fleetwarden.controllers.rollouts.rollback import WatchFollowUp
+from fleetwarden.controllers.runtime.worker import Step
+from fleetwarden.controllers.state import desired, quarantine, watch_finish, watch_start
 from fleetwarden.domain.actions import ActionRequest, Kind
-from fleetwarden.domain.deploy_watch import DeployWatch, OnFail
-from fleetwarden.domain.rollback_target import Target
+from fleetwarden.domain.rollouts.rollback import Target
+from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
 from tests.simulation.planted import Planted, ignore
 
 if TYPE_CHECKING:
@@ -46,15 +41,15 @@ class NothingIsSetAside(OnVersions):
     name = "a version that failed its watch is not set aside"
 
     def into(self, history: History) -> None:
-        self.replace(watch_ending, "quarantine", ignore)
+        self.replace(watch_finish, "quarantine", ignore)
 
 
 class SetAsideIsStarted(OnVersions):
     name = "what was set aside is deployed again (proposal and gate)"
 
     def into(self, history: History) -> None:
-        self.replace(quarantining.Marks, "of", lambda *_: {})
-        self.replace(quarantining, "refused", lambda *_: "")
+        self.replace(quarantine.Marks, "of", lambda *_: {})
+        self.replace(quarantine, "refused", lambda *_: "")
 
 
 class BackToWhatRanBefore(OnVersions):
@@ -64,26 +59,26 @@ class BackToWhatRanBefore(OnVersions):
         def before(watch: DeployWatch, *_: Any, **__: Any) -> Target:
             return Target(version=watch.from_version.partition(",")[0], reason="it ran before")
 
-        self.replace(watch_follow_up, "rollback_target", before)
+        self.replace(rollback, "rollback_target", before)
 
 
 class RolledBackIsDeployed(OnVersions):
     name = "what people rolled back from is deployed again at once"
 
     def into(self, history: History) -> None:
-        self.replace(wishes, "why_not_again", lambda *_: "")
+        self.replace(desired, "why_not_again", lambda *_: "")
 
 
 class RollbacksAreRolledBack(OnVersions):
     name = "a rollback that fails is rolled back"
 
     def into(self, history: History) -> None:
-        on_fail = watch_opening._on_fail
+        on_fail = watch_start._on_fail
 
         def always(request: ActionRequest, count: int | None) -> OnFail:
             return OnFail.ROLLBACK if request.kind == Kind.ROLLBACK else on_fail(request, count)
 
-        self.replace(watch_opening, "_on_fail", always)
+        self.replace(watch_start, "_on_fail", always)
 
 
 class NobodyGoesBack(OnVersions):

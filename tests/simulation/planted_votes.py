@@ -8,16 +8,17 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import msgspec
 
-from fleetwarden.controllers import approvals, gate
+from fleetwarden.controllers import approvals
+from fleetwarden.controllers.admission import gate
 from fleetwarden.controllers.approvals import ApprovalDesk
-from fleetwarden.controllers.wishes import as_asked
+from fleetwarden.controllers.state.desired import as_asked
 from fleetwarden.domain.actions import ActionApproval, LeaseFence, Needed, Tier, Vote
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
-from fleetwarden.store import approvals as stored
-from fleetwarden.store.approvals import StoredApprovals
+from fleetwarden.store.repositories.actions import approvals as stored
+from fleetwarden.store.repositories.actions.approvals import StoredApprovals
 from tests.simulation.planted import Planted, Through, ignore
 
 if TYPE_CHECKING:

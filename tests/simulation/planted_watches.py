@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import msgspec
 
-from fleetwarden.controllers import deploy_watch, settlement, watch_follow_up
-from fleetwarden.domain import deploy_watch_verdict
-from fleetwarden.domain.deploy_watch import DeployWatch, Sight, WatchStatus
-from fleetwarden.domain.deploy_watch_verdict import Verdict
+from fleetwarden.controllers.execution import settlement
+from fleetwarden.controllers.rollouts import rollback, watcher
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.store.watches import StoredWatches
+from fleetwarden.domain.rollouts import watch as rollouts_watch
+from fleetwarden.domain.rollouts.watch import DeployWatch, Sight, Verdict, WatchStatus
+from fleetwarden.store.repositories.fleet.watches import StoredWatches
 from tests.simulation.planted import Planted
 from tests.simulation.planted_intents import OnLoad
 
@@ -46,21 +46,21 @@ class WellBeforeItsTime(Planted):
     name = "one healthy look ends a watch as a success"
 
     def into(self, history: History) -> None:
-        verdict = deploy_watch_verdict.verdict
+        verdict = rollouts_watch.verdict
 
         def soon(watch: DeployWatch, now: Micros, checks: Any = ()) -> Verdict | None:
             if watch.last is Sight.HEALTHY:
                 return Verdict(status=WatchStatus.SUCCESS, reason="healthy")
             return verdict(watch, now, checks)
 
-        self.replace(deploy_watch, "verdict", soon)
+        self.replace(watcher, "verdict", soon)
 
 
 class UnseenIsWell(Planted):
     name = "a watch that saw nothing ends as a success"
 
     def into(self, history: History) -> None:
-        verdict = deploy_watch_verdict.verdict
+        verdict = rollouts_watch.verdict
 
         def hopeful(watch: DeployWatch, now: Micros, checks: Any = ()) -> Verdict | None:
             told = verdict(watch, now, checks)
@@ -68,7 +68,7 @@ class UnseenIsWell(Planted):
                 return told
             return Verdict(status=WatchStatus.SUCCESS, reason=told.reason)
 
-        self.replace(deploy_watch, "verdict", hopeful)
+        self.replace(watcher, "verdict", hopeful)
 
 
 class BackToAnotherCount(OnLoad):
@@ -77,13 +77,13 @@ class BackToAnotherCount(OnLoad):
     change: ClassVar[Mapping[str, Any]] = {"cooldown_up_s": 0.0, "cooldown_down_s": 0.0}
 
     def weaken(self, history: History) -> None:
-        step = watch_follow_up.WatchFollowUp._scale_back
+        step = rollback.WatchFollowUp._scale_back
 
         def more(follow_up: Any, watch: DeployWatch, *rest: Any) -> object:
             count = watch.from_replicas
             return step(follow_up, watch if count is None else _from(watch, count + 1), *rest)
 
-        self.replace(watch_follow_up.WatchFollowUp, "_scale_back", more)
+        self.replace(rollback.WatchFollowUp, "_scale_back", more)
 
 
 def _from(watch: DeployWatch, count: int) -> DeployWatch:

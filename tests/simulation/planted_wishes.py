@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from fleetwarden.controllers import executor, foreign, reconciler, settlement
+from fleetwarden.controllers.admission import drift
+from fleetwarden.controllers.execution import executor, settlement
+from fleetwarden.controllers.reconciler import controller
 from tests.simulation.planted import Planted, ignore
 
 if TYPE_CHECKING:
@@ -24,7 +26,7 @@ class OnlyTheFilesCount(Planted):
     name = "overrides and held changes count for nothing"
 
     def into(self, history: History) -> None:
-        for owner in (executor, reconciler):
+        for owner in (executor, controller):
             self.replace(owner, "as_asked", only_files)
 
 
@@ -33,7 +35,7 @@ class OursIsBlamedOnOthers(Planted):
 
     def into(self, history: History) -> None:
         self.replace(settlement, "remember_left", ignore)
-        self.replace(foreign, "held_until", ignore)
+        self.replace(drift, "held_until", ignore)
 
 
 WISHES: Sequence[Callable[[], Planted]] = (OnlyTheFilesCount, OursIsBlamedOnOthers)

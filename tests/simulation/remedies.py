@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from fleetwarden.controllers.admission import Admission
-from fleetwarden.controllers.event_placing import EventPlacing
-from fleetwarden.controllers.playbook_steps import PlaybookSteps
-from fleetwarden.controllers.triage import TRIAGE, Triage
-from fleetwarden.controllers.worker import Handler
+from fleetwarden.controllers.events.matching import EventPlacing
+from fleetwarden.controllers.events.queue import Admission
+from fleetwarden.controllers.playbooks.runner import TRIAGE, Triage
+from fleetwarden.controllers.playbooks.steps import PlaybookSteps
+from fleetwarden.controllers.runtime.worker import Handler
 from fleetwarden.ports.events import Receipt
 from fleetwarden.ports.stores import Tx
 

@@ -14,16 +14,16 @@ from typing import Any, TypeVar
 
 import pytest
 
-from fleetwarden.controllers import delivering, spreading
-from fleetwarden.controllers.delivering import Delivering
-from fleetwarden.controllers.spreading import Spreading
+from fleetwarden.controllers.notifications import delivery, routing
+from fleetwarden.controllers.notifications.delivery import Delivering
+from fleetwarden.controllers.notifications.routing import Spreading
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import FleetError, Retryable, StoreUnavailable
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.notify_file import NotifyDocument, Route, Target
+from fleetwarden.domain.notifications.parser import NotifyDocument, Route, Target
 from fleetwarden.ports.notices import Message
 from fleetwarden.ports.stores import Page, Store, StoreHealth, Tx
-from fleetwarden.store.opening import open_store
+from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock
 
 T = TypeVar("T")
@@ -199,10 +199,10 @@ def _mark_first(real: Callable[..., int]) -> Callable[..., int]:
     """Spreading that moves its mark in a transaction of its own, before the messages are written."""
 
     def spread(self: Spreading, tx: Tx, fence: LeaseFence | None) -> int:
-        entries = spreading._new(tx, 1)
+        entries = routing._new(tx, 1)
         if entries and entries[0].seq % 7 == 0:
             mark = entries[0].mark
-            tx.facts.put(spreading.SPREAD_TO, {"xact": mark.xact, "seq": mark.seq})
+            tx.facts.put(routing.SPREAD_TO, {"xact": mark.xact, "seq": mark.seq})
             return 1
         return real(self, tx, fence)
 
@@ -213,8 +213,8 @@ def _settled_before(_: Callable[..., bool]) -> Callable[..., bool]:
     """Delivering that writes down that a message went out before it does."""
 
     def send(self: Delivering, claimed: Any) -> bool:
-        self._store.transact("settle_message", lambda tx: delivering._settle(claimed, "", tx))
-        self._channel.send(self._source.current().targets[claimed.target], delivering.message_of(claimed, "p"))
+        self._store.transact("settle_message", lambda tx: delivery._settle(claimed, "", tx))
+        self._channel.send(self._source.current().targets[claimed.target], delivery.message_of(claimed, "p"))
         return True
 
     return send

@@ -11,9 +11,9 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from fleetwarden.domain.actions import ActionApproval, Tier
-from fleetwarden.domain.approvers import Approvers
 from fleetwarden.domain.lifecycles import ApprovalState
-from fleetwarden.domain.policy_rules import Rule
+from fleetwarden.domain.policy.approvers import Approvers
+from fleetwarden.domain.policy.rules import Rule
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

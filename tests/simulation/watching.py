@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fleetwarden.controllers.deploy_watch import DeployWatches, Terms
-from fleetwarden.controllers.intent_desk import IntentDesk
-from fleetwarden.controllers.watch_follow_up import WatchFollowUp
+from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk
+from fleetwarden.controllers.rollouts.rollback import WatchFollowUp
+from fleetwarden.controllers.rollouts.watcher import DeployWatches, Terms
 from fleetwarden.ports.stores import Page, Tx
 from tests.simulation.auditor_of_watches import LATE
 

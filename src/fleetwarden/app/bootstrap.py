@@ -14,62 +14,63 @@ import structlog
 
 from fleetwarden.adapters.deadlines import DeadlineActuator, DeadlineObserver
 from fleetwarden.adapters.files.checkpoints import CheckpointFile
-from fleetwarden.adapters.notify import JournalNotifier
+from fleetwarden.adapters.notifications.log import JournalNotifier
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
 from fleetwarden.adapters.system import SystemClock, SystemIds
-from fleetwarden.app import first_token, plugins, substrates
-from fleetwarden.app.administration import Administration
-from fleetwarden.app.approving import Approving
-from fleetwarden.app.autoscaling import Autoscaling, intent_limits, patience_of
-from fleetwarden.app.diagnosis import Diagnosis
-from fleetwarden.app.explaining import Explaining
-from fleetwarden.app.facts import plane_facts
-from fleetwarden.app.fleet_views import FleetViews, PlaneFacts
-from fleetwarden.app.history import History
-from fleetwarden.app.identity import Caller, authenticate, authenticate_digest
-from fleetwarden.app.injection import injected, readable
-from fleetwarden.app.ledger_export import LedgerExport
-from fleetwarden.app.limits import executor_limits, fleet_id
+from fleetwarden.app.actions.administration import Administration
+from fleetwarden.app.actions.approvals import Approving
+from fleetwarden.app.actions.proposals import Proposing
+from fleetwarden.app.assembly import substrates
+from fleetwarden.app.assembly.components import Remedies
+from fleetwarden.app.assembly.observe_only import OBSERVATION, Onlooking
+from fleetwarden.app.assembly.options import executor_limits, fleet_id, plane_facts
+from fleetwarden.app.auth import initial_token
+from fleetwarden.app.auth.identity import Caller, authenticate, authenticate_digest
+from fleetwarden.app.autoscaling.setup import Autoscaling, intent_limits, patience_of
+from fleetwarden.app.cluster import neighbours_of
+from fleetwarden.app.diagnostics.checks import Diagnosis
+from fleetwarden.app.diagnostics.metrics import Metrics
+from fleetwarden.app.fleet.circuit_breaker import condition_of
+from fleetwarden.app.fleet.explain import Explaining
+from fleetwarden.app.fleet.logs import ReplicaLogs
+from fleetwarden.app.fleet.overrides import Wishes
+from fleetwarden.app.fleet.plan import Planning
+from fleetwarden.app.fleet.shutdown import Stopping
+from fleetwarden.app.fleet.status import FleetViews, PlaneFacts
+from fleetwarden.app.fleet.versions import VersionViews
+from fleetwarden.app.ledger.export import LedgerExport
+from fleetwarden.app.ledger.history import History
 from fleetwarden.app.listing import Lists
-from fleetwarden.app.metrics import Metrics
-from fleetwarden.app.neighbours import neighbours_of
-from fleetwarden.app.offline import Offline, configuration_of, evidence_age_s
-from fleetwarden.app.onlooking import OBSERVATION, Onlooking
-from fleetwarden.app.planning import Planning
-from fleetwarden.app.proposing import Proposing
-from fleetwarden.app.remedies import Remedies
-from fleetwarden.app.replica_logs import ReplicaLogs
-from fleetwarden.app.settings import Settings
-from fleetwarden.app.stopping import Stopping
-from fleetwarden.app.storage import EpochOperations, open_migrated
-from fleetwarden.app.storms import condition_of
-from fleetwarden.app.version_views import VersionViews
-from fleetwarden.app.wishes import Wishes
+from fleetwarden.app.offline import Offline, configuration_of
+from fleetwarden.app.plugins import discovery
+from fleetwarden.app.plugins.injection import injected, readable
+from fleetwarden.app.settings import Settings, evidence_age_s
+from fleetwarden.app.storage.operations import EpochOperations, open_migrated
+from fleetwarden.controllers.admission.gate import Gate
 from fleetwarden.controllers.approvals import WORK_KIND as APPROVED_ACTION
 from fleetwarden.controllers.approvals import ApprovalDesk
-from fleetwarden.controllers.capturing import Capturing
-from fleetwarden.controllers.executor import CADENCE as EXECUTOR
-from fleetwarden.controllers.executor import Executor
-from fleetwarden.controllers.expiry import CADENCE as EXPIRY
-from fleetwarden.controllers.expiry import Expiry
-from fleetwarden.controllers.gate import Gate
-from fleetwarden.controllers.intent_authorising import IntentAuthorising
-from fleetwarden.controllers.loop import Loop, Subscription
-from fleetwarden.controllers.publishing import CADENCE as HOST_OBSERVER
-from fleetwarden.controllers.publishing import published_elsewhere
-from fleetwarden.controllers.push import CADENCE as PUSH
-from fleetwarden.controllers.push import Push
-from fleetwarden.controllers.readiness import Readiness
-from fleetwarden.controllers.reconciler import CADENCE as RECONCILER
-from fleetwarden.controllers.reconciler import Reconciler
-from fleetwarden.controllers.recovery import Recovery
-from fleetwarden.controllers.restraint import Restraint
-from fleetwarden.controllers.sealer import CADENCE as SEALER
-from fleetwarden.controllers.sealer import Sealer
-from fleetwarden.controllers.sightings import Look, Sightings
-from fleetwarden.controllers.supervision import Supervision
-from fleetwarden.controllers.wakes import Wakes
-from fleetwarden.controllers.worker import Worker
+from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
+from fleetwarden.controllers.cluster.publisher import published_elsewhere
+from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
+from fleetwarden.controllers.execution.executor import Executor
+from fleetwarden.controllers.execution.recovery import Recovery
+from fleetwarden.controllers.maintenance.expiry import CADENCE as EXPIRY
+from fleetwarden.controllers.maintenance.expiry import Expiry
+from fleetwarden.controllers.maintenance.sealer import CADENCE as SEALER
+from fleetwarden.controllers.maintenance.sealer import Sealer
+from fleetwarden.controllers.observation.capture import Capturing
+from fleetwarden.controllers.observation.collector import Look, Sightings
+from fleetwarden.controllers.observation.health import Supervision
+from fleetwarden.controllers.reconciler.backoff import Restraint
+from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
+from fleetwarden.controllers.reconciler.controller import Reconciler
+from fleetwarden.controllers.reconciler.intent_dispatch import IntentAuthorising
+from fleetwarden.controllers.reconciler.trigger import CADENCE as PUSH
+from fleetwarden.controllers.reconciler.trigger import Push
+from fleetwarden.controllers.runtime.readiness import Readiness
+from fleetwarden.controllers.runtime.scheduler import Loop, Subscription
+from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.worker import Worker
 from fleetwarden.domain.actions import ActionRequest, LeaseFence
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.health import FleetHealthEvidence
@@ -80,7 +81,7 @@ from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock, IdSource, Notifier
-from fleetwarden.store.opening import require_capabilities
+from fleetwarden.store.factory import require_capabilities
 
 __all__ = ["Offline", "Plane", "configuration_of"]
 
@@ -113,8 +114,8 @@ class Plane:
     ) -> None:
         self.settings = settings
         self._health = health
-        put, self._plugin_warnings = plugins.with_installed(injected(), settings.fleet_actuator)
-        self._signals = readable(signals) or readable(plugins.signal_provider(settings.fleet_signal_provider))
+        put, self._plugin_warnings = discovery.with_installed(injected(), settings.fleet_actuator)
+        self._signals = readable(signals) or readable(discovery.signal_provider(settings.fleet_signal_provider))
         self.notifier: Notifier = notifier or put.notifier or JournalNotifier()
         self.by_hand = self._by_hand = clock is not None
         self._ending = False
@@ -126,7 +127,7 @@ class Plane:
         self.store: Store = store if store is not None else open_migrated(settings, self.clock)
         self.holder = f"{settings.fleet_host}:{os.getpid()}:{self.ids.new()}"
         self.wakes = Wakes()
-        self._admin_token = first_token.watched(self.store, settings)
+        self._admin_token = initial_token.watched(self.store, settings)
         self.neighbours = neighbours_of(
             settings, self.clock, self.store, self.configuration, self.wakes, holder=self.holder, by_hand=self._by_hand
         )

@@ -9,14 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from fleetwarden.app import views, wishes
-from fleetwarden.app.captured import capture_view
-from fleetwarden.app.event_views import event_view
-from fleetwarden.app.identity import Caller, Role, require
-from fleetwarden.app.intent_views import intent_view
-from fleetwarden.app.message_views import message_view
-from fleetwarden.app.rule_texts import rule_text
-from fleetwarden.app.watch_views import quarantine_view, watch_view
+from fleetwarden.app import serializers
+from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.autoscaling.intents import intent_view
+from fleetwarden.app.events.operations import event_view
+from fleetwarden.app.fleet import overrides
+from fleetwarden.app.ledger.rule_texts import rule_text
+from fleetwarden.app.notifications.operations import message_view
+from fleetwarden.app.rollouts.operations import quarantine_view, watch_view
+from fleetwarden.app.serializers import capture_view
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.identifiers import JsonValue, parse_id
 from fleetwarden.ports.stores import Page, Store, Tx
@@ -33,7 +34,7 @@ class Topic:
         self,
         prefix: str,
         rows: Callable[[Tx, Page], Sequence[Any]],
-        show: Callable[[Any], views.Item],
+        show: Callable[[Any], serializers.Item],
         one: Callable[[Tx, int], Any],
     ) -> None:
         self.prefix = prefix
@@ -63,33 +64,33 @@ def _exactly(rows: Sequence[Any], seq: int, what: str) -> Any:
 
 TOPICS: dict[str, Topic] = {
     "approvals": Topic(
-        "A", lambda tx, page: tx.approvals.list(page), views.approval, lambda tx, n: tx.approvals.get(n)
+        "A", lambda tx, page: tx.approvals.list(page), serializers.approval, lambda tx, n: tx.approvals.get(n)
     ),
     "intents": Topic("I", lambda tx, page: tx.intents.list(page), intent_view, lambda tx, n: tx.intents.get(n)),
     "decisions": Topic(
-        "D", lambda tx, page: tx.decisions.list(page), views.decision, lambda tx, n: tx.decisions.get(n)
+        "D", lambda tx, page: tx.decisions.list(page), serializers.decision, lambda tx, n: tx.decisions.get(n)
     ),
-    "executions": Topic("X", lambda tx, page: tx.executions.list(page), views.execution, _execution),
-    "actions": Topic("X", lambda tx, page: tx.outbox.list(page), views.record, lambda tx, n: tx.outbox.get(n)),
-    "work": Topic("W", lambda tx, page: tx.work.list(page), views.work, lambda tx, n: tx.work.get(n)),
-    "reports": Topic("R", lambda tx, page: tx.reports.list(page), views.report, lambda tx, n: tx.reports.get(n)),
+    "executions": Topic("X", lambda tx, page: tx.executions.list(page), serializers.execution, _execution),
+    "actions": Topic("X", lambda tx, page: tx.outbox.list(page), serializers.record, lambda tx, n: tx.outbox.get(n)),
+    "work": Topic("W", lambda tx, page: tx.work.list(page), serializers.work, lambda tx, n: tx.work.get(n)),
+    "reports": Topic("R", lambda tx, page: tx.reports.list(page), serializers.report, lambda tx, n: tx.reports.get(n)),
     "events": Topic("E", lambda tx, page: tx.events.list(page), event_view, lambda tx, n: tx.events.get(n)),
     "freezes": Topic(
         "F",
         lambda tx, page: tx.freezes.list(page),
-        views.freeze,
+        serializers.freeze,
         lambda tx, n: _exactly(tx.freezes.list(_at(n)), n, f"freeze F-{n}"),
     ),
     "service_overrides": Topic(
         "O",
         lambda tx, page: tx.service_overrides.list(page),
-        wishes.override_view,
+        overrides.override_view,
         lambda tx, n: _exactly(tx.service_overrides.list(_at(n)), n, f"override O-{n}"),
     ),
     "foreign": Topic(
         "C",
         lambda tx, page: tx.foreign.list(page),
-        wishes.change_view,
+        overrides.change_view,
         lambda tx, n: _exactly(tx.foreign.list(_at(n)), n, f"change C-{n} by somebody else"),
     ),
     "watches": Topic("V", lambda tx, page: tx.watches.list(page), watch_view, lambda tx, n: tx.watches.get(n)),
@@ -103,7 +104,7 @@ TOPICS: dict[str, Topic] = {
     "journal": Topic(
         "N",
         lambda tx, page: tx.journal.list(page),
-        views.journal,
+        serializers.journal,
         lambda tx, n: _exactly(tx.journal.list(_at(n)), n, f"journal entry N-{n}"),
     ),
 }
@@ -125,7 +126,7 @@ class Lists:
         more = rows[-1].seq if len(rows) == page.limit else None
         return {"items": [kind.show(one) for one in rows], "next": more}
 
-    def show(self, caller: Caller, topic: str, name: str) -> views.Item:
+    def show(self, caller: Caller, topic: str, name: str) -> serializers.Item:
         """One record by its printed id.  Raises Forbidden, Misconfigured (no such form), NotFound."""
         require(caller, Role.VIEWER)
         kind = TOPICS[topic]
@@ -136,6 +137,6 @@ class Lists:
             item["rule_text"] = self._store.read(lambda tx: rule_text(tx, one))
         if topic == "executions":
             rows, captured = self._store.read(lambda tx: (tx.executions.of_action(seq), tx.captures.of_action(seq)))
-            item["history"] = [views.execution(one) for one in rows]
+            item["history"] = [serializers.execution(one) for one in rows]
             item["captured"] = None if captured is None else capture_view(captured)
         return item

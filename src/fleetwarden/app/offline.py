@@ -8,22 +8,20 @@ from __future__ import annotations
 from fleetwarden.adapters.files.checkpoints import CheckpointFile
 from fleetwarden.adapters.files.folder import ConfigurationFolder
 from fleetwarden.adapters.system import SystemClock
-from fleetwarden.app.administration import Administration
-from fleetwarden.app.ledger_export import LedgerExport
+from fleetwarden.app.actions.administration import Administration
+from fleetwarden.app.ledger.export import LedgerExport
 from fleetwarden.app.listing import Lists
-from fleetwarden.app.settings import Settings
-from fleetwarden.app.storage import EpochOperations, open_migrated
-from fleetwarden.controllers.recovery import Recovery
-from fleetwarden.controllers.sightings import Sightings
-from fleetwarden.controllers.wakes import Wakes
+from fleetwarden.app.settings import Settings, evidence_age_s
+from fleetwarden.app.storage.operations import EpochOperations, open_migrated
+from fleetwarden.controllers.execution.recovery import Recovery
+from fleetwarden.controllers.observation.collector import Sightings
+from fleetwarden.controllers.runtime.wakeups import Wakes
 from fleetwarden.ports.system import Clock
 
-__all__ = ["Offline", "configuration_of", "evidence_age_s"]
-
-
-def evidence_age_s(settings: Settings) -> float:
-    """How old evidence may be: two intervals of the reconciler, and never less than a slow probe needs."""
-    return max(2.0 * settings.fleet_reconciler_interval, 10.0)
+__all__ = [
+    "Offline",
+    "configuration_of",
+]
 
 
 def configuration_of(settings: Settings, clock: Clock) -> ConfigurationFolder:

@@ -8,29 +8,29 @@ import typer
 from typer.core import TyperGroup
 
 import fleetwarden
-from fleetwarden.cli import ending, fleet, serving, starting_out
-from fleetwarden.cli.action import action
-from fleetwarden.cli.approvals import approvals
-from fleetwarden.cli.backtest import backtest
-from fleetwarden.cli.calling import Common, ConfigOption, TokenOption, UrlOption
-from fleetwarden.cli.doctor import doctor
-from fleetwarden.cli.freeze import freeze
-from fleetwarden.cli.importing import importing
-from fleetwarden.cli.lab import lab
-from fleetwarden.cli.ledger import GROUPS
-from fleetwarden.cli.looking import history, plan
-from fleetwarden.cli.notify import notify
-from fleetwarden.cli.override import adopt, override, reassert
-from fleetwarden.cli.playbooks import playbooks
-from fleetwarden.cli.policy import policy
-from fleetwarden.cli.recover import recover
-from fleetwarden.cli.sealed import ledger
-from fleetwarden.cli.shadow import shadow
-from fleetwarden.cli.signals import signals
-from fleetwarden.cli.storage import db
-from fleetwarden.cli.storm import storm
-from fleetwarden.cli.tokens import tokens
-from fleetwarden.cli.versions import logs, versions
+from fleetwarden.cli.commands import down, init, status, up
+from fleetwarden.cli.commands.action import action
+from fleetwarden.cli.commands.approvals import approvals
+from fleetwarden.cli.commands.backtest import backtest
+from fleetwarden.cli.commands.db import db
+from fleetwarden.cli.commands.doctor import doctor
+from fleetwarden.cli.commands.freeze import freeze
+from fleetwarden.cli.commands.import_hpa import importing
+from fleetwarden.cli.commands.lab import lab
+from fleetwarden.cli.commands.ledger import ledger
+from fleetwarden.cli.commands.notify import notify
+from fleetwarden.cli.commands.override import adopt, override, reassert
+from fleetwarden.cli.commands.plan import history, plan
+from fleetwarden.cli.commands.playbooks import playbooks
+from fleetwarden.cli.commands.policy import policy
+from fleetwarden.cli.commands.records import GROUPS
+from fleetwarden.cli.commands.recover import recover
+from fleetwarden.cli.commands.shadow import shadow
+from fleetwarden.cli.commands.signals import signals
+from fleetwarden.cli.commands.storm import storm
+from fleetwarden.cli.commands.token import tokens
+from fleetwarden.cli.commands.versions import logs, versions
+from fleetwarden.cli.context import Common, ConfigOption, TokenOption, UrlOption
 
 __all__ = ["app"]
 
@@ -83,11 +83,11 @@ def main(
     ctx.obj = Common(config=config, url=url, token=token)
 
 
-app.command("init")(starting_out.init)
-app.command("up")(serving.up)
-app.command("down")(ending.down)
-app.command("status")(fleet.status)
-app.command("explain")(fleet.explain)
+app.command("init")(init.init)
+app.command("up")(up.up)
+app.command("down")(down.down)
+app.command("status")(status.status)
+app.command("explain")(status.explain)
 app.command("plan")(plan)
 app.command("backtest")(backtest)
 app.command("lab")(lab)

@@ -13,7 +13,7 @@ import os
 import sys
 import traceback
 
-from fleetwarden.cli.screen import Screen, clean
+from fleetwarden.cli.terminal import Screen, clean
 from fleetwarden.domain.errors import FleetError, Misconfigured
 
 __all__ = ["DEBUG", "INTERRUPTED", "exit_code", "explain_failure", "main"]

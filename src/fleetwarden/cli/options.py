@@ -1,12 +1,33 @@
-"""Parsers of option values that several commands take.  A bad value is a usage error that says what is expected."""
+"""Option parsers shared by commands, and command groups that default to `list`."""
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import typer
+from typer.core import TyperGroup
 
-from fleetwarden.cli.durations import span_s
+from fleetwarden.cli.formatting import span_s
 
-__all__ = ["Duration"]
+if TYPE_CHECKING:
+    from typer._click import Context
+
+__all__ = ["Duration", "group"]
+
+
+def group(name: str, default: str, about: str) -> typer.Typer:
+    """A group that runs `default` where no command of it is named."""
+
+    class Defaulting(TyperGroup):
+        """Puts the default command in front of arguments that name none."""
+
+        def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+            named = any(one in self.commands for one in args)
+            if not named and not {"--help", "-h"} & set(args) and (not args or args[0].startswith("-")):
+                args = [default, *args]
+            return super().parse_args(ctx, args)
+
+    return typer.Typer(name=name, help=about, cls=Defaulting, rich_markup_mode=None)
 
 
 def Duration(text: str) -> float:  # noqa: N802  its name is what the help shows

@@ -14,23 +14,23 @@ from typing import TypeAlias
 import msgspec
 import structlog
 
-from fleetwarden.controllers.gate import Gate, busy_reason, file_approval, rule_on, stale_reason
-from fleetwarden.controllers.intent_moves import approval_ended, approval_granted, is_intents
-from fleetwarden.controllers.open_questions import evidence_gone
-from fleetwarden.controllers.recheck import end_approval
-from fleetwarden.controllers.sightings import Sightings
-from fleetwarden.controllers.wakes import Wakes
-from fleetwarden.controllers.wishes import as_asked
-from fleetwarden.controllers.worker import Step, still_ours
+from fleetwarden.controllers.admission.gate import Gate, busy_reason, file_approval, rule_on, stale_reason
+from fleetwarden.controllers.execution.preflight import end_approval
+from fleetwarden.controllers.observation.collector import Sightings
+from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.worker import Step, still_ours
+from fleetwarden.controllers.state.desired import as_asked
+from fleetwarden.controllers.state.intent_approvals import evidence_gone
+from fleetwarden.controllers.state.intents import approval_ended, approval_granted, is_intents
 from fleetwarden.domain.actions import PROPOSALS, ActionApproval, ActionRequest, Evidence, LeaseFence, Verdict, Vote
-from fleetwarden.domain.convergence import facts, still_needed, undecidable
+from fleetwarden.domain.autoscaling.approval_validity import Patience, closed
 from fleetwarden.domain.errors import Conflict, Refused
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, IntentState
-from fleetwarden.domain.outside import carried_out_elsewhere
-from fleetwarden.domain.policy import Ruling
-from fleetwarden.domain.question_evidence import Patience, closed
+from fleetwarden.domain.policy.engine import Ruling
+from fleetwarden.domain.policy.external import carried_out_elsewhere
+from fleetwarden.domain.reconciliation.planner import facts, still_needed, undecidable
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import DecisionDraft, Store, Tx, WorkDraft, WorkItem
 from fleetwarden.ports.system import IdSource

@@ -38,6 +38,7 @@ __all__ = [
     "Tier",
     "Verdict",
     "Vote",
+    "stands_for_intent",
 ]
 
 
@@ -304,3 +305,9 @@ class ActionExecution(Record):
     @property
     def id(self) -> str:
         return show_id("X", self.action_seq)
+
+
+def stands_for_intent(request: ActionRequest) -> bool:
+    """Whether an intent stands behind this request."""
+    source = request.source
+    return source == Source.AUTOSCALER or (source == Source.DEPLOY_WATCH and request.kind == Kind.SCALE)

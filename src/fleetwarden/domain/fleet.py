@@ -12,11 +12,11 @@ from enum import StrEnum
 
 from fleetwarden.domain.actions import Record
 from fleetwarden.domain.contract.authority import Catalogue
-from fleetwarden.domain.contract_file import UnitSpec
+from fleetwarden.domain.contract.parser import UnitSpec
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.scaling_block import ScalingBlock
-from fleetwarden.domain.watch_block import WatchBlock
+from fleetwarden.domain.specs.scaling import ScalingBlock
+from fleetwarden.domain.specs.watch import WatchBlock
 
 __all__ = [
     "DesiredState",
@@ -134,10 +134,10 @@ class Service(Record):
     scaling_error: ScalingError | None = None
     source: str = ""
     depends_on: tuple[str, ...] = ()  # services that have to be there before it is started or repaired
-    match: tuple[tuple[tuple[str, str], ...], ...] = ()  # labels of events about it, see `domain.event_matching`
+    match: tuple[tuple[tuple[str, str], ...], ...] = ()  # labels of events about it, see `domain.events.matching`
     watch: WatchBlock | None = None  # how its watches look, as far as the settings do not say
     unit: UnitSpec | None = None  # its `unit:` as written; what follows from it is in the fleet's catalogue
-    # What follows is layered on at run time, never declared: see `domain.desired`.
+    # What follows is layered on at run time, never declared: see `domain.reconciliation.overrides`.
     override: str = ""  # the id of the operator's override that holds
     count_wish: Wish | None = None  # somebody asked for this count: it outranks a scaling block
     state_wish: Wish | None = None
@@ -214,7 +214,7 @@ class ObservedInstance(Record, gc=False):  # ten thousand a pass, and nothing in
     started_at: Micros | None = None
     identity: str = ""  # what tells this very instance from any later one
     key: str = ""
-    definition: str = ""  # digest of the definition that it was started by, where known; see `domain.versions`
+    definition: str = ""  # digest of the definition that it was started by, where known; see `domain.rollouts.versions`
     detail: str = ""  # e.g. "exited with code 1", "exit unknown", "HTTP 503"
 
 

@@ -16,15 +16,15 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from fleetwarden.domain.cooldown import CooldownState, cooldown
+from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown
+from fleetwarden.domain.autoscaling.tracking.columns import Reason, Words, ceil_exact
+from fleetwarden.domain.autoscaling.tracking.recommendation import with_rates
+from fleetwarden.domain.autoscaling.tracking.scalar import Glance, Single
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.recommendation import with_rates
-from fleetwarden.domain.sample_use import Use, use_of
-from fleetwarden.domain.scaling_block import ScalingBlock
-from fleetwarden.domain.signals import Aggregation
-from fleetwarden.domain.tracking_columns import Reason, Words, ceil_exact
-from fleetwarden.domain.tracking_single import Glance, Single
+from fleetwarden.domain.signals.model import Aggregation
+from fleetwarden.domain.signals.validation import Use, use_of
+from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.lab.recordings import Ticks
 
 __all__ = ["Action", "Backtest", "Load", "backtest", "load_of"]

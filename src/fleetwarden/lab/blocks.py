@@ -11,14 +11,14 @@ from pathlib import Path
 from fleetwarden.adapters.files import yaml_tree
 from fleetwarden.adapters.files.documents import read_document, read_tree
 from fleetwarden.adapters.files.signals import SIGNALS
-from fleetwarden.domain import registry
+from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet, ScalingError
-from fleetwarden.domain.located import Node, located
-from fleetwarden.domain.located_values import close
-from fleetwarden.domain.scaling import read_block
-from fleetwarden.domain.scaling_block import ScalingBlock
-from fleetwarden.domain.signal_file import SignalsDocument, read_signals_file
+from fleetwarden.domain.parsing.nodes import Node, located
+from fleetwarden.domain.parsing.values import close
+from fleetwarden.domain.registry import parser
+from fleetwarden.domain.signals.parser import SignalsDocument, read_signals_file
+from fleetwarden.domain.specs.scaling import ScalingBlock
 
 __all__ = ["DECLARED", "alternative", "declared_block", "declared_signals"]
 
@@ -31,7 +31,7 @@ def declared_block(registry_file: Path, override_file: Path | None, folder: Path
     Raises Misconfigured for files or a block that cannot be used, and for a service that is not declared.
     """
     layer = read_tree(override_file) if override_file is not None and override_file.exists() else None
-    fleet = registry.read_fleet(read_tree(registry_file), layer, str(folder.absolute()), "")
+    fleet = parser.read_fleet(read_tree(registry_file), layer, str(folder.absolute()), "")
     if fleet.error:
         raise Misconfigured(fleet.error, fleet.problems)
     found = fleet.services.get(service)

@@ -12,11 +12,11 @@ from decimal import Decimal
 
 import numpy as np
 
+from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, JsonValue, rfc3339
-from fleetwarden.domain.scaling import NATIVE
-from fleetwarden.domain.scaling_block import ScalingBlock
-from fleetwarden.domain.signals import Aggregation
+from fleetwarden.domain.signals.model import Aggregation
+from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.lab.backtest import Backtest, Load, backtest, load_of
 from fleetwarden.lab.recordings import Ticks
 

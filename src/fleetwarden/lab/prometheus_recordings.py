@@ -16,8 +16,8 @@ from fleetwarden.adapters.signal_sources.prometheus import PrometheusSource
 from fleetwarden.adapters.signal_sources.prometheus_range import Span, known_ends, read_span
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import Micros, rfc3339
-from fleetwarden.domain.signal_file import SignalsDocument, SourceSpec, url_problem
-from fleetwarden.domain.signals import Aggregation, Definition, SignalKind, SignalScope
+from fleetwarden.domain.signals.model import Aggregation, Definition, SignalKind, SignalScope
+from fleetwarden.domain.signals.parser import SignalsDocument, SourceSpec, url_problem
 from fleetwarden.lab.recordings import TICKS_MAX, Recording
 
 __all__ = ["Range", "definitions_for", "read_range", "source_of"]

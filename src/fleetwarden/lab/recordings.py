@@ -14,8 +14,8 @@ from numpy.typing import NDArray
 
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.signal_rules import VALUE_MAX
-from fleetwarden.domain.signals import AGE_MAX_S
+from fleetwarden.domain.signals.model import AGE_MAX_S
+from fleetwarden.domain.signals.validation import VALUE_MAX
 
 __all__ = ["TICKS_MAX", "Recording", "Ticks", "at_ticks"]
 

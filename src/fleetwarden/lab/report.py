@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.lab.backtest import Backtest
+from fleetwarden.lab.chart import picture
 from fleetwarden.lab.comparison import Comparison, cost_of
-from fleetwarden.lab.picture import picture
 
 __all__ = ["lines", "page", "span_words"]
 

@@ -17,7 +17,7 @@ from fleetwarden.app.logs import start_logging, stop_logging
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.actions import ActionExecution
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.signals import Aggregation, Pair, Sample, SampleFault
+from fleetwarden.domain.signals.model import Aggregation, Pair, Sample, SampleFault
 from fleetwarden.ports.stores import Page
 from fleetwarden.testing import FakeClock, FakeSignals, FakeSubstrate
 

@@ -1,4 +1,4 @@
-"""Changing the fleet.  Only `controllers.executor` may import this module.
+"""Changing the fleet.  Only `controllers.execution.executor` may import this module.
 
 An actuator is called only after commit 1 (the outbox record is `running`), at most once per key.  It never decides
 whether it should act, never retries, never touches another target, and reports honestly when it does not know.

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from fleetwarden.domain.actions import Record
-from fleetwarden.domain.event_sources import EventSource
-from fleetwarden.domain.events import FleetEvent
+from fleetwarden.domain.events.model import FleetEvent
+from fleetwarden.domain.events.parser import EventSource
 
 __all__ = ["AlertSources", "Standing"]
 

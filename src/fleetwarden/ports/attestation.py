@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from fleetwarden.domain.signal_authority import SentSample
+from fleetwarden.domain.signals.attestation import SentSample
 
 __all__ = ["SignalAuthenticator"]
 

@@ -13,7 +13,7 @@ import msgspec
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.policy import Policy
+from fleetwarden.domain.policy.engine import Policy
 
 __all__ = ["Configuration", "ConfigurationSource", "SourceText"]
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
 from fleetwarden.domain.actions import Record
-from fleetwarden.domain.events import AlertState, FleetEvent, StoredEvent
+from fleetwarden.domain.events.model import AlertState, FleetEvent, StoredEvent
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.ports.pages import Page
 

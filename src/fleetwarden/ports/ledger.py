@@ -11,7 +11,7 @@ from typing import Protocol
 
 from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import JsonValue, Micros
-from fleetwarden.domain.sealing import Seal
+from fleetwarden.domain.ledger import Seal
 
 __all__ = ["Checkpoint", "CheckpointLog", "KeptText", "Ledger", "LedgerItem", "Texts"]
 

@@ -11,8 +11,8 @@ from typing import Protocol
 
 from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.messages import Delivery, DeliveryState
-from fleetwarden.domain.notify_file import NotifyDocument, Target
+from fleetwarden.domain.notifications.grouping import Delivery, DeliveryState
+from fleetwarden.domain.notifications.parser import NotifyDocument, Target
 from fleetwarden.ports.pages import Page
 
 __all__ = ["BlockedRow", "BlockedServices", "Channel", "Deliveries", "Message", "NotifySource", "TargetCount"]
@@ -54,7 +54,7 @@ class TargetCount(Record):
 
 
 class Deliveries(Protocol):
-    """One row for each message.  See `domain.messages` for what a row means."""
+    """One row for each message.  See `domain.notifications.grouping` for what a row means."""
 
     def put(self, rows: Sequence[Delivery]) -> None:
         """Add rows whose seq is 0; write the words, count and time of the others, as long as they were not tried."""

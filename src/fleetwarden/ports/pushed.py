@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Protocol, TypeAlias
 
-from fleetwarden.domain.signal_authority import SentSample
+from fleetwarden.domain.signals.attestation import SentSample
 
 __all__ = ["PushedSamples", "SampleKey"]
 

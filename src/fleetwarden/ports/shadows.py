@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
+from fleetwarden.domain.autoscaling.shadow import ShadowRun
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.shadow import ShadowRun
 
 __all__ = ["RUNS_MAX", "SHADOW_KEPT", "Shadows"]
 

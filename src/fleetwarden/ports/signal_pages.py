@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Protocol
 
 from fleetwarden.domain.actions import Record
-from fleetwarden.domain.signal_authority import SentSample
-from fleetwarden.domain.signal_query import SignalQuery
+from fleetwarden.domain.signals.attestation import SentSample
+from fleetwarden.domain.signals.query import SignalQuery
 
 __all__ = ["SignalPageSource", "SourcePage"]
 

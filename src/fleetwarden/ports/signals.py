@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Protocol, TypeAlias
 
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.signals import Pair, Reading
+from fleetwarden.domain.signals.model import Pair, Reading
 
 __all__ = ["ScalingSignalProvider", "SignalProvider", "SingleSignalProvider"]
 

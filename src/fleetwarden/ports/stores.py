@@ -25,10 +25,10 @@ from fleetwarden.domain.actions import (
     Verdict,
     Vote,
 )
-from fleetwarden.domain.budgets import Use
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, WorkState
-from fleetwarden.domain.repeated_failures import Streak
+from fleetwarden.domain.policy.budgets import Use
+from fleetwarden.domain.reconciliation.backoff import Streak
 from fleetwarden.ports.allocations import Allocations
 from fleetwarden.ports.autoscale_rows import AutoscaleRows
 from fleetwarden.ports.cooldowns import Cooldowns

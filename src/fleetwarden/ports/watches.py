@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.actions import Record
-from fleetwarden.domain.deploy_watch import DeployWatch, OnFail, Quarantine, WatchStatus
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, Quarantine, WatchStatus
 from fleetwarden.ports.pages import Page
 
 __all__ = ["Quarantines", "Tally", "WatchDraft", "Watches"]

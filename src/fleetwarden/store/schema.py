@@ -1,4 +1,4 @@
-"""The one schema, for both databases.
+"""The database schema, shared by SQLite and PostgreSQL.
 
 Columns are integers (times in microseconds, flags 0 or 1), text, and JSON as text, so that a row means the same on
 SQLite and PostgreSQL and no driver has to convert anything.  What a rule depends on is a constraint here and not only
@@ -12,27 +12,6 @@ Every query of a rule has its index (a test reads the query plans).  A change he
 from __future__ import annotations
 
 import sqlalchemy as sa
-
-from fleetwarden.store import schema_planes as _planes
-from fleetwarden.store.schema_autoscaling import autoscale_rows
-from fleetwarden.store.schema_contract import allocations
-from fleetwarden.store.schema_desired import baselines, foreign_changes, service_overrides
-from fleetwarden.store.schema_epochs import epochs, number_floors
-from fleetwarden.store.schema_events import alerts, events
-from fleetwarden.store.schema_evidence import captures, ran_versions
-from fleetwarden.store.schema_intents import intents
-from fleetwarden.store.schema_notices import blocked_services, deliveries
-from fleetwarden.store.schema_parts import METADATA
-from fleetwarden.store.schema_parts import index as _index
-from fleetwarden.store.schema_parts import integer as _integer
-from fleetwarden.store.schema_parts import seq as _seq
-from fleetwarden.store.schema_parts import table as _table
-from fleetwarden.store.schema_parts import text as _text
-from fleetwarden.store.schema_seals import ledger, ledger_events, seals, texts
-from fleetwarden.store.schema_shadow import missing_replicas, shadow_runs
-from fleetwarden.store.schema_signals import pushed_samples, signal_marks
-from fleetwarden.store.schema_teams import votes
-from fleetwarden.store.schema_watches import deploy_watches, quarantines
 
 __all__ = [
     "METADATA",
@@ -81,6 +60,33 @@ __all__ = [
     "work_items",
 ]
 
+METADATA = sa.MetaData()
+_BIG = sa.BigInteger().with_variant(sa.Integer(), "sqlite")  # only INTEGER can be SQLite's row id
+
+
+def seq() -> sa.Column[int]:
+    return sa.Column("seq", _BIG, sa.Identity(), primary_key=True)
+
+
+def integer(name: str, *refers: sa.ForeignKey, null: bool = False, default: str | None = None) -> sa.Column[int]:
+    """`default`: the server's, for a column that was added to a table with rows in it."""
+    return sa.Column(name, _BIG, *refers, nullable=null, server_default=default)
+
+
+def text(name: str, *, null: bool = False) -> sa.Column[str]:
+    return sa.Column(name, sa.Text(), nullable=null)
+
+
+def index(name: str, *columns: str, where: str | None = None, unique: bool = False) -> sa.Index:
+    condition = None if where is None else sa.text(where)
+    return sa.Index(name, *columns, unique=unique, sqlite_where=condition, postgresql_where=condition)
+
+
+def table(name: str, *parts: sa.Column[int] | sa.Column[str] | sa.Index, keep_ids: bool = False) -> sa.Table:
+    """`keep_ids`: ids of rows that were deleted are never given out again."""
+    return sa.Table(name, METADATA, *parts, sqlite_strict=True, sqlite_autoincrement=keep_ids)
+
+
 REVISIONS = (
     *("0001", "0002", "0003", "0004", "0005", "0006", "0007", "0008", "0009", "0010", "0011", "0012"),
     *("0013", "0014", "0015"),
@@ -91,235 +97,234 @@ _ALLOWED = "verdict IN ('allow', 'allow_notify') AND approval_seq IS NULL"
 _SCALED = "kind = 'scale_service' AND state = 'executed' AND ok = 1 AND dry_run = 0"
 _OPEN = "state IN ('prepared', 'running', 'recovery_pending')"
 
-decisions = _table(
+decisions = table(
     "decisions",
-    _seq(),
-    _integer("at"),
-    _text("kind"),
-    _text("target"),
-    _text("source"),
-    _text("key"),
-    _integer("dry_run"),
-    _text("request"),
-    _text("request_digest"),
-    _text("verdict"),
-    _text("code"),
-    _text("reason"),
-    _text("rule"),
-    _text("rule_source"),
-    _text("policy_digest"),
-    _text("numbers"),
-    _text("waives"),
-    _integer("approval_seq", null=True),  # no foreign keys: these two links are set after their rows are written
-    _integer("action_seq", null=True),
-    _index("decisions_of_key", "key"),
-    _index("decisions_of_target", "target", "seq"),
-    _index("decisions_of_target_kind", "target", "kind", "seq"),
-    _index("decisions_uses", "target", "kind", "dry_run", "at", where=_ALLOWED),
-    _index("decisions_targets", "kind", "dry_run", "at", "target", where=_ALLOWED),
+    seq(),
+    integer("at"),
+    text("kind"),
+    text("target"),
+    text("source"),
+    text("key"),
+    integer("dry_run"),
+    text("request"),
+    text("request_digest"),
+    text("verdict"),
+    text("code"),
+    text("reason"),
+    text("rule"),
+    text("rule_source"),
+    text("policy_digest"),
+    text("numbers"),
+    text("waives"),
+    integer("approval_seq", null=True),  # no foreign keys: these two links are set after their rows are written
+    integer("action_seq", null=True),
+    index("decisions_of_key", "key"),
+    index("decisions_of_target", "target", "seq"),
+    index("decisions_of_target_kind", "target", "kind", "seq"),
+    index("decisions_uses", "target", "kind", "dry_run", "at", where=_ALLOWED),
+    index("decisions_targets", "kind", "dry_run", "at", "target", where=_ALLOWED),
 )
 
-approvals = _table(
+approvals = table(
     "approvals",
-    _seq(),
-    _text("status"),
-    _text("kind"),
-    _text("target"),
-    _text("request"),
-    _text("digest"),
-    _integer("decision_seq", sa.ForeignKey("decisions.seq")),
-    _text("reason"),
-    _text("waives"),
-    _integer("created_at"),
-    _integer("expires_at"),
-    _text("needed"),
-    _text("votes"),
-    _text("note"),
-    _integer("ended_at", null=True),
-    _integer("superseded_by", null=True),
-    _integer("warned_at", null=True),  # when people were told that it will expire soon
-    _index("approvals_pending", "kind", "target", where="status = 'pending'", unique=True),
-    _index("approvals_open", "target", "seq", where="status IN ('pending', 'granted')"),
-    _index("approvals_in_status", "status", "seq"),
-    _index("approvals_of_target", "target", "seq"),
+    seq(),
+    text("status"),
+    text("kind"),
+    text("target"),
+    text("request"),
+    text("digest"),
+    integer("decision_seq", sa.ForeignKey("decisions.seq")),
+    text("reason"),
+    text("waives"),
+    integer("created_at"),
+    integer("expires_at"),
+    text("needed"),
+    text("votes"),
+    text("note"),
+    integer("ended_at", null=True),
+    integer("superseded_by", null=True),
+    integer("warned_at", null=True),  # when people were told that it will expire soon
+    index("approvals_pending", "kind", "target", where="status = 'pending'", unique=True),
+    index("approvals_open", "target", "seq", where="status IN ('pending', 'granted')"),
+    index("approvals_in_status", "status", "seq"),
+    index("approvals_of_target", "target", "seq"),
 )
 
-outbox = _table(
+outbox = table(
     "outbox",
-    _seq(),
-    _text("key"),
-    _text("state"),
-    _text("kind"),
-    _text("target"),
-    _integer("dry_run"),
-    _text("request"),
-    _text("request_digest"),
-    _integer("decision_seq", sa.ForeignKey("decisions.seq")),
-    _integer("approval_seq", sa.ForeignKey("approvals.seq"), null=True),
-    _text("policy_digest"),
-    _text("host"),
-    _integer("prepared_at"),
-    _integer("expires_at"),
-    _text("fence", null=True),
-    _integer("started_at", null=True),
-    _integer("horizon_at", null=True),
-    _integer("final_if_acknowledged"),
-    _integer("negatives_by_person"),
-    _integer("finished_at", null=True),
-    _text("outcome", null=True),
-    _text("settled_by"),
-    _text("note"),
-    _index("outbox_open_target", "target", where=_OPEN, unique=True),
-    _index("outbox_live_key", "key", where="state <> 'abandoned'", unique=True),
-    _index("outbox_abandoned_key", "key", "seq", where="state = 'abandoned'"),
-    _index("outbox_live_decision", "decision_seq", where="state <> 'abandoned'", unique=True),
-    _index("outbox_abandoned_decision", "decision_seq", where="state = 'abandoned'"),
-    _index("outbox_in_state", "state", "seq"),
-    _index("outbox_of_target", "target", "seq"),
-    _index("outbox_called", "target", "started_at", where="started_at IS NOT NULL"),
-    _index("outbox_of_approval", "approval_seq", "seq", where="approval_seq IS NOT NULL"),
-    _index("outbox_grants", "kind", "dry_run", "started_at", "target", where="approval_seq IS NOT NULL"),
-    _index("outbox_finished", "finished_at", where="finished_at IS NOT NULL"),
+    seq(),
+    text("key"),
+    text("state"),
+    text("kind"),
+    text("target"),
+    integer("dry_run"),
+    text("request"),
+    text("request_digest"),
+    integer("decision_seq", sa.ForeignKey("decisions.seq")),
+    integer("approval_seq", sa.ForeignKey("approvals.seq"), null=True),
+    text("policy_digest"),
+    text("host"),
+    integer("prepared_at"),
+    integer("expires_at"),
+    text("fence", null=True),
+    integer("started_at", null=True),
+    integer("horizon_at", null=True),
+    integer("final_if_acknowledged"),
+    integer("negatives_by_person"),
+    integer("finished_at", null=True),
+    text("outcome", null=True),
+    text("settled_by"),
+    text("note"),
+    index("outbox_open_target", "target", where=_OPEN, unique=True),
+    index("outbox_live_key", "key", where="state <> 'abandoned'", unique=True),
+    index("outbox_abandoned_key", "key", "seq", where="state = 'abandoned'"),
+    index("outbox_live_decision", "decision_seq", where="state <> 'abandoned'", unique=True),
+    index("outbox_abandoned_decision", "decision_seq", where="state = 'abandoned'"),
+    index("outbox_in_state", "state", "seq"),
+    index("outbox_of_target", "target", "seq"),
+    index("outbox_called", "target", "started_at", where="started_at IS NOT NULL"),
+    index("outbox_of_approval", "approval_seq", "seq", where="approval_seq IS NOT NULL"),
+    index("outbox_grants", "kind", "dry_run", "started_at", "target", where="approval_seq IS NOT NULL"),
+    index("outbox_finished", "finished_at", where="finished_at IS NOT NULL"),
 )
 
-executions = _table(
+executions = table(
     "executions",
-    _seq(),
-    _integer("action_seq", sa.ForeignKey("outbox.seq")),
-    _integer("decision_seq", sa.ForeignKey("decisions.seq")),
-    _integer("at"),
-    _text("kind"),
-    _text("target"),
-    _text("source"),
-    _text("state"),
-    _integer("ok"),
-    _integer("dry_run"),
-    _text("code"),
-    _text("detail"),
-    _integer("started_at", null=True),
-    _integer("finished_at", null=True),
-    _text("evidence"),
-    _index("executions_of_action", "action_seq", "state", unique=True),
-    _index("executions_ended", "target", "at", "seq", where="state <> 'recovery_pending'"),
-    _index("executions_of_target", "target", "seq"),
-    _index("executions_in_state", "state", "seq"),
-    _index("executions_scales", "target", "at", where=_SCALED),
+    seq(),
+    integer("action_seq", sa.ForeignKey("outbox.seq")),
+    integer("decision_seq", sa.ForeignKey("decisions.seq")),
+    integer("at"),
+    text("kind"),
+    text("target"),
+    text("source"),
+    text("state"),
+    integer("ok"),
+    integer("dry_run"),
+    text("code"),
+    text("detail"),
+    integer("started_at", null=True),
+    integer("finished_at", null=True),
+    text("evidence"),
+    index("executions_of_action", "action_seq", "state", unique=True),
+    index("executions_ended", "target", "at", "seq", where="state <> 'recovery_pending'"),
+    index("executions_of_target", "target", "seq"),
+    index("executions_in_state", "state", "seq"),
+    index("executions_scales", "target", "at", where=_SCALED),
 )
 
-work_items = _table(
+work_items = table(
     "work_items",
-    _seq(),
-    _text("kind"),
-    _text("key"),
-    _text("payload"),
-    _text("state"),
-    _integer("attempts"),
-    _integer("max_attempts"),
-    _integer("not_before"),
-    _integer("deadline", null=True),
-    _text("target"),
-    _text("host"),
-    _integer("token"),
-    _text("holder"),
-    _integer("lease_until", null=True),
-    _integer("due_at", null=True),  # when it can be claimed: not_before, the end of its lease, or never
-    _integer("created_at"),
-    _integer("updated_at"),
-    _text("error"),
-    _text("result"),
-    _index("work_items_open_key", "key", where="state IN ('ready', 'leased')", unique=True),
-    _index("work_items_due", "due_at", "seq", where="due_at IS NOT NULL"),
-    _index("work_items_in_state", "state", "seq"),
-    _index("work_items_of_target", "target", "seq"),
-    _index("work_items_changed", "updated_at"),
+    seq(),
+    text("kind"),
+    text("key"),
+    text("payload"),
+    text("state"),
+    integer("attempts"),
+    integer("max_attempts"),
+    integer("not_before"),
+    integer("deadline", null=True),
+    text("target"),
+    text("host"),
+    integer("token"),
+    text("holder"),
+    integer("lease_until", null=True),
+    integer("due_at", null=True),  # when it can be claimed: not_before, the end of its lease, or never
+    integer("created_at"),
+    integer("updated_at"),
+    text("error"),
+    text("result"),
+    index("work_items_open_key", "key", where="state IN ('ready', 'leased')", unique=True),
+    index("work_items_due", "due_at", "seq", where="due_at IS NOT NULL"),
+    index("work_items_in_state", "state", "seq"),
+    index("work_items_of_target", "target", "seq"),
+    index("work_items_changed", "updated_at"),
     keep_ids=True,  # finished items may be pruned one day
 )
 
-leases = _table(
+leases = table(
     "leases",
     sa.Column("cadence", sa.Text(), primary_key=True),
     sa.Column("shard", sa.Text(), primary_key=True),
-    _text("holder"),  # empty: given up
-    _integer("token"),
-    _integer("acquired_at"),
-    _integer("expires_at"),
+    text("holder"),  # empty: given up
+    integer("token"),
+    integer("acquired_at"),
+    integer("expires_at"),
 )
 
-freezes = _table(
+freezes = table(
     "freezes",
-    _seq(),
-    _text("scope"),
-    _text("value"),
-    _text("owner"),
-    _text("reason"),
-    _integer("at"),
-    _integer("until", null=True),
-    _integer("lifted_at", null=True),
-    _text("lifted_by"),
-    _integer("told_at", null=True),  # when it was written down that it ended by itself
-    _index("freezes_standing", "seq", where="lifted_at IS NULL"),
+    seq(),
+    text("scope"),
+    text("value"),
+    text("owner"),
+    text("reason"),
+    integer("at"),
+    integer("until", null=True),
+    integer("lifted_at", null=True),
+    text("lifted_by"),
+    integer("told_at", null=True),  # when it was written down that it ended by itself
+    index("freezes_standing", "seq", where="lifted_at IS NULL"),
 )
 
-overrides = _table(
+overrides = table(
     "policy_overrides",
     sa.Column("id", sa.Text(), primary_key=True),
-    _text("rule"),
-    _integer("active"),
-    _text("written_by"),
-    _integer("at"),
+    text("rule"),
+    integer("active"),
+    text("written_by"),
+    integer("at"),
 )
 
-tokens = _table(
+tokens = table(
     "tokens",
-    _seq(),
-    _text("name"),
-    _text("live_name", null=True),  # the name while this row holds it, else null: two live tokens never share one
-    _text("secret_digest"),
-    _text("roles"),
-    _text("person"),
-    _integer("created_at"),
-    _integer("expires_at", null=True),
-    _integer("revoked_at", null=True),
+    seq(),
+    text("name"),
+    text("live_name", null=True),  # the name while this row holds it, else null: two live tokens never share one
+    text("secret_digest"),
+    text("roles"),
+    text("person"),
+    integer("created_at"),
+    integer("expires_at", null=True),
+    integer("revoked_at", null=True),
     sa.Column("teams", sa.Text(), nullable=False, server_default="[]"),
-    _index("tokens_live_name", "live_name", unique=True),
-    _index("tokens_digest", "secret_digest", unique=True),
+    index("tokens_live_name", "live_name", unique=True),
+    index("tokens_digest", "secret_digest", unique=True),
 )
 
-journal = _table(
+journal = table(
     "journal",
-    _seq(),
-    _integer("at"),
-    _text("topic"),
-    _text("actor"),
-    _text("subject"),
-    _text("severity"),
-    _text("summary"),
-    _text("detail"),
+    seq(),
+    integer("at"),
+    text("topic"),
+    text("actor"),
+    text("subject"),
+    text("severity"),
+    text("summary"),
+    text("detail"),
     # PostgreSQL: the transaction that wrote it, for readers that must skip nothing; 0 on SQLite and from before
-    _integer("xact", default="0"),
-    _index("journal_of_topic", "topic", "seq"),
-    _index("journal_of_subject", "subject", "seq"),
-    _index("journal_feed", "topic", "xact", "seq"),
+    integer("xact", default="0"),
+    index("journal_of_topic", "topic", "seq"),
+    index("journal_of_subject", "subject", "seq"),
+    index("journal_feed", "topic", "xact", "seq"),
 )
 
-reports = _table(
+reports = table(
     "reports",
-    _seq(),
-    _integer("at"),
-    _text("kind"),
-    _text("body"),
-    _index("reports_of_kind", "kind", "seq"),
+    seq(),
+    integer("at"),
+    text("kind"),
+    text("body"),
+    index("reports_of_kind", "kind", "seq"),
     keep_ids=True,  # old reports may be pruned one day
 )
 
-facts = _table(
+facts = table(
     "facts",
     sa.Column("name", sa.Text(), primary_key=True),
-    _text("value"),
-    _integer("at"),
+    text("value"),
+    integer("at"),
 )
 
-placements, hosts, host_sightings = _planes.placements, _planes.hosts, _planes.host_sightings
 
 # What Alembic would make for itself.  It is no part of METADATA: it says which METADATA stands in the database.
 version_table = sa.Table(
@@ -327,4 +332,420 @@ version_table = sa.Table(
     sa.MetaData(),
     sa.Column("version_num", sa.String(32), nullable=False),
     sa.PrimaryKeyConstraint("version_num", name=f"{VERSION_TABLE}_pkc"),
+)
+
+# The table of where each service stands with the autoscaler.
+autoscale_rows = table(
+    "autoscale_rows",
+    sa.Column("service", sa.Text(), primary_key=True),
+    integer("at"),
+    text("reason"),
+    text("body"),
+)
+
+# The table of what elastic units take of their pools.
+allocations = table(
+    "allocations",
+    sa.Column("service", sa.Text(), primary_key=True),
+    integer("units"),
+    integer("at"),
+)
+
+# Tables of what people ask for besides the files, and of what others changed.
+#
+# At most one override of a service has not ended; what stands is found without reading what has ended.
+service_overrides = table(
+    "service_overrides",
+    seq(),
+    text("service"),
+    integer("replicas", null=True),
+    text("state", null=True),
+    text("reason"),
+    text("written_by"),
+    integer("at"),
+    integer("until", null=True),
+    integer("ended_at", null=True),
+    text("ended_by"),
+    text("ended_how"),
+    index("service_overrides_standing", "service", where="ended_at IS NULL", unique=True),
+    index("service_overrides_of_service", "service", "seq"),
+)
+
+foreign_changes = table(
+    "foreign_changes",
+    seq(),
+    text("service"),
+    text("field"),
+    text("before"),
+    text("after"),
+    text("writer"),
+    integer("at"),
+    integer("hold_until", null=True),
+    integer("pauses"),
+    text("status"),
+    integer("ended_at", null=True),
+    text("ended_by"),
+    text("note"),
+    index("foreign_changes_standing", "seq", where="status IN ('held', 'adopted')"),
+    index("foreign_changes_of_service", "service", "seq"),
+)
+
+baselines = table(
+    "baselines",
+    sa.Column("service", sa.Text(), primary_key=True),
+    integer("replicas", null=True),
+    text("version", null=True),
+    integer("stopped", null=True),
+    integer("at"),
+)
+
+# Tables of epochs: what a restore or a copy began, and below which numbers nothing is given out any more.
+#
+# A store that was restored knows nothing of what was done after its backup.  An epoch says since when that is so, which
+# freeze holds until somebody answers for it, and which numbers may have been used by the part that is lost.
+epochs = table(
+    "epochs",
+    seq(),
+    text("kind"),  # restored | copied
+    integer("at"),
+    text("origin"),  # of what: JSON
+    integer("freeze_seq", null=True),  # the freeze that holds until it is released
+    integer("released_at", null=True),
+    text("released_by"),
+    text("reason"),
+)
+
+number_floors = table(
+    "number_floors",
+    sa.Column("name", sa.Text(), primary_key=True),  # of a table
+    integer("floor"),  # the highest number that may have been given out
+)
+
+# Tables of events that monitoring systems sent, and of where each of their alerts stands.
+events = table(
+    "events",
+    seq(),
+    integer("at"),
+    text("key"),
+    text("source"),
+    text("severity"),
+    text("phase"),
+    text("class"),
+    text("service"),  # empty: none that is known
+    text("body"),
+    integer("seen_at"),
+    integer("repeats"),
+    integer("repeat_of", null=True),
+    integer("flap"),
+    integer("late"),
+    integer("closes", null=True),
+    integer("ended_at", null=True),
+    integer("ended_by", null=True),
+    text("remediation_status"),
+    text("remediation_log"),
+    index("events_key", "key", unique=True),
+    index("events_of_service", "service", "seq"),
+    index("events_outages", "service", "at", where="class = 'down' AND phase = 'firing'"),
+    index("events_seen", "seen_at"),
+    index("events_repeats", "repeat_of", where="repeat_of IS NOT NULL"),
+    keep_ids=True,  # old events are pruned
+)
+
+alerts = table(
+    "alerts",
+    sa.Column("alert", sa.Text(), primary_key=True),
+    text("service"),
+    integer("firing"),
+    text("class"),
+    text("severity"),
+    integer("starts_at", null=True),
+    integer("changed_at"),
+    integer("seen_at"),
+    integer("event_seq"),
+    text("origin"),
+    index("alerts_of_service", "service", where="class = 'down'"),
+    index("alerts_firing", "origin", where="firing = 1"),
+    index("alerts_seen", "seen_at"),
+)
+
+# Tables of what was seen before a target was touched, and of the versions that it ran.
+captures = table(
+    "captures",
+    sa.Column(
+        "action_seq", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True, autoincrement=False
+    ),
+    integer("at"),
+    text("digest"),
+    text("body"),
+    index("captures_at", "at"),
+)
+
+ran_versions = table(
+    "ran_versions",
+    seq(),
+    text("service"),
+    text("version"),
+    text("before"),
+    text("kind"),
+    integer("complete"),
+    integer("action_seq"),
+    integer("at"),
+    index("ran_versions_of_service", "service", "seq"),
+    index("ran_versions_of_action", "action_seq", unique=True),
+)
+
+# The table of scale intents: one sequence of revisions per service.
+#
+# That two rows can never have the same revision, nor the same intent, is a constraint and not a check in code.
+_MOVING = "state IN ('proposed', 'intent_accepted', 'recovery_pending', 'executed', 'observed')"
+
+intents = table(
+    "intents",
+    seq(),
+    text("service"),
+    integer("revision"),
+    text("intent_id"),
+    text("state"),
+    text("operation"),
+    integer("desired"),
+    text("intent"),
+    integer("decision_seq", sa.ForeignKey("decisions.seq"), null=True),
+    integer("approval_seq", sa.ForeignKey("approvals.seq"), null=True),
+    integer("action_seq", sa.ForeignKey("outbox.seq"), null=True),
+    integer("created_at"),
+    integer("accepted_at", null=True),
+    integer("moved_at"),
+    text("note"),
+    text("convergence"),
+    index("intents_revision", "service", "revision", unique=True),
+    index("intents_identity", "intent_id", unique=True),
+    index("intents_moving", "state", "seq", where=_MOVING),
+    index("intents_in_state", "state", "seq"),
+    index("intents_of_service", "service", "seq"),
+    index("intents_of_approval", "approval_seq", where="approval_seq IS NOT NULL"),
+    index("intents_of_action", "action_seq", where="action_seq IS NOT NULL"),
+)
+
+# Tables of messages to people, and of services whose repair is held up.
+deliveries = table(
+    "deliveries",
+    seq(),
+    integer("at"),
+    text("target"),
+    text("kind"),
+    text("subject"),
+    text("severity"),
+    text("lines"),
+    integer("count"),
+    integer("first_entry"),
+    integer("last_entry"),
+    text("state"),
+    integer("attempts"),
+    integer("not_before"),
+    integer("claimed_until", null=True),
+    text("error"),
+    integer("ended_at", null=True),
+    index("deliveries_open", "target", "seq", where="state IN ('waiting', 'sending')"),
+    index("deliveries_made", "target", "at"),
+    index("deliveries_ended", "ended_at", where="ended_at IS NOT NULL"),
+    keep_ids=True,  # old messages are pruned
+)
+
+blocked_services = table(
+    "blocked_services",
+    sa.Column("service", sa.Text(), primary_key=True),
+    integer("since"),
+    text("code"),
+    text("reason"),
+    integer("told_at", null=True),
+    integer("times"),
+)
+
+# Tables of several planes side by side: where services belong, who answers for a host, and what it last saw there.
+#
+# A row of `host_sightings` whose `observed_at` is null was seen as it stands by its host's latest look: a fleet in
+# which nothing changes costs one row per look.
+placements = table(
+    "placements",
+    sa.Column("service", sa.Text(), primary_key=True),
+    text("host"),
+    integer("at"),
+)
+
+hosts = table(
+    "hosts",
+    sa.Column("host", sa.Text(), primary_key=True),
+    text("folder"),  # the id of the data folder that its processes are kept in
+    text("holder"),  # the plane that looked last
+    integer("looked_at", null=True),
+)
+
+host_sightings = table(
+    "host_sightings",
+    sa.Column("host", sa.Text(), primary_key=True),
+    sa.Column("service", sa.Text(), primary_key=True),
+    integer("observed_at", null=True),
+    text("body"),
+)
+
+# Tables of the sealed ledger: what was entered, events of rows that change, the seals, and texts by digest.
+#
+# `ledger` has one row for every row that belongs to the ledger, written in the same transaction.  Its position is null
+# until it is sealed.  `seals.number` and positions count without a gap, whatever numbers an epoch skips elsewhere.
+ledger = table(
+    "ledger",
+    seq(),
+    text("kind"),
+    integer("ref"),
+    text("digest"),
+    integer("xact", default="0"),
+    integer("position", null=True),
+    index("ledger_of_row", "kind", "ref", unique=True),
+    index("ledger_positions", "position", unique=True, where="position IS NOT NULL"),
+    index("ledger_open", "xact", "seq", where="position IS NULL"),
+)
+
+ledger_events = table(
+    "ledger_events",
+    seq(),
+    integer("at"),
+    text("topic"),
+    integer("ref"),
+    text("body"),
+    index("ledger_events_of", "topic", "ref", "seq"),
+)
+
+seals = table(
+    "seals",
+    sa.Column("number", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True, autoincrement=False),
+    integer("first"),
+    integer("last"),
+    integer("count"),
+    text("root"),
+    text("previous"),
+    integer("at"),
+    text("digest"),
+    index("seals_last", "last", unique=True),
+)
+
+texts = table(
+    "texts",
+    sa.Column("digest", sa.Text(), primary_key=True),
+    text("kind"),
+    text("name"),
+    text("body"),
+    integer("at"),
+)
+
+# Tables of shadow evaluations, as runs of equal verdicts, and of replicas that are not there.
+shadow_runs = table(
+    "shadow_runs",
+    sa.Column("service", sa.Text(), primary_key=True),
+    sa.Column("number", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True),
+    integer("at"),
+    integer("until", null=True),  # null: it lasts
+    integer("current"),
+    integer("desired"),
+    integer("raw"),
+    text("reason"),
+    index("shadow_runs_open", "service", where="until IS NULL", unique=True),
+    index("shadow_runs_ended", "until", where="until IS NOT NULL"),
+)
+
+missing_replicas = table(
+    "missing_replicas",
+    sa.Column("service", sa.Text(), primary_key=True),
+    integer("since"),
+    integer("told_at", null=True),
+)
+
+# Tables of pushed samples: the newest of each, and the sequences of their sources.
+pushed_samples = table(
+    "pushed_samples",
+    sa.Column("source", sa.Text(), primary_key=True),
+    sa.Column("service", sa.Text(), primary_key=True),
+    sa.Column("scale_unit", sa.Text(), primary_key=True),
+    sa.Column("kind", sa.Text(), primary_key=True),
+    integer("sampled_at"),
+    text("body"),
+    index("pushed_samples_of_service", "service"),
+)
+
+signal_marks = table(
+    "signal_marks",
+    sa.Column("source", sa.Text(), primary_key=True),
+    integer("sequence"),
+    integer("at"),
+)
+
+# The table behind quorums: one row per person and approval, whoever asks and however many tokens that person has.
+votes = table(
+    "votes",
+    seq(),
+    integer("approval_seq", sa.ForeignKey("approvals.seq")),
+    text("person"),
+    text("decision"),
+    text("reason"),
+    text("teams"),
+    integer("at"),
+    index("votes_of_person", "approval_seq", "person", unique=True),
+)
+
+# Tables of watches, and of versions that failed one.
+deploy_watches = table(
+    "deploy_watches",
+    seq(),
+    text("service"),
+    integer("action_seq", null=True),
+    text("kind"),
+    text("source"),
+    text("version"),
+    text("from_version"),
+    integer("from_replicas", null=True),
+    text("definition"),
+    text("replica"),
+    integer("changes_version"),
+    text("on_fail"),
+    text("status"),
+    integer("started"),
+    integer("settled"),
+    integer("grace_until"),
+    integer("deadline"),
+    integer("poll"),
+    integer("made"),
+    integer("usable"),
+    integer("healthy"),
+    integer("last_at", null=True),
+    text("probes"),
+    text("judged"),
+    integer("proven"),
+    text("reason"),
+    integer("ended_at", null=True),
+    integer("replaced_by", null=True),
+    text("follow_up"),
+    index("deploy_watches_running", "service", where="status = 'running'", unique=True),
+    index("deploy_watches_of_action", "action_seq", where="action_seq IS NOT NULL", unique=True),
+    index("deploy_watches_of_service", "service", "seq"),
+    index(
+        "deploy_watches_of_versions",
+        "service",
+        "seq",
+        where="proven = 1 OR (changes_version = 1 AND status = 'failed')",
+    ),
+    index("deploy_watches_of_changes", "service", "seq", where="changes_version = 1"),
+)
+
+quarantines = table(
+    "quarantines",
+    seq(),
+    text("service"),
+    text("version"),
+    integer("watch_seq"),
+    text("reason"),
+    integer("at"),
+    integer("cleared_at", null=True),
+    text("cleared_by"),
+    text("note"),
+    index("quarantines_standing", "service", "version", where="cleared_at IS NULL", unique=True),
+    index("quarantines_of_service", "service", "seq"),
 )

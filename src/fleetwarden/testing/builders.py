@@ -13,8 +13,6 @@ from typing import Any
 import msgspec
 
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Tier
-from fleetwarden.domain.budgets import BlastRadius, RateLimit
-from fleetwarden.domain.convergence import identity
 from fleetwarden.domain.fleet import (
     Fleet,
     InstanceStatus,
@@ -27,8 +25,10 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import Micros, digest
-from fleetwarden.domain.policy import Options, Policy
-from fleetwarden.domain.policy_rules import Defaults, Rule
+from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
+from fleetwarden.domain.policy.engine import Options, Policy
+from fleetwarden.domain.policy.rules import Defaults, Rule
+from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.ports.configuration import Configuration
 
 __all__ = [

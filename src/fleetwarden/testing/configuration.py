@@ -11,7 +11,7 @@ from threading import Lock
 import msgspec
 
 from fleetwarden.domain.fleet import Fleet, Service
-from fleetwarden.domain.policy import Policy
+from fleetwarden.domain.policy.engine import Policy
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.testing.builders import a_configuration
 

@@ -11,7 +11,7 @@ from threading import Lock
 
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.signals import Aggregation, NoSample, Pair, Reading, Sample, SampleFault, SignalScope
+from fleetwarden.domain.signals.model import Aggregation, NoSample, Pair, Reading, Sample, SampleFault, SignalScope
 
 __all__ = ["FakeSignals"]
 

@@ -27,7 +27,7 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import JsonValue, Micros
-from fleetwarden.domain.versions import NOT_UP, ROLLOUTS
+from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.evidence import InstanceEvidence
 from fleetwarden.ports.system import Clock

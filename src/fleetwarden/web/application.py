@@ -15,39 +15,39 @@ from starlette.exceptions import HTTPException
 
 import fleetwarden
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.web import page
-from fleetwarden.web.callers import caller_of
-from fleetwarden.web.event_desk import EventDesk
-from fleetwarden.web.guard import Guard
+from fleetwarden.web.api.auth import caller_of
+from fleetwarden.web.api.context import BODY_LIMIT_BYTES, BODY_TIMEOUT_S, ServedPlane, Serving
+from fleetwarden.web.api.errors import answer_to_error, answer_to_http_exception, answer_to_invalid_parameter
+from fleetwarden.web.api.event_batcher import EventDesk
+from fleetwarden.web.console import routes
+from fleetwarden.web.console.sessions import Sessions
 from fleetwarden.web.openapi import document
-from fleetwarden.web.plane import BODY_LIMIT_BYTES, BODY_TIMEOUT_S, ServedPlane, Serving
-from fleetwarden.web.problems import answer_to_error, answer_to_http_exception, answer_to_invalid_parameter
 from fleetwarden.web.routes import (
+    actions,
     approvals,
     epochs,
     events,
-    freezing,
+    external,
+    freezes,
     intents,
-    ledger,
-    messages,
     metrics,
-    outside,
+    notifications,
+    overrides,
     plane,
     playbooks,
     policy,
     probes,
-    proposing,
     quarantines,
-    sealed,
+    records,
     services,
     shadow,
     signals,
     storms,
     tokens,
     versions,
-    wishes,
 )
-from fleetwarden.web.sessions import Sessions
+from fleetwarden.web.routes import ledger as routes_ledger
+from fleetwarden.web.transport.headers import Guard
 
 __all__ = ["OPENAPI_URL", "PREFIX", "create_app"]
 
@@ -56,10 +56,10 @@ OPENAPI_URL = "/api/openapi.json"
 API = (
     services.router,
     approvals.router,
-    sealed.router,
-    ledger.router,
-    messages.router,
-    freezing.router,
+    routes_ledger.router,
+    records.router,
+    notifications.router,
+    freezes.router,
     storms.router,
     playbooks.router,
     quarantines.router,
@@ -67,10 +67,10 @@ API = (
     tokens.router,
     versions.router,
     plane.router,
-    wishes.router,
+    overrides.router,
     epochs.router,
-    proposing.router,
-    outside.router,
+    actions.router,
+    external.router,
     signals.router,
     shadow.router,
     intents.router,
@@ -108,10 +108,10 @@ def create_app(
     app.include_router(events.router, prefix=PREFIX)  # a signature may stand for a token: it asks by itself
     for router in API:
         app.include_router(router, prefix=PREFIX, dependencies=[Depends(caller_of)])
-    app.include_router(outside.gates, prefix=PREFIX)  # a body may carry the token
+    app.include_router(external.gates, prefix=PREFIX)  # a body may carry the token
     app.include_router(probes.router)
     app.include_router(metrics.router)
-    app.include_router(page.router)
+    app.include_router(routes.router)
     app.add_exception_handler(FleetError, answer_to_error)
     app.add_exception_handler(HTTPException, answer_to_http_exception)
     app.add_exception_handler(RequestValidationError, answer_to_invalid_parameter)

@@ -11,8 +11,8 @@ from typing import Any
 from fastapi import FastAPI
 from fastapi.openapi.utils import get_openapi
 
-from fleetwarden.web import schemas
-from fleetwarden.web.problems import MEDIA_TYPE
+from fleetwarden.web.api.errors import MEDIA_TYPE
+from fleetwarden.web.schemas import core
 
 __all__ = ["document"]
 
@@ -39,7 +39,7 @@ def document(app: FastAPI) -> dict[str, Any]:
     components = made.setdefault("components", {}).setdefault("schemas", {})
     for unsent in ("HTTPValidationError", "ValidationError"):
         components.pop(unsent, None)
-    problem = schemas.ProblemDetails.model_json_schema(ref_template="#/components/schemas/{model}")
+    problem = core.ProblemDetails.model_json_schema(ref_template="#/components/schemas/{model}")
     components.update(problem.pop("$defs", {}))
     components[SCHEMA] = problem
     for path in made["paths"].values():

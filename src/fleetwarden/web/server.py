@@ -22,11 +22,11 @@ import uvicorn
 from starlette.types import ASGIApp
 
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.web.api.context import ServedPlane
 from fleetwarden.web.application import create_app
-from fleetwarden.web.plane import ServedPlane
-from fleetwarden.web.proxy import BehindProxy
-from fleetwarden.web.unread import TakesTheRest
-from fleetwarden.web.wire import Wire
+from fleetwarden.web.transport.drain import TakesTheRest
+from fleetwarden.web.transport.protocol import Wire
+from fleetwarden.web.transport.proxy import BehindProxy
 
 __all__ = ["Beyond", "bind", "serve", "url_of"]
 

@@ -11,13 +11,13 @@ from typing import Any
 
 import msgspec
 
+from fleetwarden.app.auth.identity import Caller, Role
 from fleetwarden.app.bootstrap import Plane
-from fleetwarden.app.event_views import Delivery
-from fleetwarden.app.identity import Caller, Role
+from fleetwarden.app.events.operations import Delivery
 from fleetwarden.domain.errors import Conflict
 from fleetwarden.domain.lifecycles import ApprovalState
-from fleetwarden.domain.signal_authority import SentSample
-from fleetwarden.domain.signals import Aggregation, SignalKind
+from fleetwarden.domain.signals.attestation import SentSample
+from fleetwarden.domain.signals.model import Aggregation, SignalKind
 
 __all__ = ["PERSON", "People"]
 

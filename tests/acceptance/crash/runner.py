@@ -33,16 +33,17 @@ from fleetwarden.adapters.substrates.process.signalling import PosixSignaller
 from fleetwarden.adapters.substrates.process.spawning import PosixSpawner
 from fleetwarden.adapters.substrates.process.substrate import ProcessSubstrate
 from fleetwarden.adapters.system import SystemClock
-from fleetwarden.app import bootstrap, substrates
-from fleetwarden.app.approving import NotCarriedOut
+from fleetwarden.app import bootstrap
+from fleetwarden.app.actions.approvals import NotCarriedOut
+from fleetwarden.app.assembly import substrates
 from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.errors import Conflict
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS, OPEN_RECORDS, ApprovalState, OutboxState
 from fleetwarden.ports.stores import Page, Tx
 from fleetwarden.ports.system import Notice
-from fleetwarden.store.opening import open_store
-from fleetwarden.store.statements import Statement
+from fleetwarden.store.factory import open_store
+from fleetwarden.store.sql.statements import Statement
 from tests.acceptance.crash import processes
 from tests.acceptance.crash.people import PERSON, People
 from tests.acceptance.crash.seams import (
@@ -340,7 +341,7 @@ def drive(plan: Json) -> None:
 
 def warm_up() -> None:
     """Do once what every plane would do again: load both engines and compile all statements."""
-    for engine in ("sqlite_engine", "postgresql_engine"):
+    for engine in ("sqlite.engine", "postgresql.engine"):
         importlib.import_module(f"fleetwarden.store.{engine}")
     for one in gc.get_objects():
         if isinstance(one, Statement):

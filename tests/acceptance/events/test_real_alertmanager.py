@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.bootstrap import Plane
-from fleetwarden.app.identity import local_admin
 from fleetwarden.app.settings import load_settings
 from fleetwarden.ports.stores import Page
 from fleetwarden.web.server import serve

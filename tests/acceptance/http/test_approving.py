@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.testing import a_policy
 from tests.acceptance.http.world import World

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from tests.acceptance.http.test_roles import MATRIX, address
 from tests.acceptance.http.world import World
 

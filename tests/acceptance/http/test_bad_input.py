@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from tests.acceptance.http.world import API, World
 
 BODIES = {

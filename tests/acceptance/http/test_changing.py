@@ -7,7 +7,7 @@ import json
 import pytest
 import structlog
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.testing import a_policy
 from fleetwarden.testing.substrate import Delivery

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from fleetwarden.app.identity import Role, local_admin
-from fleetwarden.app.rotation import rotate
-from fleetwarden.controllers.epochs import begin_restored
+from fleetwarden.app.auth.identity import Role, local_admin
+from fleetwarden.app.auth.rotation import rotate
+from fleetwarden.controllers.maintenance.epochs import begin_restored
 from fleetwarden.ports.stores import WorkDraft
 from tests.acceptance.http.world import World
 

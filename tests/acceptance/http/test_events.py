@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from starlette.testclient import TestClient
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.identifiers import SECOND
 from tests.acceptance.http.world import API, World
-from tests.unit.events.bodies import alert, encoded, group, heartbeat
+from tests.domain.events.bodies import alert, encoded, group, heartbeat
 
 EVENTS_YML = """
 version: 1

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
-from fleetwarden.domain.policy_rules import Rule
+from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.testing import a_policy
 from tests.acceptance.http.world import World
 

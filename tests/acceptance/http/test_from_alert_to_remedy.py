@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.testing import a_service
 from tests.acceptance.http.world import World

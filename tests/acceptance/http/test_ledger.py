@@ -8,11 +8,11 @@ from typing import Any
 import msgspec
 import pytest
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.identifiers import digest
-from fleetwarden.domain.policy_default import SHIPPED_TEXT
-from fleetwarden.domain.policy_rules import Rule
+from fleetwarden.domain.policy.document import SHIPPED_TEXT
+from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.ledger_verifier import Report, Verifier
 from fleetwarden.ports.configuration import SourceText
 from fleetwarden.ports.stores import Tx

@@ -16,7 +16,7 @@ from hypothesis import HealthCheck, given, settings
 from schemathesis import GenerationMode
 from schemathesis.specs.openapi import checks
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from tests.acceptance.http.test_reading import busy
 from tests.acceptance.http.test_roles import MATRIX
 from tests.acceptance.http.world import API, World

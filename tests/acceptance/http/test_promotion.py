@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.promotion import GovernedAutoMerger, MergeState, PlaneActions

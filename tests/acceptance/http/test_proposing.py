@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.testing import a_fleet, a_policy, a_service

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from fastapi.routing import iter_route_contexts
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from tests.acceptance.http.world import API, World
 
 LOOK = {Role.VIEWER, Role.OPERATOR, Role.APPROVER, Role.ADMIN}

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.app.first_token import first_admin_token
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
+from fleetwarden.app.auth.initial_token import first_admin_token
 from fleetwarden.ports.stores import Page
 from tests.acceptance.http.world import World
 

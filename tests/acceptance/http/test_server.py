@@ -16,7 +16,7 @@ from pathlib import Path
 import httpx2
 import pytest
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.web import server
 from tests.acceptance.http.world import API, World

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.controllers.shadowing import SEEN_FACT
+from fleetwarden.controllers.autoscaler.shadow import SEEN_FACT
+from fleetwarden.domain.autoscaling.parser import read_block
+from fleetwarden.domain.autoscaling.shadow import ShadowRun
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import SECOND, rfc3339
-from fleetwarden.domain.located import located
-from fleetwarden.domain.scaling import read_block
-from fleetwarden.domain.scaling_block import ScalingBlock
-from fleetwarden.domain.shadow import ShadowRun
+from fleetwarden.domain.parsing.nodes import located
+from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.ports.stores import Tx
 from fleetwarden.testing import a_service
 from tests.acceptance.http.world import World

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from fleetwarden.app.identity import Role
+from fleetwarden.app.auth.identity import Role
 from tests.acceptance.http.world import ORIGIN, World
 
 SIGNALS = """\

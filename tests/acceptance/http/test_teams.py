@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from fleetwarden.domain.actions import Tier
-from fleetwarden.domain.approvers import Approvers
-from fleetwarden.domain.policy import Rule
+from fleetwarden.domain.policy.approvers import Approvers
+from fleetwarden.domain.policy.engine import Rule
 from fleetwarden.testing import a_policy, a_service
 from tests.acceptance.http.world import World
 

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from fleetwarden import watch
-from fleetwarden.app.identity import Role
-from fleetwarden.domain import versions
+from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.watch_block import WatchBlock
+from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.specs.watch import WatchBlock
 from fleetwarden.testing import a_service
 from tests.acceptance.http.world import World
 

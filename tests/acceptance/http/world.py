@@ -12,14 +12,14 @@ from typing import Any, TypeVar
 from httpx2 import Response
 from starlette.testclient import TestClient
 
+from fleetwarden.app.auth.identity import Role, local_admin
 from fleetwarden.app.bootstrap import Plane
-from fleetwarden.app.identity import Role, local_admin
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import StoreUnavailable
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.stores import Store, StoreHealth, Tx
-from fleetwarden.store.opening import open_store
+from fleetwarden.store.factory import open_store
 from fleetwarden.testing import (
     FakeClock,
     FakeConfiguration,

@@ -14,8 +14,8 @@ from fleetwarden.domain.contract.lifecycle import IntentOperation, ScaleIntent, 
 from fleetwarden.domain.errors import StaleRevision
 from fleetwarden.domain.lifecycles import IntentState
 from fleetwarden.ports.stores import Tx
-from fleetwarden.store.opening import open_store
-from tests.contract.store.records import decide, request
+from fleetwarden.store.factory import open_store
+from tests.store.records import decide, request
 
 SERVICE = "web"
 

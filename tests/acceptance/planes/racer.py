@@ -8,10 +8,10 @@ from __future__ import annotations
 import sys
 
 from fleetwarden.adapters.system import SystemClock, SystemIds
-from fleetwarden.controllers.gate import Gate
-from fleetwarden.controllers.wakes import Wakes
+from fleetwarden.controllers.admission.gate import Gate
+from fleetwarden.controllers.runtime.wakeups import Wakes
 from fleetwarden.domain.actions import Tier
-from fleetwarden.store.opening import open_store
+from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeConfiguration, a_fleet, a_policy, a_request, a_service
 
 TARGETS = ("left", "right")

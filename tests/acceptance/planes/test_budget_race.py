@@ -10,7 +10,7 @@ import pytest
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.ports.stores import Page, Tx
-from fleetwarden.store.opening import open_store
+from fleetwarden.store.factory import open_store
 from tests.acceptance.crash.depth import FULL
 from tests.acceptance.planes.racer import TARGETS
 from tests.acceptance.planes.world import Racer

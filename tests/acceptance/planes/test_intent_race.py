@@ -8,7 +8,7 @@ import pytest
 
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.ports.stores import Page
-from fleetwarden.store.opening import open_store
+from fleetwarden.store.factory import open_store
 from tests.acceptance.crash.depth import FULL
 from tests.acceptance.planes.intent_racer import SERVICE
 from tests.acceptance.planes.world import Racer

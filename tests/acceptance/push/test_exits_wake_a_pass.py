@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
+from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.bootstrap import Plane
-from fleetwarden.app.identity import local_admin
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.lifecycles import OutboxState

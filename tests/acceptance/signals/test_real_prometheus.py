@@ -16,14 +16,12 @@ import pytest
 
 from fleetwarden.adapters.signal_sources import prometheus as adapter
 from fleetwarden.adapters.signal_sources.prometheus import PrometheusSource
+from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.bootstrap import Plane
-from fleetwarden.app.identity import local_admin
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.located import located
-from fleetwarden.domain.signal_file import SourceSpec, read_signals_file
-from fleetwarden.domain.signal_rules import check
-from fleetwarden.domain.signals import (
+from fleetwarden.domain.parsing.nodes import located
+from fleetwarden.domain.signals.model import (
     Aggregation,
     Definition,
     NoSample,
@@ -34,6 +32,8 @@ from fleetwarden.domain.signals import (
     SignalKind,
     SignalScope,
 )
+from fleetwarden.domain.signals.parser import SourceSpec, read_signals_file
+from fleetwarden.domain.signals.validation import check
 from fleetwarden.ports.stores import Page
 from tests.prometheus import Exporter, eventually, exporter, prometheus
 

@@ -19,8 +19,8 @@ from threading import Event, Lock
 from typing import Any
 
 from fleetwarden.cli import main
-from fleetwarden.store.postgresql_engine import PostgresqlStore
-from fleetwarden.store.sqlite_engine import SqliteStore
+from fleetwarden.store.postgresql.engine import PostgresqlStore
+from fleetwarden.store.sqlite.engine import SqliteStore
 
 ENGINES: tuple[type[Any], ...] = (SqliteStore, PostgresqlStore)
 KEEPS = "events"  # the name of that transaction

@@ -18,7 +18,7 @@ import structlog
 
 from fleetwarden.domain.errors import Misconfigured, StoreUnavailable
 from fleetwarden.domain.identifiers import Micros, canonical_json
-from fleetwarden.domain.sealing import Seal
+from fleetwarden.domain.ledger import Seal
 from fleetwarden.ports.ledger import Checkpoint
 
 __all__ = ["CHECKPOINTS_FILE", "KEY_FILE", "CheckpointFile"]

@@ -16,7 +16,7 @@ import msgspec
 from fleetwarden.adapters.files import yaml_tree
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import digest
-from fleetwarden.domain.located import Node
+from fleetwarden.domain.parsing.nodes import Node
 
 __all__ = ["Document", "read_document", "read_tree"]
 

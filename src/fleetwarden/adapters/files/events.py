@@ -13,7 +13,7 @@ import structlog
 
 from fleetwarden.adapters.files.documents import read_document
 from fleetwarden.domain.errors import Misconfigured, Problem
-from fleetwarden.domain.event_sources import EventsDocument, read_events_file
+from fleetwarden.domain.events.parser import EventsDocument, read_events_file
 
 __all__ = ["EVENTS", "EventsFile"]
 

@@ -22,11 +22,10 @@ from fleetwarden.adapters.files.documents import Document, read_document
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import digest
-from fleetwarden.domain.located import Node
-from fleetwarden.domain.policy_default import SHIPPED_TEXT
-from fleetwarden.domain.policy_document import SHIPPED, Policy
-from fleetwarden.domain.policy_file import read_policy
-from fleetwarden.domain.registry import failed_fleet, read_fleet
+from fleetwarden.domain.parsing.nodes import Node
+from fleetwarden.domain.policy.document import SHIPPED, SHIPPED_TEXT, Policy
+from fleetwarden.domain.policy.parser import read_policy
+from fleetwarden.domain.registry.parser import failed_fleet, read_fleet
 from fleetwarden.ports.configuration import Configuration, SourceText
 from fleetwarden.ports.system import Clock
 

@@ -14,7 +14,7 @@ import structlog
 
 from fleetwarden.adapters.files.documents import read_document
 from fleetwarden.domain.errors import Misconfigured, Problem
-from fleetwarden.domain.notify_file import NotifyDocument, read_notify_file
+from fleetwarden.domain.notifications.parser import NotifyDocument, read_notify_file
 
 __all__ = ["NOTIFY", "NotifyFile"]
 

@@ -13,8 +13,8 @@ import structlog
 
 from fleetwarden.adapters.files.documents import read_document
 from fleetwarden.domain.errors import Misconfigured, Problem
-from fleetwarden.domain.playbook_file import read_playbooks_file
-from fleetwarden.domain.playbooks import PlaybookEntry
+from fleetwarden.domain.playbooks.model import PlaybookEntry
+from fleetwarden.domain.playbooks.parser import read_playbooks_file
 
 __all__ = ["PLAYBOOKS", "PlaybooksFile"]
 

@@ -13,7 +13,7 @@ import structlog
 
 from fleetwarden.adapters.files.documents import read_document
 from fleetwarden.domain.errors import Misconfigured, Problem
-from fleetwarden.domain.signal_file import SignalsDocument, read_signals_file, without_a_file
+from fleetwarden.domain.signals.parser import SignalsDocument, read_signals_file, without_a_file
 
 __all__ = ["SIGNALS", "SignalsFile"]
 

@@ -32,7 +32,7 @@ from yaml.events import (
 
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.located import Node
+from fleetwarden.domain.parsing.nodes import Node
 
 __all__ = ["ALIASED_NODES_MAX", "DEPTH_MAX", "FILE_BYTES_MAX", "decode", "parse", "resolve"]
 

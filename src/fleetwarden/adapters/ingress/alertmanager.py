@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from fleetwarden.adapters.ingress.cleaning import (
+from fleetwarden.adapters.ingress.sanitize import (
     SUBJECTS,
     clean,
     fingerprint,
@@ -20,8 +20,8 @@ from fleetwarden.adapters.ingress.cleaning import (
     one_line,
     told_time,
 )
-from fleetwarden.domain.event_words import class_of, is_no_data, is_test, severity_of
-from fleetwarden.domain.events import EventClass, FleetEvent, Phase, Severity
+from fleetwarden.domain.events.classification import class_of, is_no_data, is_test, severity_of
+from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
 
 __all__ = ["SOURCE", "SUBJECTS", "event_of", "is_envelope", "read"]
 

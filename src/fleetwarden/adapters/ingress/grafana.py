@@ -12,9 +12,9 @@ from typing import Any, Final
 import msgspec
 
 from fleetwarden.adapters.ingress import alertmanager
-from fleetwarden.adapters.ingress.cleaning import clean, fingerprint, first_text, labels_of, one_line
-from fleetwarden.domain.event_words import class_of, is_no_data, is_test, severity_of
-from fleetwarden.domain.events import EventClass, FleetEvent, Phase, Severity
+from fleetwarden.adapters.ingress.sanitize import clean, fingerprint, first_text, labels_of, one_line
+from fleetwarden.domain.events.classification import class_of, is_no_data, is_test, severity_of
+from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
 
 __all__ = ["SOURCE", "is_legacy", "is_unified", "read_legacy", "read_unified"]
 

@@ -17,8 +17,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from fleetwarden.adapters.ingress import alertmanager, uptime_kuma
 from fleetwarden.domain.errors import Retryable
-from fleetwarden.domain.event_sources import EventsDocument, EventSource, Polling
-from fleetwarden.domain.events import FleetEvent, Phase
+from fleetwarden.domain.events.model import FleetEvent, Phase
+from fleetwarden.domain.events.parser import EventsDocument, EventSource, Polling
 from fleetwarden.ports.alert_sources import Standing
 
 __all__ = ["PolledSources"]

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from fleetwarden.adapters.ingress import alertmanager
-from fleetwarden.domain.events import FleetEvent
+from fleetwarden.domain.events.model import FleetEvent
 
 __all__ = ["SOURCE", "is_portainer", "read"]
 

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from fleetwarden.domain.event_sources import EventSource
+from fleetwarden.domain.events.parser import EventSource
 from fleetwarden.domain.identifiers import SECOND, Micros
 
 __all__ = ["signature_problem"]

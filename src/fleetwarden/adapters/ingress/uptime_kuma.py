@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from fleetwarden.adapters.ingress.cleaning import clean, fingerprint, first_text, labels_of, one_line, told_time
-from fleetwarden.domain.event_words import pressed
-from fleetwarden.domain.events import EventClass, FleetEvent, Phase, Severity
+from fleetwarden.adapters.ingress.sanitize import clean, fingerprint, first_text, labels_of, one_line, told_time
+from fleetwarden.domain.events.classification import pressed
+from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
 
 __all__ = ["SOURCE", "is_heartbeat", "is_notice", "monitor_fingerprint", "read"]
 

@@ -16,8 +16,8 @@ from pathlib import Path
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-from fleetwarden.domain.signal_authority import SentSample, signed_bytes
-from fleetwarden.domain.signal_file import AttestationKey, SignalsDocument
+from fleetwarden.domain.signals.attestation import SentSample, signed_bytes
+from fleetwarden.domain.signals.parser import AttestationKey, SignalsDocument
 
 __all__ = ["KeyedAuthenticator", "OpaqueReferenceAuthenticator"]
 

@@ -21,12 +21,12 @@ import httpx2
 import msgspec
 import structlog
 
-from fleetwarden.adapters.signal_sources.asking import SLOTS, Askers
+from fleetwarden.adapters.signal_sources.workers import SLOTS, Askers
+from fleetwarden.domain.autoscaling.parser import SIGNALS_MAX
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.scaling import SIGNALS_MAX
-from fleetwarden.domain.signal_file import SourceSpec
-from fleetwarden.domain.signals import Aggregation, Definition, NoSample, Pair, Reading, Sample, SampleFault
+from fleetwarden.domain.signals.model import Aggregation, Definition, NoSample, Pair, Reading, Sample, SampleFault
+from fleetwarden.domain.signals.parser import SourceSpec
 
 __all__ = ["BATCH_S", "QUERIES_MAX", "PrometheusSource", "expression", "read_all"]
 

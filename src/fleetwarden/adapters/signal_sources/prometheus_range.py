@@ -17,7 +17,7 @@ from fleetwarden.adapters.signal_sources.prometheus import MARK, SERIES_MAX, Pro
 from fleetwarden.domain.actions import Record
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.signals import Aggregation, Definition
+from fleetwarden.domain.signals.model import Aggregation, Definition
 
 __all__ = ["PART_S_MAX", "Span", "known_ends", "read_span"]
 

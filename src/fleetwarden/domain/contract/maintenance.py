@@ -5,9 +5,8 @@ from __future__ import annotations
 from functools import lru_cache
 
 from fleetwarden.domain.contract.records import UnitMaintenance
-from fleetwarden.domain.located import Findings, located
-from fleetwarden.domain.window_file import read_window
-from fleetwarden.domain.windows import MaintenanceWindow
+from fleetwarden.domain.parsing.nodes import Findings, located
+from fleetwarden.domain.specs.windows import MaintenanceWindow, read_window
 
 __all__ = ["window_of"]
 

@@ -7,13 +7,12 @@ from typing import Annotated, Literal
 from fastapi import APIRouter, Depends
 from starlette.responses import Response
 
-from fleetwarden.web import schemas
-from fleetwarden.web.addresses import JobId
-from fleetwarden.web.answers import answer
-from fleetwarden.web.bodies import ClosedBody, documented, json_body
-from fleetwarden.web.callers import AnyCaller, Plane
-from fleetwarden.web.queries import no_query
-from fleetwarden.web.texts import Reason
+from fleetwarden.web.api.auth import AnyCaller, Plane
+from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
+from fleetwarden.web.api.fields import JobId, Reason
+from fleetwarden.web.api.queries import no_query
+from fleetwarden.web.api.responses import answer
+from fleetwarden.web.schemas import core
 
 __all__ = ["router"]
 
@@ -31,13 +30,13 @@ class Answer(ClosedBody):
     reason: Reason = None
 
 
-@router.post("/approvals/grant", response_model=schemas.Answered, openapi_extra=documented(Answer))
+@router.post("/approvals/grant", response_model=core.Answered, openapi_extra=documented(Answer))
 def answer_approval(caller: AnyCaller, plane: Plane, body: Annotated[Answer, json_body(Answer)]) -> Response:
     """Say yes (`approved`) or no (`denied`)."""
     return answer(plane.approving.answer(caller, body.job_id, decision=body.decision, reason=body.reason))
 
 
-@router.post("/approvals/reject", response_model=schemas.Answered, openapi_extra=documented(Rejection))
+@router.post("/approvals/reject", response_model=core.Answered, openapi_extra=documented(Rejection))
 def reject_approval(caller: AnyCaller, plane: Plane, body: Annotated[Rejection, json_body(Rejection)]) -> Response:
     """Say no."""
     return answer(plane.approving.answer(caller, body.job_id, decision="denied", reason=body.reason))

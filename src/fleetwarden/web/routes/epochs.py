@@ -8,10 +8,10 @@ from fastapi import APIRouter
 from pydantic import BaseModel, Field
 from starlette.responses import Response
 
-from fleetwarden.web.answers import answer
-from fleetwarden.web.bodies import ClosedBody, documented, json_body
-from fleetwarden.web.callers import AnyCaller, Plane
-from fleetwarden.web.texts import TEXT_PATTERN
+from fleetwarden.web.api.auth import AnyCaller, Plane
+from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
+from fleetwarden.web.api.fields import TEXT_PATTERN
+from fleetwarden.web.api.responses import answer
 
 __all__ = ["router"]
 

@@ -14,16 +14,16 @@ from pydantic import BaseModel
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from fleetwarden.app.event_views import Delivery, taken_view
+from fleetwarden.app.events.operations import Delivery, taken_view
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.web.addresses import NAME_PATTERN
-from fleetwarden.web.answers import answer
-from fleetwarden.web.bodies import body_of
-from fleetwarden.web.callers import Plane, caller_by
-from fleetwarden.web.event_desk import TOGETHER_BYTES, EventDesk
-from fleetwarden.web.plane import ServedPlane, plane_of
-from fleetwarden.web.problems import answer_to_error
-from fleetwarden.web.queries import hint_from, hint_parameter
+from fleetwarden.web.api.auth import Plane, caller_by
+from fleetwarden.web.api.bodies import body_of
+from fleetwarden.web.api.context import ServedPlane, plane_of
+from fleetwarden.web.api.errors import answer_to_error
+from fleetwarden.web.api.event_batcher import TOGETHER_BYTES, EventDesk
+from fleetwarden.web.api.fields import NAME_PATTERN
+from fleetwarden.web.api.queries import hint_from, hint_parameter
+from fleetwarden.web.api.responses import answer
 
 __all__ = ["EventsFirst", "Taken", "TakenEvent", "router"]
 

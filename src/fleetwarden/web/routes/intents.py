@@ -8,9 +8,9 @@ from fastapi import APIRouter, Depends, Path
 from pydantic import BaseModel
 from starlette.responses import Response
 
-from fleetwarden.web.answers import answer
-from fleetwarden.web.callers import AnyCaller, Plane
-from fleetwarden.web.queries import no_query
+from fleetwarden.web.api.auth import AnyCaller, Plane
+from fleetwarden.web.api.queries import no_query
+from fleetwarden.web.api.responses import answer
 
 __all__ = ["Lineage", "router"]
 

@@ -6,9 +6,9 @@ from fastapi import APIRouter, Request
 from fastapi.security.utils import get_authorization_scheme_param
 from starlette.responses import Response
 
-from fleetwarden.app.identity import Role, require
-from fleetwarden.app.metrics import CONTENT_TYPE
-from fleetwarden.web.callers import SECRET_LENGTH_MAX, Plane
+from fleetwarden.app.auth.identity import Role, require
+from fleetwarden.app.diagnostics.metrics import CONTENT_TYPE
+from fleetwarden.web.api.auth import SECRET_LENGTH_MAX, Plane
 
 __all__ = ["router"]
 

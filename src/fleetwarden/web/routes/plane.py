@@ -8,14 +8,14 @@ from fastapi import APIRouter, BackgroundTasks, Depends, Request
 from pydantic import BaseModel
 from starlette.responses import Response
 
-from fleetwarden.app.service_findings import examine_services
-from fleetwarden.web import schemas
-from fleetwarden.web.answers import answer
-from fleetwarden.web.bodies import ClosedBody, documented, json_body
-from fleetwarden.web.callers import AnyCaller, Plane
-from fleetwarden.web.plane import serving
-from fleetwarden.web.queries import no_query
-from fleetwarden.web.texts import Reason
+from fleetwarden.app.diagnostics.services import examine_services
+from fleetwarden.web.api.auth import AnyCaller, Plane
+from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
+from fleetwarden.web.api.context import serving
+from fleetwarden.web.api.fields import Reason
+from fleetwarden.web.api.queries import no_query
+from fleetwarden.web.api.responses import answer
+from fleetwarden.web.schemas import core
 
 __all__ = ["router"]
 
@@ -42,7 +42,7 @@ class ShutdownOrder(ClosedBody):
     reason: Reason = None
 
 
-@router.get("/health", response_model=schemas.Health, responses={503: {"model": schemas.Health}})
+@router.get("/health", response_model=core.Health, responses={503: {"model": core.Health}})
 def get_health(_: AnyCaller, plane: Plane) -> Response:
     """The fleet.health.v1 envelope; 503 unless it is healthy."""
     envelope, healthy = plane.fleet.health()
@@ -55,7 +55,7 @@ def examine(caller: AnyCaller, plane: Plane) -> Response:
     return answer(plane.diagnosis.examine(caller, examine_services(plane.fleet, caller)))
 
 
-@router.post("/shutdown", response_model=schemas.Stopping, status_code=202, openapi_extra=documented(ShutdownOrder))
+@router.post("/shutdown", response_model=core.Stopping, status_code=202, openapi_extra=documented(ShutdownOrder))
 def shut_down(
     request: Request,
     tasks: BackgroundTasks,

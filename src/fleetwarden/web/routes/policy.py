@@ -9,13 +9,13 @@ from starlette.responses import Response
 
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.identifiers import name_problem
-from fleetwarden.web import schemas
-from fleetwarden.web.addresses import Name
-from fleetwarden.web.answers import answer
-from fleetwarden.web.bodies import ClosedBody, documented, json_body, parsed_json
-from fleetwarden.web.callers import AnyCaller, Plane
-from fleetwarden.web.problems import Malformed
-from fleetwarden.web.queries import no_query
+from fleetwarden.web.api.auth import AnyCaller, Plane
+from fleetwarden.web.api.bodies import ClosedBody, documented, json_body, parsed_json
+from fleetwarden.web.api.errors import Malformed
+from fleetwarden.web.api.fields import Name
+from fleetwarden.web.api.queries import no_query
+from fleetwarden.web.api.responses import answer
+from fleetwarden.web.schemas import core
 
 __all__ = ["router"]
 
@@ -67,13 +67,13 @@ class OverrideOrder(ClosedBody):
 _ABOUT = frozenset({"rule", "rule_json", "active", "type", "scope"})  # what is said of a rule, not by it
 
 
-@router.get("/policy", response_model=schemas.Policy)
+@router.get("/policy", response_model=core.Policy)
 def get_policy(caller: AnyCaller, plane: Plane) -> Response:
     """The policy that decides now."""
     return answer(plane.fleet.policy(caller))
 
 
-@router.get("/policy/overrides/{id}", response_model=schemas.Override)
+@router.get("/policy/overrides/{id}", response_model=core.Override)
 def get_override(caller: AnyCaller, plane: Plane, id: Name) -> Response:  # noqa: A002 - the address's own word
     """One rule that was written at run time."""
     name = _override_id(id)
@@ -83,7 +83,7 @@ def get_override(caller: AnyCaller, plane: Plane, id: Name) -> Response:  # noqa
     return answer(found[0])
 
 
-@router.put("/policy/overrides/{id}", response_model=schemas.Override, openapi_extra=documented(OverrideOrder))
+@router.put("/policy/overrides/{id}", response_model=core.Override, openapi_extra=documented(OverrideOrder))
 def put_override(
     caller: AnyCaller,
     plane: Plane,

@@ -9,8 +9,8 @@ from fastapi import APIRouter
 from pydantic import BaseModel
 from starlette.responses import Response
 
-from fleetwarden.web.answers import answer
-from fleetwarden.web.callers import Plane
+from fleetwarden.web.api.auth import Plane
+from fleetwarden.web.api.responses import answer
 
 __all__ = ["router"]
 

@@ -8,13 +8,12 @@ from fastapi import APIRouter, Depends
 from pydantic import BaseModel
 from starlette.responses import Response
 
-from fleetwarden.web import schemas_watches
-from fleetwarden.web.addresses import Name
-from fleetwarden.web.answers import answer
-from fleetwarden.web.bodies import ClosedBody, documented, json_body
-from fleetwarden.web.callers import AnyCaller, Plane
-from fleetwarden.web.queries import no_query
-from fleetwarden.web.texts import RequiredReason
+from fleetwarden.web.api.auth import AnyCaller, Plane
+from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
+from fleetwarden.web.api.fields import Name, RequiredReason
+from fleetwarden.web.api.queries import no_query
+from fleetwarden.web.api.responses import answer
+from fleetwarden.web.schemas import rollouts
 
 __all__ = ["router"]
 
@@ -26,7 +25,7 @@ class QuarantineClear(ClosedBody):
 
 
 class Cleared(BaseModel):
-    items: list[schemas_watches.Quarantine]
+    items: list[rollouts.Quarantine]
 
 
 @router.post("/services/{name}/quarantine/clear", response_model=Cleared, openapi_extra=documented(QuarantineClear))

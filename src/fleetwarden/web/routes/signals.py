@@ -9,16 +9,15 @@ from fastapi import APIRouter, Depends, Request
 from pydantic import BaseModel, Field
 from starlette.responses import JSONResponse, Response
 
-from fleetwarden.app.signal_views import SAMPLES_MAX
+from fleetwarden.app.autoscaling.signals import SAMPLES_MAX
 from fleetwarden.domain.identifiers import Micros, instant
-from fleetwarden.domain.signal_authority import Attestation, SentSample
-from fleetwarden.domain.signals import Aggregation, SignalKind
-from fleetwarden.web.answers import answer
-from fleetwarden.web.bodies import ClosedBody, documented, json_body
-from fleetwarden.web.callers import AnyCaller, Plane
-from fleetwarden.web.queries import no_query
-from fleetwarden.web.signal_queries import signal_page_from, signal_page_parameters
-from fleetwarden.web.texts import TEXT_PATTERN
+from fleetwarden.domain.signals.attestation import Attestation, SentSample
+from fleetwarden.domain.signals.model import Aggregation, SignalKind
+from fleetwarden.web.api.auth import AnyCaller, Plane
+from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
+from fleetwarden.web.api.fields import TEXT_PATTERN
+from fleetwarden.web.api.queries import no_query, signal_page_from, signal_page_parameters
+from fleetwarden.web.api.responses import answer
 
 __all__ = ["router"]
 

@@ -8,11 +8,11 @@ from fastapi import APIRouter, Depends
 from pydantic import BaseModel
 from starlette.responses import Response
 
-from fleetwarden.web.answers import answer
-from fleetwarden.web.bodies import ClosedBody, documented, json_body
-from fleetwarden.web.callers import AnyCaller, Plane
-from fleetwarden.web.queries import no_query
-from fleetwarden.web.texts import RequiredReason
+from fleetwarden.web.api.auth import AnyCaller, Plane
+from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
+from fleetwarden.web.api.fields import RequiredReason
+from fleetwarden.web.api.queries import no_query
+from fleetwarden.web.api.responses import answer
 
 __all__ = ["router"]
 

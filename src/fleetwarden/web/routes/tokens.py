@@ -8,18 +8,17 @@ from fastapi import APIRouter, Depends
 from pydantic import Field
 from starlette.responses import Response
 
-from fleetwarden.app.identity import LIMITED, Role
-from fleetwarden.app.rotation import OVERLAP_MAX_S
-from fleetwarden.domain.approvers import TEAMS_MAX
+from fleetwarden.app.auth.identity import LIMITED, Role
+from fleetwarden.app.auth.rotation import OVERLAP_MAX_S
 from fleetwarden.domain.identifiers import name_problem
-from fleetwarden.web import schemas
-from fleetwarden.web.addresses import NAME_PATTERN, Name
-from fleetwarden.web.answers import answer
-from fleetwarden.web.bodies import ClosedBody, documented, json_body
-from fleetwarden.web.callers import AnyCaller, Plane
-from fleetwarden.web.problems import Malformed
-from fleetwarden.web.queries import no_query
-from fleetwarden.web.texts import TEXT_PATTERN
+from fleetwarden.domain.policy.approvers import TEAMS_MAX
+from fleetwarden.web.api.auth import AnyCaller, Plane
+from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
+from fleetwarden.web.api.errors import Malformed
+from fleetwarden.web.api.fields import NAME_PATTERN, TEXT_PATTERN, Name
+from fleetwarden.web.api.queries import no_query
+from fleetwarden.web.api.responses import answer
+from fleetwarden.web.schemas import core
 
 __all__ = ["router"]
 
@@ -50,13 +49,13 @@ class TokenOrder(ClosedBody):
     for_s: Annotated[float | None, Field(ge=1, le=3660 * 86_400)] = None
 
 
-@router.get("/tokens", response_model=schemas.PageOf[schemas.Token])
+@router.get("/tokens", response_model=core.PageOf[core.Token])
 def list_tokens(caller: AnyCaller, plane: Plane) -> Response:
     """All tokens, newest first, revoked ones included; no secrets."""
     return answer(plane.administration.tokens(caller))
 
 
-@router.post("/tokens", response_model=schemas.TokenWithSecret, status_code=201, openapi_extra=documented(TokenOrder))
+@router.post("/tokens", response_model=core.TokenWithSecret, status_code=201, openapi_extra=documented(TokenOrder))
 def create_token(caller: AnyCaller, plane: Plane, body: Annotated[TokenOrder, json_body(TokenOrder)]) -> Response:
     """Make a token.  The answer holds its secret."""
     made = plane.administration.create_token(
@@ -78,7 +77,7 @@ class Rotation(ClosedBody):
     for_s: Annotated[float | None, Field(ge=1, le=3660 * 86_400)] = None
 
 
-class RotatedToken(schemas.TokenWithSecret):
+class RotatedToken(core.TokenWithSecret):
     old_expires_at: str | None
 
 
@@ -91,7 +90,7 @@ def rotate_token(
     return answer(made)
 
 
-@router.delete("/tokens/{name}", response_model=schemas.Token)
+@router.delete("/tokens/{name}", response_model=core.Token)
 def revoke_token(caller: AnyCaller, plane: Plane, name: Name) -> Response:
     """End a token at once, with every session of a browser that was opened with it."""
     return answer(plane.administration.revoke_token(caller, _printable(name)))

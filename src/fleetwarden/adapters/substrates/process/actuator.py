@@ -16,21 +16,21 @@ from threading import Lock
 
 import msgspec
 
-from fleetwarden.adapters.substrates.process.account import Account
-from fleetwarden.adapters.substrates.process.census import Census, SlotView
-from fleetwarden.adapters.substrates.process.endings import KILL_WAIT_S, Ending, Endings
+from fleetwarden.adapters.substrates.process.inventory import Census, SlotView
 from fleetwarden.adapters.substrates.process.launcher import Launcher
 from fleetwarden.adapters.substrates.process.logs import Logs
+from fleetwarden.adapters.substrates.process.outcome import Account
 from fleetwarden.adapters.substrates.process.proc import ProcessId, own_line, own_markers
 from fleetwarden.adapters.substrates.process.readiness import Arrivals, Prober, arrival_s
 from fleetwarden.adapters.substrates.process.signalling import Signaller
 from fleetwarden.adapters.substrates.process.slots import Emptied, EmptiedBy, SlotRecord, SlotState
 from fleetwarden.adapters.substrates.process.spawning import Spawner
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
-from fleetwarden.domain import versions
+from fleetwarden.adapters.substrates.process.termination import KILL_WAIT_S, Ending, Endings
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.errors import FleetError, NotCalled, Refused
 from fleetwarden.domain.fleet import ProcessSpec, Service
+from fleetwarden.domain.rollouts import versions
 from fleetwarden.ports.actuation import ActuationCall
 
 __all__ = ["REPLICAS_MAX", "ProcessActuator"]

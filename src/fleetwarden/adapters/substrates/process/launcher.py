@@ -26,9 +26,9 @@ from fleetwarden.adapters.substrates.process.spawning import (
     preflight,
 )
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
-from fleetwarden.domain import versions
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import ProcessSpec, Service
+from fleetwarden.domain.rollouts import versions
 
 __all__ = ["Launched", "Launcher"]
 

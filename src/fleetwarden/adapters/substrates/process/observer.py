@@ -14,8 +14,8 @@ from threading import Lock
 import msgspec
 
 from fleetwarden.adapters.substrates.process import health, probes
-from fleetwarden.adapters.substrates.process.census import Census, SlotView
 from fleetwarden.adapters.substrates.process.health import Memory, Probed
+from fleetwarden.adapters.substrates.process.inventory import Census, SlotView
 from fleetwarden.adapters.substrates.process.proc import ProcessId, Stat, age_s
 from fleetwarden.adapters.substrates.process.readiness import Prober
 from fleetwarden.adapters.substrates.process.slots import SlotRecord, SlotState, Unreadable

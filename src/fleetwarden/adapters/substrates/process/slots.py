@@ -73,7 +73,7 @@ class SlotRecord(msgspec.Struct, frozen=True, kw_only=True):
     ticks: int = 0
     started_at: Micros | None = None
     note: str = ""
-    definition: str = ""  # digest of what the process was made from; see `domain.versions`
+    definition: str = ""  # digest of what the process was made from; see `domain.rollouts.versions`
     format: int = _FORMAT
 
     @property

@@ -23,7 +23,7 @@ import psutil
 from fleetwarden.adapters.substrates.process.proc import MARKER_VARIABLE, Marker, command_of
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import ProcessSpec, Service
-from fleetwarden.domain.placeholders import expand
+from fleetwarden.domain.registry.placeholders import expand
 
 __all__ = [
     "PosixSpawner",

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 
 from fleetwarden.adapters.substrates.process.actuator import ProcessActuator
-from fleetwarden.adapters.substrates.process.evidence import ProcessEvidence
+from fleetwarden.adapters.substrates.process.capture import ProcessEvidence
 from fleetwarden.adapters.substrates.process.logs import Logs
 from fleetwarden.adapters.substrates.process.observer import ProcessObserver
 from fleetwarden.adapters.substrates.process.signalling import PosixSignaller, Signaller

@@ -18,9 +18,9 @@ from threading import Lock, Thread
 import msgspec
 import structlog
 
-from fleetwarden.adapters.substrates.process import census
-from fleetwarden.adapters.substrates.process.census import Census, SlotView
+from fleetwarden.adapters.substrates.process import inventory as census
 from fleetwarden.adapters.substrates.process.exits import EXIT_UNKNOWN, Ended, Exits
+from fleetwarden.adapters.substrates.process.inventory import Census, SlotView
 from fleetwarden.adapters.substrates.process.proc import ProcessId, ProcessTable, age_s, boot_id, require_linux, scan
 from fleetwarden.adapters.substrates.process.slots import SlotFiles, SlotRecord, SlotState
 from fleetwarden.domain.errors import FleetError, Misconfigured

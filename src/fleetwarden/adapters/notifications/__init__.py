@@ -1,0 +1,1 @@
+"""Notification channels: Apprise URLs and the log."""

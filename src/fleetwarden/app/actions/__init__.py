@@ -1,0 +1,1 @@
+"""Operations on actions: proposals, approvals, freezes and external claims."""

@@ -1,0 +1,203 @@
+"""What administrators and operators change beside the fleet itself: unknown outcomes, overrides, tokens; and freezes.
+
+Works on a store alone, so that a stopped plane can still be frozen, settled and given a token.  Every change is one
+transaction with a line in the journal that says who and why.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from fleetwarden.app import serializers
+from fleetwarden.app.actions.freezes import Freezing
+from fleetwarden.app.auth.identity import (
+    Caller,
+    Role,
+    new_secret,
+    read_roles,
+    require,
+    require_somewhere,
+    secret_digest,
+)
+from fleetwarden.app.auth.rotation import live_admins, overlapping, rotate
+from fleetwarden.controllers.execution.recovery import Recovery
+from fleetwarden.domain.errors import Conflict, Misconfigured, Problem
+from fleetwarden.domain.fleet import Fleet
+from fleetwarden.domain.identifiers import SECOND, JsonValue, parse_id
+from fleetwarden.domain.lifecycles import OutboxState
+from fleetwarden.domain.policy import engine as policies
+from fleetwarden.domain.policy.approvers import read_teams
+from fleetwarden.ports.stores import Store, Tx
+
+__all__ = ["Administration"]
+
+TOKEN_FOR_MAX_S = 3660 * 86_400
+
+
+class Administration(Freezing):
+    """Changes to the plane's own state, freezes included."""
+
+    def __init__(
+        self,
+        store: Store,
+        recovery: Recovery,
+        freeze_file: Callable[[], str],
+        fleet: Callable[[], Fleet] | None = None,
+    ) -> None:
+        super().__init__(store, freeze_file, fleet)
+        self._recovery = recovery
+
+    def unknown(self, caller: Caller) -> dict[str, JsonValue]:
+        """Actions whose outcome is unknown."""
+        require(caller, Role.VIEWER)
+        rows = self._store.read(lambda tx: tx.outbox.in_state(OutboxState.RECOVERY_PENDING))
+        return {"items": [serializers.record(one) for one in reversed(rows)], "next": None}
+
+    def settle(self, caller: Caller, action: str, *, outcome: str, reason: str) -> serializers.Item:
+        """A person's word on an unknown outcome.  Raises NotFound, Conflict, Refused (before the horizon)."""
+        require_somewhere(caller, Role.OPERATOR)
+        if outcome not in ("succeeded", "failed"):
+            raise Misconfigured(f"an outcome is settled as succeeded or failed, not as {outcome!r}")
+        if not reason.strip():
+            raise Misconfigured("a settlement needs a reason", hint="say what you looked at and saw")
+        seq = parse_id("X", action)
+        require(caller, Role.OPERATOR, self._store.read(lambda tx: tx.outbox.get(seq)).request.group)
+        record = self._recovery.settle_by_person(seq, succeeded=outcome == "succeeded", reason=reason, by=caller.person)
+        return serializers.record(record)
+
+    def put_override(
+        self, caller: Caller, name: str, rule: Mapping[str, JsonValue], *, active: bool
+    ) -> serializers.Item:
+        """Write a policy rule that holds from the next decision on.  Raises Misconfigured if it is no valid rule."""
+        require(caller, Role.ADMIN)
+        try:
+            if policies.read_override(name, dict(rule), active=True) is None:
+                raise Misconfigured(
+                    "active stands inside the rule", [Problem(name, 0, "active: give it beside the rule")]
+                )
+        except Misconfigured as error:
+            raise Misconfigured(
+                f"that is no valid rule for the override {name}; nothing was changed",
+                error.problems,
+                hint="write it as a rule of the policy file",
+            ) from error
+
+        def run(tx: Tx) -> serializers.Item:
+            tx.lock_admission(exclusive=True)
+            stored = tx.overrides.put(name, rule, active=active, by=caller.person)
+            tx.journal.write(
+                topic="override",
+                actor=caller.person,
+                subject=name,
+                severity="warning",
+                summary=f"{caller.person} wrote the policy override {name} ({'active' if active else 'inactive'})",
+                detail={"rule": dict(rule)},
+            )
+            return serializers.override(stored)
+
+        return self._store.transact("put_override", run)
+
+    def delete_override(self, caller: Caller, name: str) -> None:
+        """Raises NotFound."""
+        require(caller, Role.ADMIN)
+
+        def run(tx: Tx) -> None:
+            tx.lock_admission(exclusive=True)
+            tx.overrides.delete(name)
+            tx.journal.write(
+                topic="override",
+                actor=caller.person,
+                subject=name,
+                severity="warning",
+                summary=f"{caller.person} removed the policy override {name}",
+            )
+
+        self._store.transact("delete_override", run)
+
+    def overrides(self, caller: Caller) -> list[serializers.Item]:
+        require(caller, Role.VIEWER)
+        return [serializers.override(one) for one in self._store.read(lambda tx: tx.overrides.all())]
+
+    def create_token(
+        self,
+        caller: Caller,
+        *,
+        name: str,
+        roles: tuple[str, ...],
+        person: str,
+        for_s: float | None,
+        teams: tuple[str, ...] = (),
+    ) -> dict[str, JsonValue]:
+        """A new token; the answer holds its secret, which is shown once and never stored."""
+        require(caller, Role.ADMIN)
+        wanted, members = read_roles(roles), read_teams(teams)
+        if not name or len(name) > 63:
+            raise Misconfigured("a token's name has 1 to 63 characters")
+        if for_s is not None and not 1 <= for_s <= TOKEN_FOR_MAX_S:
+            raise Misconfigured(f"a token for {for_s} s is out of range", hint="1 second to 10 years")
+        secret = new_secret()
+
+        def run(tx: Tx) -> serializers.Item:
+            until = None if for_s is None else tx.now() + int(for_s * SECOND)
+            _refuse_other_spelling(tx, person or name)
+            made = tx.tokens.add(
+                name=name,
+                secret_digest=secret_digest(secret),
+                roles=wanted,
+                person=person or name,
+                expires_at=until,
+                teams=members,
+            )
+            tx.journal.write(
+                topic="token",
+                actor=caller.person,
+                subject=name,
+                severity="warning",
+                summary=f"{caller.person} made the token {name} ({', '.join(wanted)}) for {person or name}"
+                + (f", team {', '.join(members)}" if members else ""),
+            )
+            return serializers.token(made)
+
+        return {**self._store.transact("create_token", run), "secret": secret}
+
+    def rotate_token(self, caller: Caller, name: str, *, overlap_s: float, for_s: float | None) -> serializers.Item:
+        """A new secret for a token, see `rotation.rotate`."""
+        return rotate(self._store, caller, name, overlap_s=overlap_s, for_s=for_s)
+
+    def revoke_token(self, caller: Caller, name: str) -> serializers.Item:
+        """Ends a token at once, with its earlier secret.  Raises NotFound; Conflict for the last live admin token."""
+        require(caller, Role.ADMIN)
+
+        def run(tx: Tx) -> serializers.Item:
+            tokens = tx.tokens.all()
+            names = [name, *overlapping(tokens, name, tx.now())]
+            admins = {one.name for one in live_admins(tokens, tx.now())}
+            if admins and admins <= set(names):
+                raise Conflict(f"{name} is the last admin token", hint="create another admin token first")
+            ended, *_ = [tx.tokens.revoke(one) for one in names]
+            tx.journal.write(
+                topic="token",
+                actor=caller.person,
+                subject=name,
+                severity="warning",
+                summary=f"{caller.person} revoked the token {' and '.join(names)}",
+            )
+            return serializers.token(ended)
+
+        return self._store.transact("revoke_token", run)
+
+    def tokens(self, caller: Caller) -> dict[str, JsonValue]:
+        require(caller, Role.ADMIN)
+        rows = self._store.read(lambda tx: tx.tokens.all())
+        return {"items": [serializers.token(one) for one in reversed(rows)], "next": None}
+
+
+def _refuse_other_spelling(tx: Tx, person: str) -> None:
+    """Two spellings of one name would be two voters, and one of them could approve what the other asked for."""
+    known = {one.person for one in tx.tokens.all()}
+    alike = sorted(one for one in known if one.casefold().split() == person.casefold().split())
+    if alike and person not in known:
+        raise Conflict(
+            f"{person!r} differs from {alike[0]!r} only in case or spaces, and would count as another person",
+            hint=f"use --person {alike[0]!r} for the same person, or a name that tells them apart",
+        )

@@ -1,0 +1,1 @@
+"""Construction of a plane's components from its settings."""

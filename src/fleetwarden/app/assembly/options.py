@@ -1,0 +1,59 @@
+"""Limits and self-description of a plane, derived from its settings and its store."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import fleetwarden
+from fleetwarden.app.autoscaling.setup import intent_limits
+from fleetwarden.app.fleet.status import PlaneFacts
+from fleetwarden.app.settings import Settings, evidence_age_s
+from fleetwarden.controllers.execution.executor import ExecutorLimits
+from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.ports.system import IdSource
+
+__all__ = ["executor_limits", "fleet_id", "plane_facts"]
+
+
+def plane_facts(
+    settings: Settings, dialect: str, *, acting: frozenset[str], fallbacks: Sequence[str], host: str
+) -> PlaneFacts:
+    """`dialect`: the store's; `fallbacks`: what could not be built; `host`: this plane's name among several, or ""."""
+    return PlaneFacts(
+        version=fleetwarden.__version__,
+        store=dialect,
+        acting=acting,
+        fallbacks=(*fallbacks, *map(str, settings.warnings)),
+        reconciler_on=settings.fleet_reconciler,
+        evidence_age_s=evidence_age_s(settings),
+        config_dir=str(settings.config_dir),
+        data_dir=str(settings.fleet_data_dir),
+        host=host,
+    )
+
+
+def executor_limits(settings: Settings) -> ExecutorLimits:
+    """The executor's limits."""
+    return ExecutorLimits(
+        fence_gap_max_s=settings.fence_gap_max_s,
+        lease_ttl_s=settings.fleet_lease_ttl_s,
+        watch_window_s=settings.deploy_watch_window,
+        parallel_max=settings.fleet_executor_threads,
+        converge_s=settings.intent_converge_s,
+        intents=intent_limits(settings),
+    )
+
+
+def fleet_id(settings: Settings, store: Store, ids: IdSource) -> str:
+    """The fleet's name in instance markers: the setting, or one that is made once and stored."""
+    if settings.fleet_id:
+        return settings.fleet_id
+    fresh = ids.new()
+
+    def run(tx: Tx) -> str:
+        known = tx.facts.get("fleet_id")
+        if known is None:
+            tx.facts.put("fleet_id", fresh)
+        return str(known or fresh)
+
+    return store.transact("fleet_id", run)

@@ -1,0 +1,1 @@
+"""Autoscaling setup, and operations on intents, signals and shadow runs."""

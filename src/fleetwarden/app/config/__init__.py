@@ -1,0 +1,1 @@
+"""Offline validation, testing and import of configuration."""

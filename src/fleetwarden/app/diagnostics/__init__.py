@@ -1,0 +1,1 @@
+"""`doctor` checks and Prometheus metrics."""

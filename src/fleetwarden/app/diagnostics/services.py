@@ -1,0 +1,55 @@
+"""What `doctor` says of the services: which are not up, and which cannot follow their load.
+
+Taken from what `status` shows; nothing is probed.  These are warnings, since the plane itself is in order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fleetwarden.app import serializers
+from fleetwarden.app.auth.identity import Caller
+from fleetwarden.app.diagnostics.checks import Finding
+from fleetwarden.app.fleet.status import FleetViews
+from fleetwarden.domain.autoscaling.parser import NATIVE
+from fleetwarden.domain.autoscaling.tracking.columns import Reason
+from fleetwarden.domain.errors import StoreUnavailable
+from fleetwarden.domain.fleet import ServiceStatus
+
+__all__ = ["examine_services"]
+
+NAMED = 5  # findings of one check; of more, how many
+_WITHOUT_A_SIGNAL = (Reason.SKIP_METRICS.code, Reason.BLOCKED_DOWN.code)
+
+
+def examine_services(fleet: FleetViews, caller: Caller) -> list[Finding]:
+    """A few findings of each check, however large the fleet is.  Raises Forbidden."""
+    try:
+        items = fleet.services(caller)["items"]
+    except StoreUnavailable:
+        return []  # the store is named as what is wrong
+    by_check: dict[str, list[Finding]] = {}
+    for item in items:
+        for one in _of_service(item):
+            by_check.setdefault(one.check, []).append(one)
+    found = []
+    for check, same in by_check.items():
+        found += same[:NAMED]
+        if len(same) > NAMED:
+            found.append(_warning(check, f"and {len(same) - NAMED} more", "fleetwarden status"))
+    return found
+
+
+def _of_service(item: serializers.Item) -> Iterator[Finding]:
+    name, scaling = item["name"], item["scaling"]
+    if item["status"] in (ServiceStatus.DOWN, ServiceStatus.DEGRADED):
+        yield _warning("service", f"{name} is {item['status']}: {item['reason']}", f"fleetwarden explain {name}")
+    if item.get("scaling_warning") and item["controller_mode"] == NATIVE:
+        told = f"{name} has a scaling block, but the autoscaler is off"
+        yield _warning("scaling", told, "set FLEET_AUTOSCALER=1 in .env and restart the plane")
+    if scaling is not None and scaling["code"] in _WITHOUT_A_SIGNAL:
+        yield _warning("scaling", f"{name} cannot follow its load: {scaling['reason']}", "fleetwarden signals check")
+
+
+def _warning(check: str, told: str, hint: str) -> Finding:
+    return Finding(check=check, level="warning", told=told, hint=hint)

@@ -1,0 +1,1 @@
+"""Implementation of the Python API for programs that embed or call a plane."""

@@ -1,0 +1,1 @@
+"""Operations on services: status, explain, plan, overrides, logs and versions."""

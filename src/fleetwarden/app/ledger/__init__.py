@@ -1,0 +1,1 @@
+"""Audit log operations: history and export."""

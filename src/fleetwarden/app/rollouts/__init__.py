@@ -1,0 +1,1 @@
+"""Setup and operations for watches and quarantines."""

@@ -1,0 +1,1 @@
+"""The data folder, and backup, restore and migration of the store."""

@@ -1,0 +1,217 @@
+"""`down`: stop the plane of a data folder; with `--services`, first stop its services through policy.
+
+The plane is ended by a signal to the process that the kernel says holds the lock, or over HTTP where it was named by
+its address.  It drains before it ends, and nothing is done twice if it has to be killed.
+
+A plane does it; where none runs, one is run for just that, with its reconciler off, so that it starts nothing again.
+What policy denies or wants a person for is named with the command that helps, and stays running.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from threading import Event
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from fleetwarden.cli.client import PlaneClient, Unreachable
+from fleetwarden.cli.context import Call, connected
+from fleetwarden.cli.formatting import counted, localised
+from fleetwarden.domain.errors import FleetError, Retryable
+
+if TYPE_CHECKING:
+    from fleetwarden.cli.context import Call
+    from fleetwarden.ports.system import Clock
+if TYPE_CHECKING:
+    from fleetwarden.app.storage.data_dir import RunningPlane
+    from fleetwarden.ports.system import Clock
+
+__all__ = ["Ask", "down", "over_http", "stop_services", "without_a_plane"]
+
+STALLED_AFTER_S = 120.0  # without one service fewer; a stop's own grace time ends earlier
+ASK_EVERY_S = 0.5
+REASON = "fleetwarden down --services"
+Ask = Callable[[], Mapping[str, Any]]  # asks once more; {running, asked, blocked}
+
+
+def over_http(client: PlaneClient) -> Ask:
+    """Asks a running plane."""
+    return lambda: dict(client.post("/shutdown", {"services": True, "reason": REASON}))
+
+
+@contextmanager
+def without_a_plane(call: Call) -> Iterator[Ask]:
+    """A plane in this process, for as long as the block lasts, that proposes nothing by itself."""
+    from fleetwarden.app.auth.identity import local_admin
+    from fleetwarden.app.bootstrap import Plane
+    from fleetwarden.app.logs import start_logging, stop_logging
+
+    settings = call.settings.model_copy(update={"fleet_reconciler": False})
+    start_logging(settings)
+    try:
+        plane = Plane(settings)
+        try:
+            plane.start()
+            yield lambda: plane.stopping.stop_services(local_admin(), acting=plane.acting, reason=REASON)
+        finally:
+            plane.stop()
+    finally:
+        stop_logging()
+
+
+def stop_services(call: Call, ask: Ask, clock: Clock) -> list[str]:
+    """Ask until nothing runs any more; returns what was stopped.
+
+    Exits with 1 where something is blocked; raises FleetError where nothing moves any more.
+    """
+    before: set[str] = set()
+    stopped: list[str] = []
+    moved_at = clock.monotonic()
+    while True:
+        body = ask()
+        running = set(body["running"])
+        for name in sorted(before - running):
+            stopped.append(name)
+            call.progress(f"✓ {name} stopped", tone="good")
+            moved_at = clock.monotonic()
+        before = running
+        if body["blocked"]:
+            _show_blocked(call, body)
+            raise typer.Exit(1)
+        if not running:
+            return stopped
+        if clock.monotonic() - moved_at > STALLED_AFTER_S:
+            raise FleetError(
+                f"still running after {STALLED_AFTER_S:.0f} s: {', '.join(sorted(running))}",
+                hint=f"look: {call.command('actions')}",
+            )
+        clock.wait(Event(), ASK_EVERY_S)
+
+
+def _show_blocked(call: Call, body: Mapping[str, Any]) -> None:
+    """What stands in the way of a stop, with the command that helps."""
+    blocked = set(body["blocked"])
+    if call.as_json:
+        call.show_json({"ended": False, **body})
+        return
+    for one in body["asked"]:
+        if one["service"] in blocked:
+            call.screen.line(f"✗ {one['service']} is not stopped: {_obstacle(call, one)}", indent=4, tone="bad")
+    also = sorted(set(body["running"]) - blocked)
+    if also:
+        call.screen.line(f"being stopped: {', '.join(also)}")
+    call.screen.line(f"Nothing was ended, since {counted(len(blocked), 'stop')} could not be carried out.")
+    if any(one.get("approval_id") for one in body["asked"]):
+        alone = "if you run this fleet alone, set allow_self_approval: true under options: in policy.yml"
+        call.screen.line(f"→ grant them and run this again; {alone}", indent=2)
+
+
+def _obstacle(call: Call, one: Mapping[str, Any]) -> str:
+    approval, decision = one.get("approval_id"), one.get("decision_id")
+    if approval:
+        who = "it waits for a person (not the one who asked, unless the policy allows that)"
+        return f"{who}:  {call.command(f'approvals grant {approval}')}"
+    look = f" ({call.command(f'decisions show {decision}')})" if decision else ""
+    return f"{localised(str(one['reason']), None)}{look}"
+
+
+END_WITHIN_S = 60.0  # a plane drains for at most half of this
+POLL_S = 0.25
+
+
+@connected
+def down(
+    call: Call,
+    services: Annotated[
+        bool, typer.Option("--services", help="First stop the services that it manages, as governed actions.")
+    ] = False,
+) -> None:
+    """End the plane of this data folder.  Its services keep running unless --services stops them."""
+    from fleetwarden.app.storage.data_dir import system_clock
+
+    clock = system_clock()
+    client = call.remote_if_ready()
+    running = None if call.names_a_plane else call.running()
+    if client is None and running is None:
+        stopped: list[str] = []
+        if services and call.has_store():
+            call.progress("no plane runs here: what it left running is stopped by one that does only that")
+            with without_a_plane(call) as ask:
+                stopped = stop_services(call, ask, clock)
+        call.answer({"ended": False, "services_stopped": stopped}, "nothing runs here")
+        return
+    stopped = []
+    if services:
+        if client is None:
+            raise Retryable("the plane is still starting and cannot be asked yet", hint="try again in a moment")
+        stopped = stop_services(call, over_http(client), clock)
+    if running is not None:
+        _end_process(call, running, clock)
+    elif client is not None:
+        _end_remote(client, clock)
+    left = "" if services else f"; services keep running, {call.command('down --services')} stops them"
+    call.answer({"ended": True, "services_stopped": stopped}, f"the plane has ended{left}")
+
+
+def _end_process(call: Call, running: RunningPlane, clock: Clock) -> None:
+    """Tell the holder of the lock to end, and wait until the lock is free."""
+    here = os.uname().nodename
+    if running.host != here:
+        where = f"the plane runs on {running.host}, this is {here}"
+        raise FleetError(where, hint="end it there, or name it with --url")
+    _signal(running, lambda: _holds(call, running))
+    until = clock.monotonic() + END_WITHIN_S
+    while _holds(call, running):
+        if clock.monotonic() > until:
+            raise FleetError(
+                f"process {running.pid} has not ended within {END_WITHIN_S:.0f} s",
+                hint=f"it may be waiting for a call in flight; kill -9 {running.pid} is safe: nothing is done twice",
+            )
+        clock.wait(Event(), POLL_S)
+
+
+def _holds(call: Call, running: RunningPlane) -> bool:
+    now = call.running()
+    return now is not None and (now.pid, now.since) == (running.pid, running.since)
+
+
+def _signal(running: RunningPlane, still_holds: Callable[[], bool]) -> None:
+    """SIGTERM to exactly that process: its number may have gone to another one meanwhile."""
+    try:
+        handle = os.pidfd_open(running.pid)
+    except AttributeError:  # no such call on this system
+        if still_holds():
+            os.kill(running.pid, signal.SIGTERM)
+        return
+    except ProcessLookupError:
+        return
+    except OSError as error:
+        raise FleetError(f"process {running.pid} cannot be reached: {error.strerror}") from error
+    try:
+        if still_holds():  # asked after the handle was opened: the handle is of the holder
+            signal.pidfd_send_signal(handle, signal.SIGTERM)
+    except ProcessLookupError:
+        return
+    except PermissionError as error:
+        raise FleetError(f"process {running.pid} belongs to somebody else", hint="end it as its owner") from error
+    finally:
+        os.close(handle)
+
+
+def _end_remote(client: PlaneClient, clock: Clock) -> None:
+    """Ask a plane that was named by its address, and wait until nobody answers there."""
+    client.post("/shutdown", {"services": False, "reason": "fleetwarden down"})
+    until = clock.monotonic() + END_WITHIN_S
+    while clock.monotonic() < until:
+        try:
+            client.get("/status")
+        except Unreachable:
+            return
+        except FleetError:
+            pass  # it is on its way down
+        clock.wait(Event(), POLL_S)
+    raise FleetError(f"the plane at {client.url} still answers after {END_WITHIN_S:.0f} s")

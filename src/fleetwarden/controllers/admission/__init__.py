@@ -1,0 +1,1 @@
+"""Admission control: the gate that evaluates policy and records each decision."""

@@ -1,0 +1,103 @@
+"""Escalate to an operator with one pending approval and one notification, also after repeated failures.
+
+It only proposes.  A grant of such a proposal means that a person took it up; nothing is ever carried out for it.
+
+A person is asked once about a kind of action on a target, however many events say so.  What policy forbids or what is
+malformed is never asked about, since a grant could not be carried out: people are told, and that is all.  Nothing here
+acts, and nothing here answers yes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import msgspec
+
+from fleetwarden.controllers.admission.gate import draft_of, file_approval, rule_on
+from fleetwarden.controllers.state.config_snapshots import KeptTexts
+from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Record, Source, Verdict
+from fleetwarden.domain.events.model import StoredEvent
+from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.ports.configuration import Configuration
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["Escalated", "escalate_to_people", "file_gap"]
+
+CODE = "escalated"
+
+
+class Escalated(Record):
+    """`approval`: the one that waits, "" if nobody can be asked.  `fresh`: it was filed now."""
+
+    approval: str
+    reason: str
+    fresh: bool = False
+
+
+def escalate_to_people(
+    tx: Tx,
+    configuration: Configuration,
+    texts: KeptTexts,
+    freeze_file: str,
+    request: ActionRequest,
+    reason: str,
+) -> Escalated:
+    """Ask a person about this request, whatever tier policy gives it.  Part of the caller's transaction, under the
+    exclusive admission lock.
+
+    One that waits or was granted already stands for this one too.
+    """
+    for known in tx.approvals.open_of(request.target, request.kind):
+        if known.status in (ApprovalState.PENDING, ApprovalState.GRANTED):
+            return Escalated(approval=known.id, reason=f"{known.id} stands for it already")
+    ruling = rule_on(tx, configuration, freeze_file, request)
+    if ruling.verdict is Verdict.DENY and ruling.code in ("structure", "tier"):
+        _tell(tx, request, f"{reason}; nobody can be asked: {ruling.reason}")
+        return Escalated(approval="", reason=ruling.reason)
+    texts.keep(tx, configuration)
+    queued = tuple(sorted({*ruling.queued_by, "tier"}))
+    asked = msgspec.structs.replace(
+        ruling, verdict=Verdict.QUEUE_APPROVAL, code=CODE, reason=f"escalated: {reason}", queued_by=queued
+    )
+    decision = tx.decisions.append(draft_of(request, asked))
+    approval = file_approval(tx, configuration, decision, asked.reason, queued, ruling.approvers)
+    return Escalated(approval=approval.id, reason=reason, fresh=True)
+
+
+def _tell(tx: Tx, request: ActionRequest, said: str) -> None:
+    tx.journal.write(
+        topic="notice",
+        actor=request.requested_by,
+        subject=request.target,
+        severity="error",
+        summary=f"{request.kind} {request.target}: {said}",
+        detail={"kind": request.kind, "params": dict(request.params)},
+    )
+
+
+def file_gap(
+    tx: Tx,
+    configuration: Configuration,
+    texts: KeptTexts,
+    freeze_file: str,
+    event: StoredEvent,
+    outages: Sequence[StoredEvent],
+) -> str:
+    """Ask somebody to look into a service that keeps failing; returns the approval that stands for it, or "".
+
+    `outages`: the failures in a row, newest first.  Part of the caller's transaction.
+    """
+    service = event.event.service or ""
+    names: list[JsonValue] = [one.id for one in outages]
+    reason = f"{service} failed {len(outages)} times in a row ({', '.join(map(str, names))}): find out why"
+    request = ActionRequest(
+        kind=Kind.FAILURE_GAP,
+        target=service,
+        source=Source.PLAYBOOK,
+        requested_by="triage",
+        reason=reason,
+        key=f"failure_gap:{event.id}",
+        evidence=Evidence(reason=reason, facts={"events": names}),
+    )
+    return escalate_to_people(tx, configuration, texts, freeze_file, request, reason).approval

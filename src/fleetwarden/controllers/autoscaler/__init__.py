@@ -1,0 +1,1 @@
+"""The autoscaler: turns signals into scale intents and never calls an actuator."""

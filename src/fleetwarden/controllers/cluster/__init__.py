@@ -1,0 +1,1 @@
+"""Coordination of planes on several hosts: placement and shared observations."""

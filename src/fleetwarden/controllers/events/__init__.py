@@ -1,0 +1,1 @@
+"""Alert ingestion: queueing, matching to services, resync and retention."""

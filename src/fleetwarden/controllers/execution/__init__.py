@@ -1,0 +1,1 @@
+"""Execution of authorised actions: preflight, actuation, settlement and recovery."""

@@ -1,0 +1,1 @@
+"""Governance of actions that another system executes."""

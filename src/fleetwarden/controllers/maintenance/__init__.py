@@ -1,0 +1,1 @@
+"""Periodic housekeeping: expiry, ledger sealing and restore epochs."""

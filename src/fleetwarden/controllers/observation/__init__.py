@@ -1,0 +1,1 @@
+"""Collection of observations, and the health signals derived from them."""

@@ -1,0 +1,1 @@
+"""Execution of playbooks in response to alerts."""

@@ -1,0 +1,1 @@
+"""The reconciler: proposes actions that move observed state to desired state."""

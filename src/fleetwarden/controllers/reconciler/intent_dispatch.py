@@ -1,0 +1,175 @@
+"""The reconciler's half of a native scale: accepted intents become authorisations, each citing its one decision.
+
+Nothing is decided here: the intent is asked whether it may go, in the transaction that writes its outbox record.  The
+record has the intent's identity as its key, so that however often this is done there is one side effect.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+
+import msgspec
+
+from fleetwarden.controllers.admission.context import Standing
+from fleetwarden.controllers.admission.gate import Gate, busy_reason, busy_with, stale_reason
+from fleetwarden.controllers.admission.intent_validation import IntentFate, IntentLimits, end_intent, question
+from fleetwarden.controllers.runtime.preview import rehearsed
+from fleetwarden.controllers.state.capacity import Roomy
+from fleetwarden.controllers.state.desired import as_asked
+from fleetwarden.domain.actions import ActionDecision, ActionRequest, Evidence, LeaseFence, OutboxRecord, Record
+from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.lifecycles import OPEN_RECORDS, IntentState
+from fleetwarden.domain.reconciliation.planner import facts
+from fleetwarden.ports.configuration import Configuration, ConfigurationSource
+from fleetwarden.ports.intents import IntentRow
+from fleetwarden.ports.stores import Store, Tx
+
+__all__ = ["Authorised", "IntentAuthorising"]
+
+LIST_MAX = 200  # intents in one transaction: commit 1 waits behind it, and its start window is short
+
+
+class Authorised(Record):
+    """What became of one accepted intent in a pass.  `record` None: it waits, or has ended."""
+
+    service: str
+    fate: str
+    reason: str
+    row: IntentRow
+    record: OutboxRecord | None = None
+    until: Micros | None = None
+
+
+class IntentAuthorising:
+    """Authorises accepted intents."""
+
+    def __init__(
+        self, store: Store, configuration: ConfigurationSource, gate: Gate, *, limits: IntentLimits | None = None
+    ) -> None:
+        self._store = store
+        self._configuration = configuration
+        self._gate = gate
+        self._limits = limits or IntentLimits()
+
+    def run(
+        self,
+        services: Mapping[str, Service],
+        seen: Mapping[str, ObservedService],
+        fence: LeaseFence | None,
+        *,
+        most: int,
+    ) -> list[Authorised]:
+        """Authorise at most `most` of the accepted intents of these services; without a fence it is only rehearsed.
+
+        Raises Fenced, StoreUnavailable.
+        """
+        busy, chosen = self._store.read(lambda tx: _accepted(tx, services))
+        if not chosen:
+            return busy
+        freeze_file = self._configuration.freeze_file()
+
+        def run(some: Sequence[IntentRow], left: int, tx: Tx) -> list[Authorised]:
+            tx.lock_admission(exclusive=True)
+            if fence is not None:
+                tx.leases.check(fence)
+            configuration = as_asked(tx, self._configuration.current(), [one.intent.service for one in some])
+            return self._all(tx, configuration, freeze_file, some, seen, left)
+
+        if fence is None:
+            return busy + rehearsed(self._store, partial(run, chosen, most))
+        done: list[Authorised] = []
+        while most > 0 and (some := chosen[len(done) : len(done) + LIST_MAX]):
+            answers = self._store.transact("authorise_intents", partial(run, some, most))
+            most -= sum(one.record is not None for one in answers)
+            done += answers
+        return [*busy, *done, *map(_deferred, chosen[len(done) :])]
+
+    def _all(
+        self,
+        tx: Tx,
+        configuration: Configuration,
+        freeze_file: str,
+        chosen: Sequence[IntentRow],
+        seen: Mapping[str, ObservedService],
+        most: int,
+    ) -> list[Authorised]:
+        done: list[Authorised] = []
+        room, standing, authorised = Roomy(tx, configuration.fleet), Standing(tx, freeze_file), 0
+        for row in chosen:
+            if authorised >= most:
+                done.append(_deferred(row))
+                continue
+            name = row.intent.service
+            assert row.decision_seq is not None
+            decision = tx.decisions.get(row.decision_seq)
+            observed = seen.get(name)
+            request = _seen_now(decision.request, observed)
+            if (why := busy_reason(tx, request) or stale_reason(tx, request)) is not None:
+                done.append(_answer(row, IntentFate.WAITS, why))
+                continue
+            found = question(
+                tx,
+                row,
+                request,
+                service=configuration.fleet.services.get(name),
+                observed=observed,
+                configuration=configuration,
+                freeze_file=freeze_file,
+                limits=self._limits,
+                room=room,
+                standing=standing,
+            )
+            if found.fate is not IntentFate.GOES:
+                end_intent(tx, row, found)
+                done.append(_answer(row, found.fate, found.reason, until=found.until))
+                continue
+            done.append(self._authorise(tx, row, decision, request))
+            authorised += 1
+            if decision.action_seq is not None:
+                standing.forget_uses()
+        return done
+
+    def _authorise(self, tx: Tx, row: IntentRow, decision: ActionDecision, request: ActionRequest) -> Authorised:
+        approval = None if row.approval_seq is None else tx.approvals.get(row.approval_seq)
+        fresh = msgspec.structs.replace(decision, request=request)
+        admitted = self._gate.prepare(tx, fresh, approval)
+        assert admitted.record is not None
+        tx.intents.link(row, action_seq=admitted.record.seq)
+        return _answer(row, IntentFate.GOES, decision.reason, record=admitted.record)
+
+
+def _accepted(tx: Tx, services: Mapping[str, Service]) -> tuple[list[Authorised], list[IntentRow]]:
+    """The accepted intents of these services: answers for those whose target is busy, and the others.
+
+    Every finished action wakes a pass.  It must not take the admission lock from the executor only to find that the
+    rest of a wave is authorised already.
+    """
+    rows = [one for one in tx.intents.in_state(IntentState.INTENT_ACCEPTED) if one.intent.service in services]
+    busy = {one.request.target: busy_with(one) for one in tx.outbox.in_state(*OPEN_RECORDS)} if rows else {}
+    return (
+        [_answer(one, IntentFate.WAITS, busy[one.intent.service]) for one in rows if one.intent.service in busy],
+        [one for one in rows if one.intent.service not in busy],
+    )
+
+
+def _deferred(row: IntentRow) -> Authorised:
+    return _answer(row, "deferred", "this pass has done enough")
+
+
+def _answer(
+    row: IntentRow, fate: str, reason: str, *, record: OutboxRecord | None = None, until: Micros | None = None
+) -> Authorised:
+    return Authorised(service=row.intent.service, fate=fate, reason=reason, row=row, record=record, until=until)
+
+
+def _seen_now(request: ActionRequest, observed: ObservedService | None) -> ActionRequest:
+    """The decided request with this pass's look; what the signals said stays with it."""
+    if observed is None:
+        return request
+    kept = {name: value for name, value in request.evidence.facts.items() if name == "scaling"}
+    evidence = Evidence(
+        observed_at=observed.observed_at, reason=request.evidence.reason, facts={**facts(observed), **kept}
+    )
+    return msgspec.structs.replace(request, evidence=evidence)

@@ -1,0 +1,1 @@
+"""Health watches after a change, and automatic rollback."""

@@ -1,0 +1,1 @@
+"""Controller runtime: scheduling, heartbeats, wake-ups, the work queue and readiness."""

@@ -1,0 +1,1 @@
+"""Ingestion and reading of scaling signals."""

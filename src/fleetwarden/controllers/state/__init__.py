@@ -1,0 +1,1 @@
+"""Reads and state transitions that run inside the caller's transaction."""

@@ -1,0 +1,124 @@
+"""Pin a manual stop, start or scale as an override, and as an intent revision if the service is autoscaled.
+
+Without it the next pass would put the service back to what the files say.  It is written in commit 1's transaction, so
+that no pass can come between, and only for what really acts: a dry run holds nothing.  It has no end; whoever wants
+the files to rule again clears it.
+
+Part of the transaction that writes the override: whatever waited to be carried out is superseded by it, and nobody's
+older read can be put over it.  What is being carried out at that moment runs to its own end; the override is converged
+to after it.
+"""
+
+from __future__ import annotations
+
+from fleetwarden.controllers.state.desired import answer_changes
+from fleetwarden.controllers.state.intents import supersede, under_way
+from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence
+from fleetwarden.domain.autoscaling.parser import NATIVE
+from fleetwarden.domain.contract.lifecycle import IntentOperation, ScaleIntent, SignalSummaryRef, intent_id
+from fleetwarden.domain.fleet import DesiredState, Service
+from fleetwarden.domain.identifiers import digest
+from fleetwarden.domain.lifecycles import IntentState
+from fleetwarden.domain.reconciliation.overrides import Override
+from fleetwarden.ports.desired import OverrideDraft
+from fleetwarden.ports.intents import IntentRow
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["held_by", "hold", "note_override"]
+
+_WAITING = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
+
+
+def note_override(tx: Tx, service: Service, override: Override) -> IntentRow | None:
+    """Write the override's revision; None where the service does not follow load here."""
+    if service.scaling is None or service.scaling.controller_mode != NATIVE:
+        return None
+    latest = tx.intents.latest(service.name)
+    if latest is not None and latest.state in _WAITING and not under_way(tx, latest):
+        supersede(tx, latest, f"override {override.id} of {override.by}")
+    expected = 0 if latest is None else latest.intent.revision
+    count = (
+        override.replicas if override.replicas is not None else 0 if latest is None else latest.intent.desired_replicas
+    )
+    # Two overrides of the same count are two wishes: the override itself is part of the identity.
+    name = digest([intent_id(service.name, NATIVE, expected, IntentOperation.OVERRIDE.value, count), override.id])
+    return tx.intents.put(
+        ScaleIntent(
+            service=service.name,
+            unit=service.name,
+            controller_mode=NATIVE,
+            intent_id=name,
+            idempotency_key=name,
+            expected_revision=expected,
+            revision=expected + 1,
+            operation=IntentOperation.OVERRIDE,
+            desired_replicas=count,
+            observed_replicas=0 if latest is None else latest.intent.desired_replicas,
+            signal=SignalSummaryRef(digest=digest([]), window_start=tx.now(), window_end=tx.now(), signals=0),
+            fence=LeaseFence(cadence="override", shard=service.name, holder=override.by, token=0),
+            decision_id="",
+            created_at=tx.now(),
+        ),
+        state=IntentState.SUPERSEDED,
+        decision_seq=None,
+    )
+
+
+def hold(tx: Tx, request: ActionRequest, service: Service) -> Override | None:
+    """Write the override that a person's request asks for; None where nothing has to be held.
+
+    Part of the caller's transaction.  What a standing override says besides stays, unless it has an end of its own.
+    """
+    if not request.holds or request.dry_run:
+        return None
+    count, state = _asked(request, service)
+    if count is None and state is None:
+        return None
+    before = next(iter(tx.service_overrides.standing([request.target])), None)
+    if before is not None and before.until is None:
+        count = before.replicas if count is None else count
+        state = before.state if state is None else state
+    made = tx.service_overrides.put(
+        OverrideDraft(
+            service=request.target, replicas=count, state=state, reason=request.reason, by=request.requested_by
+        )
+    )
+    answer_changes(tx, made)
+    note_override(tx, service, made)
+    tx.journal.write(
+        topic="override",
+        actor=request.requested_by,
+        subject=request.target,
+        severity="warning",
+        summary=f"{request.kind} {request.target} of {request.requested_by} is held by override {made.id}: "
+        f"{made.words}",
+        detail={"override": made.id, "reason": request.reason},
+    )
+    return made
+
+
+def _asked(request: ActionRequest, service: Service) -> tuple[int | None, DesiredState | None]:
+    """The count and the state that have to be held, each None if it has not."""
+    replicas = request.params.get("replicas")
+    count = replicas if type(replicas) is int else None
+    if request.kind == Kind.SCALE:
+        return count, None
+    if request.kind == Kind.STOP:
+        return None, DesiredState.STOPPED
+    if request.kind == Kind.START:
+        as_declared = service.desired is DesiredState.RUNNING and service.state_wish is None
+        return (
+            None if count == service.replicas else count,
+            None if as_declared else DesiredState.RUNNING,
+        )
+    return None, None
+
+
+def held_by(request: ActionRequest) -> str:
+    """What will make a person's request stand, in words; "" where nothing has to."""
+    if not request.holds or request.dry_run or request.kind not in (Kind.SCALE, Kind.STOP, Kind.START):
+        return ""
+    clear = f"fleetwarden override clear {request.target}"
+    if request.kind == Kind.START:
+        return f"what the files do not say already is held by an override once it has begun; {clear} ends that"
+    return f"an override holds it once it has begun, so that no pass puts it back; {clear} ends that"

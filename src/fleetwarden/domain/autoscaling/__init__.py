@@ -1,0 +1,1 @@
+"""Autoscaling rules: the `scaling:` parser, cooldowns, target tracking and HPA import."""

@@ -1,0 +1,1 @@
+"""Target tracking: the replica count that a signal calls for."""

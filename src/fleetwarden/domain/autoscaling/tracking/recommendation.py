@@ -1,0 +1,153 @@
+"""Replica recommendation for one service, limited by the HPA-style rates of `behavior:`.
+
+The same evaluation as a tick's, for whoever wants to ask about one block and one set of numbers: the public
+`recommend`, backtests, explanations.  No store, no clock; a block that is not valid never comes here.
+
+Source of the formulas: the autoscaling/v2 scaling rules as published.  A percent upwards rounds up, one downwards
+rounds the count that is left down.  Both are exact here: 10 percent of 100 is 10, where HPA's floating point makes 11.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from fleetwarden.domain.autoscaling.tracking.columns import Reason, Seen, Words, compile_blocks
+from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.signals.model import Aggregation
+from fleetwarden.domain.specs.scaling import Behavior, PolicyType, RatePolicy, Rules, ScalingBlock, Select
+
+__all__ = ["Recommendation", "limited", "recommendation_for", "with_rates"]
+
+Changes = Sequence[tuple[float, int]]  # (age in seconds, delta)
+
+
+def limited(behavior: Behavior, current: int, desired: int, changes: Changes) -> int:
+    """`desired`, as far as the rates allow.  `changes`: earlier ones of the service, ages in seconds, deltas signed."""
+    if desired > current:
+        return min(desired, max(current, _limit(behavior.up, current, changes, up=True)))
+    if desired < current:
+        return max(desired, min(current, _limit(behavior.down, current, changes, up=False)))
+    return current
+
+
+def _limit(rules: Rules, current: int, changes: Changes, *, up: bool) -> int:
+    if rules.select is Select.DISABLED:
+        return current
+    allowed = [_by_policy(policy, current, changes, up=up) for policy in rules.policies]
+    furthest = (rules.select is Select.MAX) == up  # the largest change: the highest count upwards, the lowest downwards
+    return max(allowed) if furthest else min(allowed)
+
+
+def _by_policy(policy: RatePolicy, current: int, changes: Changes, *, up: bool) -> int:
+    """The count that the policy allows, from where the count stood when its period began."""
+    began = current - sum(delta for age, delta in changes if age < policy.period_s)
+    if policy.type is PolicyType.PODS:
+        return began + policy.value if up else began - policy.value
+    if up:
+        return -(-began * (100 + policy.value) // 100)
+    kept = began * (100 - policy.value)
+    return kept // 100 if kept >= 0 else -(-kept // 100)  # towards zero
+
+
+_SIGNS = {"": 0, "up": 1, "down": -1}
+_WORDS = {sign: word for word, sign in _SIGNS.items()}
+
+
+class Recommendation(NamedTuple):
+    """`desired`: the count to ask for, the current one where nothing is; `raw`: the equation's own answer before any
+    limit; `reason`: a code (see the reference of reasons); `limits`: what held `raw` back, in the order in which it
+    did; `streak`: the direction ("", up, down) and how many samples in a row it has, to be handed in the next time."""
+
+    desired: int
+    raw: int
+    reason: str
+    limits: tuple[str, ...]
+    streak: tuple[str, int]
+
+
+def recommendation_for(
+    block: ScalingBlock,
+    *,
+    current: int,
+    signals: Mapping[str, float],
+    aggregation: Mapping[str, Aggregation],
+    now: Micros = 0,
+    history: Sequence[tuple[float, int]] = (),
+    changes: Sequence[tuple[float, int]] = (),
+    streak: tuple[str, int] = ("", 0),
+) -> Recommendation:
+    """Evaluate one block.  A signal that is not in `signals` is missing.
+
+    `history`: earlier recommendations as (age in seconds, replicas); `changes`: earlier changes as (age in seconds,
+    delta), which `behavior` limits; `now` matters to schedules only.
+    """
+    table = compile_blocks([("", block)])
+    memory = new_memory(table)
+    memory.streak[0], memory.count[0] = _SIGNS[streak[0]], streak[1]
+    earlier = sorted(history, reverse=True)  # oldest first
+    memory.put_earlier((now - round(age * 1e6), {0: count}) for age, count in earlier)
+    seen = Seen.blank(table)
+    seen.current[0] = seen.ready[0] = seen.existing[0] = current
+    seen.status[0] = Words.UP
+    if block.paused:
+        seen.reason[0] = Reason.SKIP_PAUSED
+    for pair, name in enumerate(table.pair_signal):
+        if (value := signals.get(name)) is not None:
+            seen.value[pair], seen.fault[pair] = value, 0
+        seen.per_replica[pair] = aggregation.get(name, Aggregation.FLEET_TOTAL) is Aggregation.PER_REPLICA
+    verdicts = evaluate(table, seen, memory, now)
+    desired, reason = int(verdicts.desired[0]), Reason(int(verdicts.reason[0]))
+    desired, reason = with_rates(block, current, desired, reason, changes)
+    raw = int(verdicts.raw[0])
+    return Recommendation(
+        desired=desired,
+        raw=raw,
+        reason=reason.code,
+        limits=tuple(_limits(block, current, raw, desired, reason, int(table.floors(now)[0]))),
+        streak=(_WORDS[int(verdicts.streak[0])], int(verdicts.count[0])),
+    )
+
+
+def with_rates(
+    block: ScalingBlock, current: int, desired: int, reason: Reason, changes: Sequence[tuple[float, int]]
+) -> tuple[int, Reason]:
+    """What `behavior` leaves of a move; without it, everything."""
+    if block.behavior is None or reason not in (Reason.SCALE_UP, Reason.SCALE_DOWN):
+        return desired, reason
+    allowed = limited(block.behavior, current, desired, changes)
+    allowed = min(max(allowed, min(desired, block.min)), block.max)  # no rate holds a count outside its bounds
+    return allowed, reason if allowed != current else Reason.RATE_LIMIT
+
+
+def _limits(block: ScalingBlock, current: int, raw: int, desired: int, reason: Reason, low: int) -> list[str]:
+    """What stands between `raw` and `desired`, in words."""
+    held = {
+        Reason.WINDOW: "window",
+        Reason.DEADBAND: "deadband",
+        Reason.STABILIZING: "samples",
+        Reason.SKIP_COST: "cost",
+        Reason.RATE_LIMIT: "rate",
+        Reason.BLOCKED_DOWN: "missing_signal",
+        Reason.INACTIVE: "activation",
+        Reason.SKIP_PAUSED: "paused",
+    }
+    found = []
+    if raw > block.max:
+        found.append("max")
+    if raw < low:
+        found.append("min")
+    bounded = min(max(raw, low), block.max)
+    if reason in held:
+        found.append(held[reason])
+    elif desired != bounded:
+        if block.behavior is not None:
+            found.append("rate_or_window")
+        elif block.cost is not None and desired == max(current, block.cost.affordable):
+            found.append("cost")
+        elif abs(desired - current) == (block.up_step if desired > current else block.down_step).of(current):
+            found.append("step")
+        else:
+            found.append("window")
+    return found

@@ -1,0 +1,1 @@
+"""Alert model, classification, correlation and the events.yml parser."""

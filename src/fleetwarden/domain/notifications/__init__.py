@@ -1,0 +1,1 @@
+"""Notification grouping and the notify.yml parser."""

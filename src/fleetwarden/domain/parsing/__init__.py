@@ -1,0 +1,1 @@
+"""YAML nodes with line numbers, and typed readers for their values."""

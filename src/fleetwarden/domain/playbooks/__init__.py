@@ -1,0 +1,1 @@
+"""Playbook model and the playbooks.yml parser."""

@@ -1,0 +1,1 @@
+"""The policy engine: rules, budgets, approvers, freezes and the circuit breaker."""

@@ -1,0 +1,1 @@
+"""Reconciliation rules: planning, overrides, dependencies, backoff and recovery."""

@@ -1,0 +1,1 @@
+"""Versions, health watches and the choice of a rollback target."""

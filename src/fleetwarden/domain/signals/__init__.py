@@ -1,0 +1,1 @@
+"""Signal model, validation, attestation and the signals.yml parser."""

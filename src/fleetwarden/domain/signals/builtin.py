@@ -1,0 +1,66 @@
+"""The signals that come with the product: the plane's own queue, and processor use where there is a Prometheus.
+
+The queue answers for the one service that a deployment names and for no other, with the same binding from the local
+gauges and from a Prometheus.  What a file declares under the same name counts instead.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+import msgspec
+
+from fleetwarden.domain.signals.model import Aggregation, Definition, SignalKind, SignalScope
+from fleetwarden.domain.signals.parser import LOCAL, SignalsDocument
+
+__all__ = ["CONSUMER_LAG", "LOCAL", "QUEUE_DEPTH", "shipped_signals", "with_shipped"]
+
+QUEUE_DEPTH: Final = "queue_depth"
+CONSUMER_LAG: Final = "consumer_lag"
+_CPU_SECONDS: Final = 'process_cpu_seconds_total{service!=""}'
+_CPU: Final = Definition(
+    name="cpu",
+    kind=SignalKind.CPU,
+    unit="percent",
+    scope=SignalScope.SERVICE,
+    aggregation=Aggregation.PER_REPLICA,
+    # Not aggregated, so that service and version stay; `and` drops replicas that have ended within the range.
+    query=f"100 * rate({_CPU_SECONDS}[2m]) and {_CPU_SECONDS}",
+    by="service",
+    age_of=_CPU_SECONDS,
+)
+
+
+def shipped_signals(service: str) -> Mapping[str, Definition]:
+    """The definitions, bound to that service."""
+    return {
+        name: _definition(name, unit, service) for name, unit in ((QUEUE_DEPTH, "items"), (CONSUMER_LAG, "messages"))
+    }
+
+
+def _definition(name: str, unit: str, service: str) -> Definition:
+    return Definition(
+        name=name,
+        kind=SignalKind.QUEUE,
+        unit=unit,
+        scope=SignalScope.FLEET,
+        aggregation=Aggregation.FLEET_TOTAL,
+        source=LOCAL,
+        services=(service,),
+    )
+
+
+def with_shipped(document: SignalsDocument, service: str) -> SignalsDocument:
+    """The document with the shipped definitions, asked of its first source if it has one.  `service`: may be ""."""
+    shipped = shipped_signals(service) if service else {}
+    if (source := next(iter(document.sources), None)) is not None:
+        shipped = {name: _scraped(one, source) for name, one in shipped.items()}
+        shipped[_CPU.name] = msgspec.structs.replace(_CPU, source=source)
+    return msgspec.structs.replace(document, definitions={**shipped, **document.definitions})
+
+
+def _scraped(gauge: Definition, source: str) -> Definition:
+    """A gauge as a Prometheus has it from /metrics.  Every plane reports the whole queue, so any one will do."""
+    metric = f"fleetwarden_{gauge.name}"
+    return msgspec.structs.replace(gauge, source=source, query=f"max({metric})", age_of=metric, series_vary=True)

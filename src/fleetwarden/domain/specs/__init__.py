@@ -1,0 +1,1 @@
+"""Specifications of scaling, watches and maintenance windows."""

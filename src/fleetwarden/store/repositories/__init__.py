@@ -1,0 +1,1 @@
+"""Implementations of the store ports, grouped by capability."""

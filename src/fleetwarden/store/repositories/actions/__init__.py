@@ -1,0 +1,1 @@
+"""Repositories of the action path: decisions, approvals, outbox and executions."""

@@ -1,0 +1,1 @@
+"""Repositories of the audit log: ledger, journal, reports and configuration snapshots."""

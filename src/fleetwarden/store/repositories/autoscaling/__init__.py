@@ -1,0 +1,1 @@
+"""Repositories of intents, samples, cooldowns and allocations."""

@@ -1,0 +1,1 @@
+"""Repositories of overrides, versions, watches, events and notifications."""

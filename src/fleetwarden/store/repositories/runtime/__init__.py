@@ -1,0 +1,1 @@
+"""Repositories of leases, hosts, tokens, epochs and the work queue."""

@@ -1,0 +1,1 @@
+"""SQL building blocks shared by both backends."""

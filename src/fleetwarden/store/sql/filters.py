@@ -1,0 +1,35 @@
+"""A query that is asked of the whole fleet, or of a few services by name.
+
+A pass reads the fleet; one action must never have to.  An empty selection selects nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import sqlalchemy as sa
+
+from fleetwarden.store.sql.session import Session
+from fleetwarden.store.sql.statements import Row, Statement, each_of, param
+
+__all__ = ["Narrowable"]
+
+
+class Narrowable:
+    """`query` makes the statement from a condition on the column `service`."""
+
+    def __init__(
+        self, service: sa.ColumnElement[str], query: Callable[[sa.ColumnElement[bool]], sa.Executable]
+    ) -> None:
+        self._all = Statement(query(sa.true()))
+        self._one = Statement(query(service == param("service", str)))  # the usual case, and no list to unpack
+        self._some = Statement(query(service.in_(sa.select(each_of("services").c.value))))
+
+    def rows(self, session: Session, services: Sequence[str] | None, **values: Any) -> list[Row]:
+        """The rows of these services; of all for None."""
+        if services is None:
+            return session.rows(self._all, **values)
+        if len(services) == 1:
+            return session.rows(self._one, service=services[0], **values)
+        return session.rows(self._some, services=session.array(services), **values)

@@ -1,0 +1,1 @@
+"""Request handling shared by the routes: authentication, parsing, responses and errors."""

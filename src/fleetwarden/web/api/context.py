@@ -1,0 +1,104 @@
+"""What this layer needs of a running plane: operations, and the way to learn who asks.
+
+A Protocol and not the class that `app.bootstrap` builds, so that importing the routes does not import everything that
+a plane is made of.  It must never grow a store: whatever a route wants to know is an operation with a role.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Protocol
+
+from fastapi import Request
+
+from fleetwarden.app.actions.administration import Administration
+from fleetwarden.app.actions.approvals import Approving
+from fleetwarden.app.actions.proposals import Proposing
+from fleetwarden.app.assembly.components import Remedies
+from fleetwarden.app.auth.identity import Caller
+from fleetwarden.app.autoscaling.intents import Lineages
+from fleetwarden.app.autoscaling.shadow import ShadowReports
+from fleetwarden.app.autoscaling.signals import Signals
+from fleetwarden.app.diagnostics.checks import Diagnosis
+from fleetwarden.app.diagnostics.metrics import Metrics
+from fleetwarden.app.events.operations import EventOperations
+from fleetwarden.app.fleet.explain import Explaining
+from fleetwarden.app.fleet.logs import ReplicaLogs
+from fleetwarden.app.fleet.overrides import Wishes
+from fleetwarden.app.fleet.plan import Planning
+from fleetwarden.app.fleet.shutdown import Stopping
+from fleetwarden.app.fleet.status import FleetViews
+from fleetwarden.app.fleet.versions import VersionViews
+from fleetwarden.app.ledger.export import LedgerExport
+from fleetwarden.app.ledger.history import History
+from fleetwarden.app.listing import Lists
+from fleetwarden.app.notifications.operations import Messages
+from fleetwarden.app.storage.operations import EpochOperations
+from fleetwarden.ports.system import Clock
+
+__all__ = ["BODY_LIMIT_BYTES", "ServedPlane", "Serving", "plane_of", "serving"]
+
+BODY_LIMIT_BYTES = 256 * 1024
+BODY_TIMEOUT_S = 30.0
+
+
+class ServedPlane(Protocol):
+    """A running plane as the routes see it."""
+
+    clock: Clock
+    acting: frozenset[str]
+    lists: Lists
+    ledger: LedgerExport
+    administration: Administration
+    approving: Approving
+    proposing: Proposing
+    fleet: FleetViews
+    explaining: Explaining
+    versions: VersionViews
+    logs: ReplicaLogs
+    stopping: Stopping
+    wishes: Wishes
+    history: History
+    planning: Planning
+    epochs: EpochOperations
+    lineages: Lineages
+    signals: Signals
+    shadows: ShadowReports
+    events: EventOperations
+    metrics: Metrics
+    diagnosis: Diagnosis
+    remedies: Remedies
+    messages: Messages
+
+    def authenticate(self, secret: str) -> Caller:
+        """The caller behind a token's secret.  Raises Unauthenticated, StoreUnavailable."""
+
+    def recognise(self, digest: str) -> Caller:
+        """The caller behind a token's digest.  Raises Unauthenticated, StoreUnavailable."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Serving:
+    """One served plane and the limits under which it is served.
+
+    `on_shutdown` asks the process to end and returns at once; `body_limit_bytes` bounds every request body, and
+    `body_timeout_s` how long one may take to arrive.
+    """
+
+    plane: ServedPlane
+    on_shutdown: Callable[[], None]
+    body_limit_bytes: int = BODY_LIMIT_BYTES
+    body_timeout_s: float = BODY_TIMEOUT_S
+
+
+def serving(request: Request) -> Serving:
+    """What this application serves."""
+    found = request.app.state.serving
+    assert isinstance(found, Serving)
+    return found
+
+
+def plane_of(request: Request) -> ServedPlane:
+    """The plane that this application serves."""
+    return serving(request).plane

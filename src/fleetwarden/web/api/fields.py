@@ -1,0 +1,84 @@
+"""Constrained request fields: names, ids, and free text without control characters.
+
+Line breaks and tabs are text.  Half a surrogate pair is none: no database keeps it.
+
+The patterns of ids only describe: what reads an id says better what is wrong with it, and takes a little more (`d-12`,
+blanks around it).  So does that of names, where a name is looked up among those that there are; `KeptName` is for a
+service that may be gone, and is held to the pattern.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+from fastapi import Path
+from pydantic import Field
+
+__all__ = [
+    "NAME_PATTERN",
+    "REASON_MAX",
+    "TEXT_PATTERN",
+    "ActionId",
+    "JobId",
+    "KeptName",
+    "Name",
+    "Reason",
+    "RequiredReason",
+    "id_pattern",
+    "problem_of_text",
+    "short_id",
+]
+
+NAME_PATTERN = "^[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$"
+
+
+def id_pattern(*prefixes: str) -> str:
+    """What an id with one of these prefixes, or without any, looks like."""
+    return f"^({'|'.join(prefixes)})?[0-9]{{1,18}}$"
+
+
+def short_id(prefix: str) -> Any:
+    """A printed id in an address: `D-12`, or its number."""
+    pattern = id_pattern(f"{prefix}-", *(("action_approval:",) if prefix == "A" else ()))
+    return Path(json_schema_extra={"pattern": pattern}, examples=[f"{prefix}-12"])
+
+
+Name = Annotated[str, Path(json_schema_extra={"pattern": NAME_PATTERN})]
+KeptName = Annotated[str, Path(pattern=NAME_PATTERN)]
+ActionId = Annotated[str, short_id("X")]
+JobId = Annotated[
+    str,
+    Field(
+        min_length=1,
+        max_length=64,
+        examples=["action_approval:17"],
+        json_schema_extra={"pattern": id_pattern("action_approval:", "A-")},
+    ),
+]
+
+REASON_MAX = 2000
+TEXT_PATTERN = (
+    "^[^\\u0000-\\u0008\\u000b\\u000c\\u000e-\\u001f\\u007f-\\u009f]*$"  # describes; the function below reads
+)
+_ALLOWED_CONTROLS = frozenset("\t\n\r")
+
+Reason = Annotated[str | None, Field(max_length=REASON_MAX, json_schema_extra={"pattern": TEXT_PATTERN})]
+RequiredReason = Annotated[
+    str,
+    Field(
+        min_length=1, max_length=REASON_MAX, json_schema_extra={"pattern": "\\S", "allOf": [{"pattern": TEXT_PATTERN}]}
+    ),
+]
+
+
+def problem_of_text(text: str) -> str | None:
+    """Why this is no text, or None."""
+    if text.isprintable():  # false for controls and surrogates, among others
+        return None
+    for character in text:
+        code = ord(character)
+        if 0xD800 <= code <= 0xDFFF:
+            return "a text holds half a surrogate pair, which is no character"
+        if (code < 0x20 or 0x7F <= code <= 0x9F) and character not in _ALLOWED_CONTROLS:
+            return f"a text holds the control character U+{code:04X}"
+    return None

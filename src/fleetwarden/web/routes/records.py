@@ -1,0 +1,109 @@
+"""Lists of what was decided, done and written down, newest first, and each single record by its printed id."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import StrEnum
+from typing import Any, NamedTuple
+
+from fastapi import APIRouter, Depends, Request
+from pydantic import BaseModel
+from starlette.responses import Response
+
+from fleetwarden.app.listing import TOPICS
+from fleetwarden.domain.actions import ExecutionState, Verdict
+from fleetwarden.domain.events.model import Phase
+from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState, WorkState
+from fleetwarden.domain.notifications.grouping import DeliveryState
+from fleetwarden.domain.reconciliation.overrides import ForeignState
+from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.web.api.auth import AnyCaller, Plane
+from fleetwarden.web.api.fields import short_id
+from fleetwarden.web.api.queries import no_query, page_from, query_parameters
+from fleetwarden.web.api.responses import answer
+from fleetwarden.web.schemas import autoscaling, core, events, overrides, rollouts
+from fleetwarden.web.schemas.notifications import Sent
+
+__all__ = ["LISTED", "Listed", "router"]
+
+
+class Listed(NamedTuple):
+    """One kind of list: its address, the shapes of an item in a list and alone, its filters, and its states."""
+
+    topic: str
+    item: type[BaseModel]
+    single: type[BaseModel]
+    filters: tuple[str, ...]
+    states: type[StrEnum] | None
+
+    @property
+    def state_names(self) -> tuple[str, ...]:
+        return () if self.states is None else tuple(one.value for one in self.states)
+
+
+_ALL = ("target", "kind", "state")
+LISTED = (
+    Listed("approvals", core.Approval, core.Approval, (*_ALL, "status"), ApprovalState),
+    Listed("intents", autoscaling.Intent, autoscaling.Intent, _ALL, IntentState),
+    Listed("decisions", core.Decision, core.DecisionWithRule, _ALL, Verdict),
+    Listed("executions", core.Execution, core.ExecutionWithHistory, _ALL, ExecutionState),
+    Listed("actions", core.Action, core.Action, _ALL, OutboxState),
+    Listed("work", core.Work, core.Work, _ALL, WorkState),
+    Listed("events", events.Event, events.Event, _ALL, Phase),
+    Listed("reports", core.Report, core.Report, ("kind",), None),
+    Listed("freezes", core.Freeze, core.Freeze, (), None),
+    Listed("service_overrides", overrides.ServiceOverride, overrides.ServiceOverride, ("target",), None),
+    Listed("foreign", overrides.ForeignChange, overrides.ForeignChange, _ALL, ForeignState),
+    Listed("watches", rollouts.Watch, rollouts.Watch, _ALL, WatchStatus),
+    Listed("quarantines", rollouts.Quarantine, rollouts.Quarantine, ("target",), None),
+    Listed("messages", Sent, Sent, _ALL, DeliveryState),
+    Listed("journal", core.Journal, core.Journal, ("target", "kind"), None),
+)
+
+router = APIRouter(tags=["ledger"])
+
+
+def _page_of(listed: Listed) -> Callable[..., Response]:
+    def show_page(request: Request, caller: AnyCaller, plane: Plane) -> Response:
+        page = page_from(request, listed.filters, listed.state_names)
+        return answer(plane.lists.page(caller, listed.topic, page))
+
+    return show_page
+
+
+def _single_of(listed: Listed) -> Callable[..., Response]:
+    ids = short_id(TOPICS[listed.topic].prefix)
+
+    def show_one(caller: AnyCaller, plane: Plane, id: str = ids) -> Response:  # noqa: A002 - the address's own word
+        return answer(plane.lists.show(caller, listed.topic, id))
+
+    return show_one
+
+
+def _add(listed: Listed) -> None:
+    one = {"watches": "watch"}.get(listed.topic, listed.topic.removesuffix("s"))
+    page_model: Any = core.PageOf[listed.item]  # type: ignore[name-defined]
+    router.add_api_route(
+        f"/{listed.topic}",
+        _page_of(listed),
+        methods=["GET"],
+        name=f"list_{listed.topic}",
+        summary=f"List {listed.topic}",
+        response_model=page_model,
+        openapi_extra=query_parameters(listed.filters, listed.state_names),
+    )
+    if listed.topic == "actions":
+        return  # one by its id is also one of another system's: `routes.outside`
+    router.add_api_route(
+        f"/{listed.topic}/{{id}}",
+        _single_of(listed),
+        methods=["GET"],
+        name=f"get_{one}",
+        summary=f"One record of {listed.topic}, by the id that was printed",
+        response_model=listed.single,
+        dependencies=[Depends(no_query)],
+    )
+
+
+for _listed in LISTED:
+    _add(_listed)

@@ -1,0 +1,1 @@
+"""Response schemas for the OpenAPI document."""

@@ -1,0 +1,1 @@
+"""HTTP transport: security headers, proxies and connection handling."""

@@ -1,0 +1,29 @@
+"""A restore ends every request that waits.  No pass asks for a watch's rollback again, so its watch has to."""
+
+from __future__ import annotations
+
+import pytest
+
+from fleetwarden.controllers.maintenance.epochs import begin_restored, release
+from fleetwarden.domain.actions import Kind, Tier
+from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.testing import a_policy
+from tests.controllers.rollouts.test_watcher import on_trial, sqlite, world
+from tests.controllers.watching import Watched
+
+__all__ = ["sqlite", "world"]  # the fixtures
+
+
+@pytest.mark.req("RUN-13", "DWH-2")
+def test_a_rollback_that_waited_for_a_person_is_asked_for_again_after_the_release(world: Watched) -> None:
+    def asked() -> list[ApprovalState]:
+        world.poll(90)
+        return sorted(one.status for one in world.bench.approvals() if one.request.kind == Kind.ROLLBACK)
+
+    on_trial(world)
+    world.bench.policy(a_policy(Tier.APPROVAL_REQUIRED))
+    assert asked() == [ApprovalState.PENDING]
+    world.bench.store.transact("restore", lambda tx: begin_restored(tx, {}, at=tx.now(), highest={}, by="ada"))
+    assert asked() == [ApprovalState.EXPIRED]
+    world.bench.store.transact("release", lambda tx: release(tx, by="ada", reason="looked"))
+    assert asked() == asked() == [ApprovalState.EXPIRED, ApprovalState.PENDING]
