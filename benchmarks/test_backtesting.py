@@ -15,7 +15,7 @@ from pytest_benchmark.fixture import BenchmarkFixture
 
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.autoscaling.tracking.columns import Seen, Words, compile_blocks
-from fleetwarden.domain.autoscaling.tracking.scalar import Glance, Single
+from fleetwarden.domain.autoscaling.tracking.scalar import ScalarTracker, TickInput
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
 from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.specs.scaling import ScalingBlock
@@ -67,7 +67,7 @@ def test_single_ticks(benchmark: BenchmarkFixture, kind: str) -> None:
     one, load = block(kind), values(DAY)
 
     def run() -> int:
-        single, glance = Single(one), Glance(1)
+        single, glance = ScalarTracker(one), TickInput(1)
         glance.current = glance.ready = glance.existing = 10
         glance.status, glance.faults = Words.UP, [0]
         wanted = 0

@@ -19,7 +19,7 @@ from pytest_benchmark.fixture import BenchmarkFixture
 
 from benchmarks.test_acting import STEP_S, ready, request_for
 from fleetwarden.cli.commands.up import SWITCH_S
-from fleetwarden.controllers.execution.preflight import Fate
+from fleetwarden.controllers.execution.preflight import PreflightResult
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.store.factory import open_store
@@ -88,7 +88,7 @@ def whole_action(bench: Bench, fence: LeaseFence, about: str) -> Callable[[int],
         bench.clock.advance(STEP_S)
         [answer] = bench.gate.admit([request_for(f"{about}{number}")], fence=None)
         assert answer.record is not None
-        assert bench.executor.execute(answer.record, fence).fate is Fate.RUNNING
+        assert bench.executor.execute(answer.record, fence).fate is PreflightResult.RUNNING
 
     return run
 

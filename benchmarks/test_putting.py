@@ -13,8 +13,8 @@ import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
 from fleetwarden.controllers.autoscaler.controller import CADENCE, LIST_MAX
-from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk, PutAnswer, Wanted
-from fleetwarden.controllers.autoscaler.proposals import Mover, Movers
+from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter, ScaleProposal, WriteStatus
+from fleetwarden.controllers.autoscaler.proposals import ProposalBuilder, ScaleCandidate
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock, a_fleet, a_policy
 from tests.controllers.conftest import Bench
@@ -23,14 +23,14 @@ from tests.controllers.scaling import scaled
 ALONE = 100
 
 
-def wishes_of(bench: Bench, names: list[str]) -> list[Wanted]:
+def wishes_of(bench: Bench, names: list[str]) -> list[ScaleProposal]:
     services = bench.files.current().fleet.services
     look = bench.sightings.look([services[name] for name in names])
     movers = [
-        Mover(service=services[name], row=0, current=2, desired=6, reason="scale_up", readings=(), targets=())
+        ScaleCandidate(service=services[name], row=0, current=2, desired=6, reason="scale_up", readings=(), targets=())
         for name in names
     ]
-    return Movers(bench.store, frozenset({""})).wishes(movers, look)
+    return ProposalBuilder(bench.store, frozenset({""})).wishes(movers, look)
 
 
 @pytest.mark.benchmark(group="intents put as lists, SQLite")
@@ -46,7 +46,7 @@ def test_a_list_of_wishes_beside_one_at_a_time(benchmark: BenchmarkFixture, tmp_
         for name in names:
             bench.substrate.boot(name, 2)
         bench.look()
-        desk = IntentDesk(store, bench.files, bench.wakes, bench.gate.texts)
+        desk = IntentWriter(store, bench.files, bench.wakes, bench.gate.texts)
         wishes = wishes_of(bench, names)
         fence = bench.fence(CADENCE)
         began = process_time()
@@ -58,7 +58,7 @@ def test_a_list_of_wishes_beside_one_at_a_time(benchmark: BenchmarkFixture, tmp_
             lists = (wishes[first : first + LIST_MAX] for first in range(ALONE, len(wishes), LIST_MAX))  # as a tick's
             found = [put for some in lists for put in desk.put(some, fence=fence)]
             took = process_time() - began
-            assert {one.answer for one in (*alone, *found)} == {PutAnswer.ACCEPTED}
+            assert {one.answer for one in (*alone, *found)} == {WriteStatus.ACCEPTED}
             return took / count
 
         each = benchmark.pedantic(run, rounds=1)

@@ -24,7 +24,7 @@ from fleetwarden.adapters.files.signals import SignalsFile
 from fleetwarden.adapters.signal_sources.prometheus import expression
 from fleetwarden.app.autoscaling.signal_sources import DefinedSignals
 from fleetwarden.controllers.autoscaler.controller import CADENCE, Autoscaler
-from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk
+from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock, a_fleet, a_policy
@@ -98,7 +98,7 @@ class Ticking:
             bench.files,
             bench.sightings,
             bench.supervision,
-            IntentDesk(self.store, bench.files, bench.wakes, bench.gate.texts),
+            IntentWriter(self.store, bench.files, bench.wakes, bench.gate.texts),
             self.signals,
             declared=lambda service, signal: file.current().definition(service, signal),
             acting=frozenset({""}),

@@ -7,22 +7,22 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from fleetwarden.controllers.admission.gate import Gate
-from fleetwarden.controllers.approvals import WORK_KIND, ApprovalDesk
-from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk
+from fleetwarden.controllers.approvals import WORK_KIND, ApprovalService
+from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.execution.executor import Executor, ExecutorLimits
 from fleetwarden.controllers.execution.recovery import Recovery
-from fleetwarden.controllers.observation.capture import Capturing
-from fleetwarden.controllers.observation.collector import Sightings
-from fleetwarden.controllers.observation.health import Supervision
-from fleetwarden.controllers.reconciler.backoff import Restraint
+from fleetwarden.controllers.observation.capture import CaptureCollector
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.observation.health import DependencyHealthMonitor
+from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.reconciler.controller import Reconciler, ReconcileReport
 from fleetwarden.controllers.rollouts.rollback import WatchFollowUp
 from fleetwarden.controllers.rollouts.watcher import CADENCE as WATCHES
-from fleetwarden.controllers.rollouts.watcher import DeployWatches, Terms
+from fleetwarden.controllers.rollouts.watcher import DeployWatches, WatchDefaults
 from fleetwarden.controllers.runtime.readiness import Readiness
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Worker
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, LeaseFence, OutboxRecord
 from fleetwarden.domain.identifiers import SECOND
@@ -57,15 +57,15 @@ class Bench:
         self.files = FakeConfiguration()
         self.files.declare(fleet=a_fleet(a_service("web", replicas=2)), policy=a_policy())
         self.substrate = FakeSubstrate(clock)
-        self.wakes = Wakes()
+        self.wakes = Wakeups()
         self.before_call: Callable[[ActuationCall], None] = lambda _: None
         self.build()
 
     def build(self, actuator: FleetActuator | None = None, *, actions_max: int = 5, window_s: float = 300.0) -> None:
         from fleetwarden.adapters.substrates.dry_run import DryRunActuator
 
-        self.sightings = Sightings(self.store, [self.substrate], max_age_s=60)
-        self.supervision = Supervision(self.store, max_age_s=86_400)
+        self.sightings = ObservationCollector(self.store, [self.substrate], max_age_s=60)
+        self.supervision = DependencyHealthMonitor(self.store, max_age_s=86_400)
         self.readiness = Readiness(self.supervision, self.files)
         self.gate = Gate(self.store, self.files, self.wakes, prepared_ttl_s=PREPARED_TTL_S)
         self.executor = Executor(
@@ -78,14 +78,14 @@ class Bench:
             self.wakes,
             lambda job: job(),
             unready=self.readiness.why_not,
-            capturing=Capturing({"": self.substrate}),
+            capturing=CaptureCollector({"": self.substrate}),
             holder=self.holder,
             limits=ExecutorLimits(lease_ttl_s=LEASE_TTL_S, watch_window_s=window_s),
         )
         self.recovery = Recovery(
             self.store, self.files, self.sightings, self.wakes, self.executor.executing, watch_window_s=window_s
         )
-        self.desk = ApprovalDesk(self.ids, self.store, self.files, self.sightings, self.gate, self.wakes)
+        self.desk = ApprovalService(self.ids, self.store, self.files, self.sightings, self.gate, self.wakes)
         self.reconciler = Reconciler(
             self.ids,
             self.store,
@@ -94,7 +94,7 @@ class Bench:
             self.supervision,
             self.gate,
             self.desk,
-            Restraint(self.store, interval_s=INTERVAL_S),
+            ProposalFilter(self.store, interval_s=INTERVAL_S),
             lambda request, service: None,
             acting=frozenset({""}),
             actions_max=actions_max,
@@ -107,7 +107,7 @@ class Bench:
             self.files,
             self.sightings,
             self.gate,
-            IntentDesk(self.store, self.files, self.wakes, self.gate.texts),
+            IntentWriter(self.store, self.files, self.wakes, self.gate.texts),
             acting=frozenset({""}),
             refusal=lambda request, service: None,
         )
@@ -119,7 +119,7 @@ class Bench:
             self.follow_up.step,
             holder=self.holder,
             lease_s=60.0,
-            terms=Terms(window_s=window_s),
+            terms=WatchDefaults(window_s=window_s),
         )
 
     def policy(self, policy: Policy) -> None:

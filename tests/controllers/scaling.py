@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from fleetwarden.controllers.autoscaler.controller import CADENCE, Autoscaler
-from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk
+from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.autoscaler.report import AutoscaleEvaluation
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.fleet import Service
@@ -40,7 +40,7 @@ class Scaling:
         self.signals = FakeSignals()
         self.declared: dict[str, Definition] = {}
         self.declare(*(services or (scaled(),)), policy=policy)
-        self.desk = IntentDesk(bench.store, bench.files, bench.wakes, bench.gate.texts)
+        self.desk = IntentWriter(bench.store, bench.files, bench.wakes, bench.gate.texts)
         self.actions_max = actions_max
         self.restart()
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from fleetwarden.controllers.admission.gate import Answer
+from fleetwarden.controllers.admission.gate import AdmissionResult
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.domain.actions import ExecutionState, Outcome, Source, Tier, Verdict
 from fleetwarden.domain.errors import Conflict, Fenced, OutboxConflict, Refused
@@ -227,7 +227,7 @@ def test_nothing_else_is_authorised_while_an_outcome_is_unknown(bench: Bench) ->
     bench.substrate.hidden.add("web")
     bench.settle_down()
     [answer] = bench.gate.admit([_own(bench, key="another")], fence=None)
-    assert answer.answer is Answer.BUSY
+    assert answer.answer is AdmissionResult.BUSY
     assert len(bench.records()) == 1
 
 
@@ -298,7 +298,7 @@ def test_evidence_from_before_the_last_action_is_refused(bench: Bench) -> None:
     bench.substrate.crash("web", 1)
     bench.settle_down()
     [answer] = bench.gate.admit([_own(bench, key="late", observed_at=old)], fence=None)
-    assert answer.answer is Answer.STALE
+    assert answer.answer is AdmissionResult.STALE
 
 
 @pytest.mark.req("POL-2", "POL-4")

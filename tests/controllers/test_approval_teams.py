@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from fleetwarden.controllers.approvals import Voiced
+from fleetwarden.controllers.approvals import VoteResult
 from fleetwarden.controllers.maintenance.expiry import Expiry
 from fleetwarden.domain.actions import Needed, Tier
 from fleetwarden.domain.errors import Conflict, FleetError, Refused
@@ -38,7 +38,7 @@ def ask(bench: Bench, *rules: Rule, owner: str = "platform") -> int:
     return bench.approvals()[0].seq
 
 
-def grant(bench: Bench, seq: int, by: str, *teams: str) -> Voiced:
+def grant(bench: Bench, seq: int, by: str, *teams: str) -> VoteResult:
     return bench.desk.grant(seq, by=by, reason="go", teams=teams)[0]
 
 
@@ -51,7 +51,7 @@ def test_without_a_list_the_owning_team_answers_and_nobody_else(bench: Bench) ->
     with pytest.raises(Refused, match="needs an approver of team platform"):
         grant(bench, seq, "eve")
     assert bench.approvals()[0].votes == ()
-    assert grant(bench, seq, "ada", "web", "platform") is Voiced.GRANTED
+    assert grant(bench, seq, "ada", "web", "platform") is VoteResult.GRANTED
     assert bench.approvals()[0].votes[0].teams == ("web", "platform")
 
 
@@ -59,7 +59,7 @@ def test_without_a_list_the_owning_team_answers_and_nobody_else(bench: Bench) ->
 def test_a_service_without_an_owner_and_a_list_is_answered_by_any_approver(bench: Bench) -> None:
     seq = ask(bench, owner="")
     assert bench.approvals()[0].needed == Needed()
-    assert grant(bench, seq, "ada") is Voiced.GRANTED
+    assert grant(bench, seq, "ada") is VoteResult.GRANTED
 
 
 @pytest.mark.req("POL-18")
@@ -73,13 +73,13 @@ def test_an_empty_list_is_nobody_and_the_request_can_only_be_rejected(bench: Ben
 @pytest.mark.req("POL-18", "POL-7")
 def test_two_people_of_a_team_grant_together_and_one_person_counts_once(bench: Bench) -> None:
     seq = ask(bench, a_rule(("dba",), 2))
-    assert grant(bench, seq, "ada", "dba") is Voiced.NOTED
+    assert grant(bench, seq, "ada", "dba") is VoteResult.NOTED
     with pytest.raises(Conflict, match=r"ada has answered A-\d+ already: 1 of 2 needed have granted it") as again:
         grant(bench, seq, "ada", "dba", "platform")  # another token of the same person
     assert again.value.code == "already_voted"
     bench.settle_down()
     assert bench.calls() == 0
-    assert grant(bench, seq, "bob", "dba") is Voiced.GRANTED
+    assert grant(bench, seq, "bob", "dba") is VoteResult.GRANTED
     bench.settle_down()
     assert bench.calls() == 1
     with pytest.raises(Conflict, match="closed"):
@@ -140,8 +140,8 @@ def test_of_votes_at_the_same_moment_exactly_the_needed_ones_grant(bench: Bench,
     for one in threads:
         one.join(60)
     assert len(voices) == 7
-    assert voices.count(Voiced.GRANTED) == 1
-    assert voices.count(Voiced.NOTED) == 2
+    assert voices.count(VoteResult.GRANTED) == 1
+    assert voices.count(VoteResult.NOTED) == 2
     [approval] = bench.approvals()
     people = [vote.by for vote in approval.votes]
     assert (len(people), len(set(people)), approval.status) == (3, 3, ApprovalState.GRANTED)

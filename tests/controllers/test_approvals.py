@@ -7,7 +7,7 @@ import threading
 import msgspec
 import pytest
 
-from fleetwarden.controllers.approvals import Voiced
+from fleetwarden.controllers.approvals import VoteResult
 from fleetwarden.domain.actions import Source, Tier, Verdict
 from fleetwarden.domain.errors import Conflict, Refused
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
@@ -31,7 +31,7 @@ def the(bench: Bench) -> int:
     return bench.approvals()[0].seq
 
 
-def grant(bench: Bench, seq: int | None = None, by: str = "ada") -> Voiced:
+def grant(bench: Bench, seq: int | None = None, by: str = "ada") -> VoteResult:
     return bench.desk.grant(the(bench) if seq is None else seq, by=by, reason="go")[0]
 
 
@@ -47,7 +47,7 @@ def test_however_often_it_looks_one_question_is_asked_and_one_decision_written(a
 
 @pytest.mark.req("POL-7", "POL-8", "AUT-15")
 def test_a_grant_restarts_exactly_once_and_closes_the_approval_with_the_outcome(asked: Bench) -> None:
-    assert grant(asked) is Voiced.GRANTED
+    assert grant(asked) is VoteResult.GRANTED
     asked.settle_down(6)
     [record] = asked.records()
     assert record.state is OutboxState.SUCCEEDED
@@ -132,7 +132,7 @@ def test_an_unanswered_question_expires_and_a_late_grant_is_refused(bench: Bench
 def test_a_grant_that_policy_forbids_by_now_is_refused_and_says_so(asked: Bench) -> None:
     asked.policy(a_policy(Tier.FORBIDDEN))
     voiced, approval, why = asked.desk.grant(the(asked), by="ada", reason="go")
-    assert voiced is Voiced.VOIDED
+    assert voiced is VoteResult.VOIDED
     assert "forbidden" in why
     assert approval.status is ApprovalState.VOIDED
     asked.settle_down()
@@ -155,7 +155,7 @@ def test_policy_that_forbids_after_the_grant_voids_it_before_the_call(asked: Ben
 def test_a_grant_for_a_service_that_is_healthy_by_now_is_refused_and_says_so(asked: Bench) -> None:
     asked.substrate.revive("web", 1)
     voiced, _, why = asked.desk.grant(the(asked), by="ada", reason="go")
-    assert (voiced, why) == (Voiced.VOIDED, "web#1 is up by now")
+    assert (voiced, why) == (VoteResult.VOIDED, "web#1 is up by now")
     asked.settle_down()
     assert asked.calls() == 0
 
@@ -181,7 +181,7 @@ def test_nobody_approves_what_they_asked_for_themselves(bench: Bench) -> None:
     with pytest.raises(Refused, match="cannot approve it"):
         grant(bench, by="ada")
     bench.policy(a_policy(ASK, allow_self_approval=True))
-    assert grant(bench, by="ada") is Voiced.GRANTED
+    assert grant(bench, by="ada") is VoteResult.GRANTED
 
 
 @pytest.mark.req("POL-7")
@@ -209,13 +209,13 @@ def test_a_grant_names_one_declaration_and_does_not_carry_over_to_another(bench:
     changed = msgspec.structs.replace(first, process=msgspec.structs.replace(first.process, command=("/srv/other",)))
     bench.files.declare(fleet=a_fleet(changed))
     voiced, _, why = bench.desk.grant(the(bench), by="ada", reason="go")
-    assert (voiced, why) == (Voiced.VOIDED, "web is declared differently by now")
+    assert (voiced, why) == (VoteResult.VOIDED, "web is declared differently by now")
 
 
 @pytest.mark.req("AUT-24")
 def test_a_freeze_makes_a_grant_wait_and_a_thaw_lets_it_go_on(asked: Bench, database) -> None:
     frozen = asked.store.transact("freeze", lambda tx: tx.freezes.add(owner="ada", reason="lunch"))
-    assert grant(asked) is Voiced.GRANTED
+    assert grant(asked) is VoteResult.GRANTED
     asked.settle_down()
     assert asked.calls() == 0
     assert asked.approvals()[0].status is ApprovalState.GRANTED

@@ -12,7 +12,7 @@ import pytest
 
 from fleetwarden.app.actions.administration import Administration
 from fleetwarden.app.auth.identity import local_admin
-from fleetwarden.controllers.admission.gate import Answer
+from fleetwarden.controllers.admission.gate import AdmissionResult
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.runtime.scheduler import Loop, Subscription
 from fleetwarden.domain.actions import ActionRequest, Evidence, Outcome, Tier
@@ -82,7 +82,7 @@ def _restart(bench: Bench, name: str) -> None:
     request = ActionRequest(
         kind="restart_service", target=name, source="api", requested_by="eve", key=f"key-{name}", evidence=Evidence()
     )
-    assert bench.gate.admit([request], fence=None)[0].answer is Answer.PREPARED
+    assert bench.gate.admit([request], fence=None)[0].answer is AdmissionResult.PREPARED
 
 
 @pytest.mark.req("PRO-1")

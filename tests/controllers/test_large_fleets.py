@@ -7,7 +7,7 @@ import pytest
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.reconciler import intent_dispatch
 from fleetwarden.controllers.runtime import reports
-from fleetwarden.controllers.state.desired import as_asked
+from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.identifiers import SECOND
@@ -97,7 +97,7 @@ def test_one_action_sees_the_overrides_of_its_service_and_of_what_that_depends_o
     bench.files.declare(fleet=a_fleet(a_service("web", depends_on=("db",)), a_service("db"), a_service("other")))
 
     def stopped(tx, about):
-        services = as_asked(tx, bench.files.current(), about).fleet.services
+        services = effective_configuration(tx, bench.files.current(), about).fleet.services
         return {name for name, one in services.items() if one.desired is DesiredState.STOPPED}
 
     def run(tx):

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleetwarden.domain.redaction import MASK, scrubbed
+from fleetwarden.domain.redaction import MASK, redact
 
 SECRET = "s3cr3t-Value_42"
 
@@ -49,7 +49,7 @@ SECRET = "s3cr3t-Value_42"
     ],
 )
 def test_what_looks_like_a_secret_is_masked(line: str) -> None:
-    clean = scrubbed(line)
+    clean = redact(line)
     assert SECRET not in clean
     assert MASK in clean
 
@@ -69,23 +69,23 @@ def test_what_looks_like_a_secret_is_masked(line: str) -> None:
     ],
 )
 def test_what_does_not_is_left_as_it_is(line: str) -> None:
-    assert scrubbed(line) == line
+    assert redact(line) == line
 
 
 def test_what_surrounds_a_secret_stays_readable() -> None:
-    assert scrubbed("dial postgresql://app:x@db:5432 failed") == f"dial postgresql://app:{MASK}@db:5432 failed"
-    assert scrubbed("user=ada password=x retries=3") == f"user=ada password={MASK} retries=3"
+    assert redact("dial postgresql://app:x@db:5432 failed") == f"dial postgresql://app:{MASK}@db:5432 failed"
+    assert redact("user=ada password=x retries=3") == f"user=ada password={MASK} retries=3"
 
 
 def test_control_characters_and_long_lines_are_tamed() -> None:
-    assert scrubbed("\x1b[31mred\x00") == "�[31mred�"
-    assert len(scrubbed("x" * 100_000)) <= 4097
+    assert redact("\x1b[31mred\x00") == "�[31mred�"
+    assert len(redact("x" * 100_000)) <= 4097
 
 
 @given(st.text(max_size=300))
 def test_any_text_is_survived_and_is_the_same_when_cleaned_twice(line: str) -> None:
-    once = scrubbed(line)
-    assert scrubbed(once) == once
+    once = redact(line)
+    assert redact(once) == once
     assert "\0" not in once
 
 
@@ -93,5 +93,5 @@ def test_no_line_takes_long() -> None:
     """Patterns are bounded: what is made to be slow is not.  The bound is generous, the fault would be minutes."""
     began = time.process_time()
     for hostile in ("a_" * 2048, "password" * 512, "http://" * 600, "authorization:" * 300, '"token":"' * 400):
-        scrubbed(hostile)
+        redact(hostile)
     assert time.process_time() - began < 30

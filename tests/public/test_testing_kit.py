@@ -10,7 +10,7 @@ from fleetwarden.domain.actions import Kind, Tier
 from fleetwarden.domain.errors import NotCalled, Retryable
 from fleetwarden.domain.fleet import InstanceStatus, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.reconciliation.planner import Need, Rest, converge
+from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.observation import FleetObserver
@@ -292,9 +292,9 @@ def test_instances_crash_come_back_sicken_and_heal() -> None:
 def test_observations_are_what_convergence_takes_them_for() -> None:
     down = an_observation(WEB, at=1, instances=[an_instance(0), an_instance(1, InstanceStatus.DOWN)])
     need = converge(WEB, down)
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert (need.kind, need.params) == (Kind.RESTART, {"replica": 1})
-    assert isinstance(converge(WEB, an_observation(WEB, at=1)), Rest)
+    assert isinstance(converge(WEB, an_observation(WEB, at=1)), NoAction)
     never = converge(WEB, an_observation(WEB, at=1, instances=[]))
-    assert isinstance(never, Need)
+    assert isinstance(never, PlannedAction)
     assert never.kind is Kind.START

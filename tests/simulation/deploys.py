@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from fleetwarden.app.auth.identity import local_admin
-from fleetwarden.app.rollouts.operations import Quarantining
+from fleetwarden.app.rollouts.operations import QuarantineOperations
 from fleetwarden.domain.actions import Kind, Source, Tier
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
 from fleetwarden.ports.stores import Tx
@@ -138,7 +138,7 @@ class Deploys:
     def _clear(self, plane: SimPlane, name: str) -> None:
         self._history.journal.event("cleared", service=name)
         fleet = self._history.files.current().last_good_fleet
-        Quarantining(plane.store, lambda: fleet, plane.wakes).clear(local_admin(), name, reason="mended")
+        QuarantineOperations(plane.store, lambda: fleet, plane.wakes).clear(local_admin(), name, reason="mended")
 
     # ------------------------------------------------------------------------------------------- the calm
     def settle(self) -> None:

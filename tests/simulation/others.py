@@ -11,7 +11,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from fleetwarden.app.auth.identity import local_admin
-from fleetwarden.app.fleet.overrides import Wishes
+from fleetwarden.app.fleet.overrides import OverrideOperations
 from tests.simulation.plane import SimPlane
 
 if TYPE_CHECKING:
@@ -53,8 +53,8 @@ class Others:
         else:
             self._history.substrates[substrate].scaled(name, self._rng.randint(1, 4), by="joe")
 
-    def _wishes(self, plane: SimPlane) -> Wishes:
-        return Wishes(plane.store, plane.files, plane.wakes)
+    def _wishes(self, plane: SimPlane) -> OverrideOperations:
+        return OverrideOperations(plane.store, plane.files, plane.wakes)
 
     def set(self, plane: SimPlane, name: str) -> None:
         rng = self._rng

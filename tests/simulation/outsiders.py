@@ -11,7 +11,7 @@ from random import Random
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from fleetwarden.app.actions.external import OutsideActions
+from fleetwarden.app.actions.external import ExternalOperations
 from fleetwarden.app.actions.rollout_gates import Hook, RolloutGates
 from fleetwarden.app.auth.identity import Caller
 from fleetwarden.controllers.runtime.scheduler import Subscription
@@ -48,7 +48,7 @@ class OutsideOf:
             gate=plane.gate,
             ids=plane.ids,
         )
-        self.actions = OutsideActions(parts)
+        self.actions = ExternalOperations(parts)
         self.gates = RolloutGates(parts, self.actions.desk)
 
     def subscriptions(self) -> list[Subscription]:

@@ -14,25 +14,25 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
 from fleetwarden.controllers.admission.gate import Gate
 from fleetwarden.controllers.approvals import WORK_KIND as APPROVED_ACTION
-from fleetwarden.controllers.approvals import ApprovalDesk
+from fleetwarden.controllers.approvals import ApprovalService
 from fleetwarden.controllers.autoscaler import controller
-from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk
+from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.cluster.publisher import published_elsewhere
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.execution.executor import Executor, ExecutorLimits
 from fleetwarden.controllers.execution.recovery import Recovery
 from fleetwarden.controllers.maintenance.sealer import CADENCE as SEALER
 from fleetwarden.controllers.maintenance.sealer import Sealer
-from fleetwarden.controllers.observation.collector import Sightings
+from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.observation.conditions import Condition
-from fleetwarden.controllers.observation.health import Supervision
-from fleetwarden.controllers.reconciler.backoff import Restraint
+from fleetwarden.controllers.observation.health import DependencyHealthMonitor
+from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.reconciler.controller import Reconciler
 from fleetwarden.controllers.rollouts.watcher import CADENCE as WATCHES
 from fleetwarden.controllers.runtime.readiness import Readiness
 from fleetwarden.controllers.runtime.scheduler import Loop, Subscription
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Worker
 from fleetwarden.domain.actions import ActionRequest, LeaseFence
 from fleetwarden.domain.errors import OutcomeUnknown, StoreUnavailable
@@ -161,13 +161,13 @@ class SimPlane:
         self.ids = FakeIds(f"{history.plan.seed}:{name}")
         self.history = history
         self.store = store = SimStore(history, history.engine, name)
-        clock, self.wakes = history.clock, Wakes()
+        clock, self.wakes = history.clock, Wakeups()
         self.shared = shared = HostOf(self) if host else None
         self.files = files = history.files if shared is None else shared.files
         substrates = history.substrates if shared is None else {**history.substrates, "process": shared.processes}
         published = published_elsewhere(host) if host else None
-        self.sightings = Sightings(store, list(substrates.values()), max_age_s=240, published=published)
-        self.supervision = Supervision(store, max_age_s=60.0)
+        self.sightings = ObservationCollector(store, list(substrates.values()), max_age_s=240, published=published)
+        self.supervision = DependencyHealthMonitor(store, max_age_s=60.0)
         self.readiness = Readiness(self.supervision, files)
         self.gate = Gate(
             store, files, self.wakes, prepared_ttl_s=45.0, claim=None if shared is None else shared.files.claim
@@ -202,8 +202,8 @@ class SimPlane:
             watch_window_s=WATCH_S,
             converge_s=CONVERGE_S,
         )
-        self.desk = ApprovalDesk(self.ids, store, files, self.sightings, self.gate, self.wakes)
-        self.restraint = Restraint(store, interval_s=BACK_OFF_S)
+        self.desk = ApprovalService(self.ids, store, files, self.sightings, self.gate, self.wakes)
+        self.restraint = ProposalFilter(store, interval_s=BACK_OFF_S)
         self.reconciler = Reconciler(
             self.ids,
             store,
@@ -256,7 +256,7 @@ class SimPlane:
         if not self.history.load.busy:
             return []
         self.signals = SimSignals(self.history, self.name)
-        self.intents = IntentDesk(self.store, self.files, self.wakes, self.gate.texts)
+        self.intents = IntentWriter(self.store, self.files, self.wakes, self.gate.texts)
         self.autoscaler = controller.Autoscaler(
             self.store,
             self.files,

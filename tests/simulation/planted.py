@@ -17,7 +17,7 @@ import msgspec
 from fleetwarden.controllers import approvals
 from fleetwarden.controllers.admission import gate
 from fleetwarden.controllers.execution import executor, preflight, recovery, settlement
-from fleetwarden.controllers.observation.collector import Look, Sightings
+from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.reconciler import backoff
 from fleetwarden.domain.actions import ActionRequest, LeaseFence, OutboxRecord, Outcome, Tier, Verdict
 from fleetwarden.domain.fleet import Mode
@@ -25,7 +25,7 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy.budgets import Use
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation import recovery as evidence
-from fleetwarden.domain.reconciliation.planner import Need, converge
+from fleetwarden.domain.reconciliation.planner import PlannedAction, converge
 from fleetwarden.domain.reconciliation.recovery import Judgement
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.configuration import Configuration
@@ -128,7 +128,7 @@ class PolicyBesideCommit1(Planted):
     def into(self, history: History) -> None:
         self.told: dict[str, Any] = {}
         self.history = history
-        self.replace(preflight, "rule_on", lambda tx, c, f, request, **_: self.told[request.key])
+        self.replace(preflight, "evaluate_policy", lambda tx, c, f, request, **_: self.told[request.key])
 
     def into_plane(self, plane: SimPlane) -> None:
         carry_out = plane.executor.execute
@@ -139,7 +139,7 @@ class PolicyBesideCommit1(Planted):
             def ask(tx: Tx) -> Any:
                 approval = None if record.approval_seq is None else tx.approvals.get(record.approval_seq)
                 waives = frozenset(approval.waives if approval else ())
-                return gate.rule_on(
+                return gate.evaluate_policy(
                     tx, files.current(), files.freeze_file(), record.request, waives=waives,
                     exclude_decision=record.decision_seq,
                 )  # fmt: skip
@@ -156,9 +156,9 @@ class NoFreezeAtCommit1(Planted):
     def into(self, history: History) -> None:
         def blind(tx: Tx, configuration: Any, _: str, request: ActionRequest, **more: Any) -> Any:
             unfrozen = Through(tx, freezes=Through(tx.freezes, active=tuple))
-            return gate.rule_on(unfrozen, configuration, "", request, **more)
+            return gate.evaluate_policy(unfrozen, configuration, "", request, **more)
 
-        self.replace(preflight, "rule_on", blind)
+        self.replace(preflight, "evaluate_policy", blind)
 
 
 class FilesBesideTransactions(Planted):
@@ -239,7 +239,7 @@ class NoFreshLook(Planted):
     def into(self, history: History) -> None:
         self.replace(preflight, "stale_reason", ignore)
         self.replace(gate, "stale_reason", ignore)
-        self.replace(Sightings, "look_at", lambda self, service: self.last().get(service.name))
+        self.replace(ObservationCollector, "look_at", lambda self, service: self.last().get(service.name))
 
 
 class NoHoldUntilHorizon(Remote):
@@ -377,15 +377,15 @@ class StampedAtArrival(Remote):
     }
 
     def into(self, history: History) -> None:
-        look = Sightings.look
+        look = ObservationCollector.look
 
-        def late(self: Sightings, services: Sequence[Any]) -> Look:
+        def late(self: ObservationCollector, services: Sequence[Any]) -> Observation:
             seen = look(self, services)
             at = self._store.read(lambda tx: tx.now())
             dated = {name: msgspec.structs.replace(one, observed_at=at) for name, one in seen.seen.items()}
-            return Look(at, dated, seen.failed)
+            return Observation(at, dated, seen.failed)
 
-        self.replace(Sightings, "look", late)
+        self.replace(ObservationCollector, "look", late)
 
 
 class NegativeBeforeHorizon(Planted):
@@ -513,7 +513,7 @@ class GrantForWhatIsNeededNow(Planted):
 
         def anew(tx: Tx, approval: Any, ruling: Any, seen: Any) -> Any:
             need = converge(*seen)
-            if isinstance(need, Need):
+            if isinstance(need, PlannedAction):
                 wanted = msgspec.structs.replace(approval.request, kind=need.kind, params=need.params)
                 approval = msgspec.structs.replace(approval, request=wanted)
             return again(tx, approval, ruling, seen)
@@ -576,7 +576,7 @@ class PreparedLater(Planted):
             tx.after_commit(
                 lambda: plane.store.transact("late_prepare", lambda again: ignore(prepare(again, decision, approval)))
             )
-            return gate.Admission(request=decision.request, answer=gate.Answer.PREPARED, reason="soon")
+            return gate.Admission(request=decision.request, answer=gate.AdmissionResult.PREPARED, reason="soon")
 
         self.replace(plane.gate, "prepare", later)
 

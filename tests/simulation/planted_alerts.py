@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import msgspec
 
-from fleetwarden.controllers.admission.context import Standing
+from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.gate import Gate
-from fleetwarden.controllers.events.matching import EventPlacing
-from fleetwarden.controllers.events.queue import Admission, Ticket
+from fleetwarden.controllers.events.matching import EventMatcher
+from fleetwarden.controllers.events.queue import IngestQueue, Ticket
 from fleetwarden.controllers.observation import circuit_breaker
 from fleetwarden.controllers.playbooks import runner
 from fleetwarden.controllers.playbooks import steps as playbooks_steps
-from fleetwarden.controllers.playbooks.steps import Doing, Outcome, PlaybookSteps
+from fleetwarden.controllers.playbooks.steps import PlaybookRun, PlaybookSteps, StepOutcome
 from fleetwarden.domain.actions import Kind, Source, Tier
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.events.correlation import place
@@ -27,7 +27,7 @@ from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.playbooks import model
 from fleetwarden.domain.policy import circuit_breaker as policy_circuit_breaker
 from fleetwarden.domain.policy.circuit_breaker import Storms
-from fleetwarden.domain.reconciliation.planner import Need, Rest, converge
+from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge
 from fleetwarden.ports.events import Receipt
 from fleetwarden.ports.stores import Tx
 from fleetwarden.store.repositories.fleet import events as stored_events
@@ -68,12 +68,12 @@ class KeptBeforeItIs(OnAlerts):
     tilt: ClassVar[Mapping[str, Any]] = {**OnAlerts.tilt, "store_fault": 0.1}
 
     def into(self, history: History) -> None:
-        def hopeful(_: Admission, batch: Sequence[Ticket], error: FleetError) -> None:
+        def hopeful(_: IngestQueue, batch: Sequence[Ticket], error: FleetError) -> None:
             for ticket in batch:
                 made = [Receipt(seq=1, duplicate=True, work_seq=None, event=event) for event in ticket.events]
                 ticket.done.set_result(made)
 
-        self.replace(Admission, "_failed", hopeful)
+        self.replace(IngestQueue, "_failed", hopeful)
 
 
 class EveryDeliveryIsNew(OnAlerts):
@@ -103,13 +103,13 @@ class StrangersAreOurs(OnAlerts):
     name = "an alert about nothing of ours is given to some service"
 
     def into(self, history: History) -> None:
-        placed = EventPlacing.placed
+        placed = EventMatcher.placed
         some = history.plan.services[0].name
 
-        def guessed(self: EventPlacing, events: Sequence[FleetEvent]) -> list[FleetEvent]:
+        def guessed(self: EventMatcher, events: Sequence[FleetEvent]) -> list[FleetEvent]:
             return [msgspec.structs.replace(one, service=one.service or some) for one in placed(self, events)]
 
-        self.replace(EventPlacing, "placed", guessed)
+        self.replace(EventMatcher, "placed", guessed)
 
 
 # -------------------------------------------------------------------------------------------------- playbooks
@@ -130,13 +130,13 @@ class AgeBeginsAnew(OnAlerts):
     tilt: ClassVar[Mapping[str, Any]] = {**OnAlerts.tilt, "event_age_s": 20, "tier": Tier.AUTO, "people": 0.1}
 
     def into(self, history: History) -> None:
-        over = runner.Triage._over
+        over = runner.PlaybookRunner._over
 
-        def patient(self: runner.Triage, event: StoredEvent) -> Any:
+        def patient(self: runner.PlaybookRunner, event: StoredEvent) -> Any:
             now = self._store.read(lambda tx: tx.now())
             return over(self, msgspec.structs.replace(event, at=now))
 
-        self.replace(runner.Triage, "_over", patient)
+        self.replace(runner.PlaybookRunner, "_over", patient)
 
 
 class StepsHaveNoNames(OnAlerts):
@@ -147,7 +147,9 @@ class StepsHaveNoNames(OnAlerts):
         numbers = count(1)
         self.history = history
         self.lost: set[str] = set()
-        self.replace(Doing, "key", lambda self, what: f"playbook:{self.event.id}:{self.place}:{what}:{next(numbers)}")
+        self.replace(
+            PlaybookRun, "key", lambda self, what: f"playbook:{self.event.id}:{self.place}:{what}:{next(numbers)}"
+        )
 
     def before(self, name: str, store: SimStore) -> None:
         """The store fails when a step that was authorised is written down; what was restarted falls once more."""
@@ -197,10 +199,10 @@ class WellIsRestarted(OnAlerts):
     name = "a playbook asks for a restart of what has recovered"
 
     def into(self, history: History) -> None:
-        def needy(*given: Any) -> Need | Rest:
+        def needy(*given: Any) -> PlannedAction | NoAction:
             need = converge(*given)
-            well = isinstance(need, Rest) and need.code == "as_declared"
-            return Need(kind=Kind.RESTART, params={}, reason="an alert says so") if well else need
+            well = isinstance(need, NoAction) and need.code == "as_declared"
+            return PlannedAction(kind=Kind.RESTART, params={}, reason="an alert says so") if well else need
 
         self.replace(playbooks_steps, "converge", needy)
 
@@ -232,11 +234,11 @@ class ToldBeside(OnAlerts):
     def into(self, history: History) -> None:
         notify = PlaybookSteps._notify
 
-        def beside(self: PlaybookSteps, *given: Any) -> Outcome:
+        def beside(self: PlaybookSteps, *given: Any) -> StepOutcome:
             done = notify(self, *given)
             assert done.write is not None
             self._store.transact("tell", done.write)
-            return Outcome(word=done.word)
+            return StepOutcome(word=done.word)
 
         self.replace(PlaybookSteps, "_notify", beside)
 
@@ -247,17 +249,17 @@ class BudgetWithoutPlaybooks(OnAlerts):
 
     def into(self, history: History) -> None:
         def others(uses: Callable[..., Any]) -> Callable[..., Any]:
-            def counted(standing: Standing, *given: Any, **more: Any) -> Any:
+            def counted(standing: PolicyContext, *given: Any, **more: Any) -> Any:
                 tx = standing._tx
                 theirs = Through(
                     tx, decisions=Through(tx.decisions, uses=_without(tx, "uses"), targets=_without(tx, "targets"))
                 )
-                return uses(Standing(theirs, ""), *given, **more)
+                return uses(PolicyContext(theirs, ""), *given, **more)
 
             return counted
 
         for method in ("uses", "targets"):
-            self.replace(Standing, method, others(getattr(Standing, method)))
+            self.replace(PolicyContext, method, others(getattr(PolicyContext, method)))
 
 
 def _without(tx: Tx, method: str) -> Callable[..., Any]:
@@ -276,7 +278,7 @@ class StormIsIgnored(OnAlerts):
     tilt = STORMY
 
     def into(self, history: History) -> None:
-        self.replace(Standing, "_storm", lambda *_: "")
+        self.replace(PolicyContext, "_storm", lambda *_: "")
 
 
 class StormIsAskedOnce(OnAlerts):

@@ -128,8 +128,8 @@ class PutOverAnyRevision(PutUnderAnOldLease):
     def weaken(self, history: History) -> None:
         for index in ("intents_revision", "intents_identity"):
             history.engine._connection.execute(f"DROP INDEX {index}")
-        self.replace(intent_batch.Putting, "_other_revision", ignore)
-        self.replace(intent_batch.Putting, "_said_already", ignore)
+        self.replace(intent_batch.IntentBatch, "_other_revision", ignore)
+        self.replace(intent_batch.IntentBatch, "_said_already", ignore)
         self.replace(StoredIntents, "_refuse_unless_next", ignore)
 
 
@@ -140,7 +140,7 @@ class PutOverWhatRuns(OnLoad):
 
     def weaken(self, history: History) -> None:
         self.replace(proposals, "cooldown", over)
-        self.replace(intent_batch.Putting, "_busy", ignore)
+        self.replace(intent_batch.IntentBatch, "_busy", ignore)
         self.replace(StoredIntents, "_refuse_if_under_way", ignore)
 
 
@@ -179,7 +179,7 @@ class AcceptedUnasked(OnLoad):
             tx.intents.move(row, IntentState.INTENT_ACCEPTED)
             return 1
 
-        self.replace(intent_writer.IntentDesk, "_tend_one", accept)
+        self.replace(intent_writer.IntentWriter, "_tend_one", accept)
 
 
 # -------------------------------------------------------------------------------------------------- commit 1
@@ -409,7 +409,7 @@ class SeenBefore(OnLoad):
 
     def weaken(self, history: History) -> None:
         self.replace(intent_verification, "_newer", lambda row, observed: observed is not None)
-        judge = intent_verification.ConvergenceWatch._judge
+        judge = intent_verification.IntentVerifier._judge
         memory: dict[str, Any] = {}
 
         def older(self: Any, tx: Tx, seq: int, observed: Any) -> int:
@@ -418,7 +418,7 @@ class SeenBefore(OnLoad):
                 memory[observed.name] = observed
             return judge(self, tx, seq, told)
 
-        self.replace(intent_verification.ConvergenceWatch, "_judge", older)
+        self.replace(intent_verification.IntentVerifier, "_judge", older)
 
 
 # -------------------------------------------------------------------------------------------------- signals

@@ -10,12 +10,12 @@ import sqlalchemy as sa
 
 from fleetwarden.controllers.execution.settlement import end_record
 from fleetwarden.controllers.external import claims
-from fleetwarden.controllers.external.claims import OutsideAction, OutsideDesk
+from fleetwarden.controllers.external.claims import ClaimService, ExternalAction
 from fleetwarden.domain.actions import LeaseFence, OutboxRecord, Tier, Verdict
 from fleetwarden.domain.errors import Conflict
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.policy.external import OutsideLimits, OutsideState, Stage, stage_of
+from fleetwarden.domain.policy.external import ExternalLimits, ExternalState, Stage, stage_of
 from fleetwarden.ports.stores import Tx
 from fleetwarden.store import schema
 from fleetwarden.store.repositories.actions.outbox import StoredOutbox
@@ -57,26 +57,26 @@ class ClaimedTwice(OnOutsiders):
     name = "whoever claims what is claimed is told to go ahead, too"
 
     def into(self, history: History) -> None:
-        take_up = OutsideDesk.take_up
+        take_up = ClaimService.take_up
 
-        def again(self: OutsideDesk, tx: Tx, action: OutsideAction, **how: Any) -> Any:
+        def again(self: ClaimService, tx: Tx, action: ExternalAction, **how: Any) -> Any:
             return action.record or take_up(self, tx, action, **how)
 
-        self.replace(OutsideDesk, "take_up", again)
+        self.replace(ClaimService, "take_up", again)
 
 
 class UnknownIsHandedOut(OnOutsiders):
     name = "a claim that nobody ever answered is handed out anew"
 
     def into(self, history: History) -> None:
-        take_up = OutsideDesk.take_up
+        take_up = ClaimService.take_up
 
-        def anew(self: OutsideDesk, tx: Tx, action: OutsideAction, **how: Any) -> Any:
+        def anew(self: ClaimService, tx: Tx, action: ExternalAction, **how: Any) -> Any:
             if action.record is not None and action.record.state is OutboxState.RECOVERY_PENDING:
                 return action.record
             return take_up(self, tx, action, **how)
 
-        self.replace(OutsideDesk, "take_up", anew)
+        self.replace(ClaimService, "take_up", anew)
 
 
 class NoPolicyAtTheClaim(OnOutsiders):
@@ -85,14 +85,14 @@ class NoPolicyAtTheClaim(OnOutsiders):
 
     def into(self, history: History) -> None:
         allowed = Ruling(verdict=Verdict.ALLOW, code="ok", reason="", rule="", rule_source="", policy_digest="")
-        self.replace(OutsideDesk, "_ruling", lambda *_: allowed)
+        self.replace(ClaimService, "_ruling", lambda *_: allowed)
 
 
 class LapsedIsClaimed(OnOutsiders):
     name = "what was allowed may be claimed at any later time"
 
     def into(self, history: History) -> None:
-        def patient(decision: Any, approval: Any, record: Any, now: Any, limits: OutsideLimits) -> Stage:
+        def patient(decision: Any, approval: Any, record: Any, now: Any, limits: ExternalLimits) -> Stage:
             longer = msgspec.structs.replace(limits, start_us=100 * limits.start_us)
             return stage_of(decision, approval, record, now, longer)
 
@@ -106,9 +106,9 @@ class ClaimedUnasked(OnOutsiders):
     def into(self, history: History) -> None:
         def eager(decision: Any, approval: Any, *rest: Any) -> Stage:
             stage = stage_of(decision, approval, *rest)
-            if stage.state is not OutsideState.WAITING or approval.status is not ApprovalState.PENDING:
+            if stage.state is not ExternalState.WAITING or approval.status is not ApprovalState.PENDING:
                 return stage
-            return Stage(state=OutsideState.AUTHORISED, reason="somebody will say yes", until=stage.until)
+            return Stage(state=ExternalState.AUTHORISED, reason="somebody will say yes", until=stage.until)
 
         self.replace(claims, "stage_of", eager)
         self.replace(StoredOutbox, "_refuse_unless_granted", ignore)
@@ -139,25 +139,25 @@ class TheLastWordCounts(OnOutsiders):
     tilt: ClassVar[Mapping[str, Any]] = {**OnOutsiders.tilt, "rough_steps": 500}
 
     def into(self, history: History) -> None:
-        report = OutsideDesk.report
+        report = ClaimService.report
 
-        def once_more(desk: OutsideDesk, decision_seq: int, *, by: str, outcome: Any) -> OutsideAction:
+        def once_more(desk: ClaimService, decision_seq: int, *, by: str, outcome: Any) -> ExternalAction:
             try:
                 return report(desk, decision_seq, by=by, outcome=outcome)
             except Conflict as error:
                 if error.code != "already_reported":
                     raise
 
-            def over(tx: Tx) -> OutsideAction:
-                known = claims.read_outside(tx, decision_seq, desk.limits)
+            def over(tx: Tx) -> ExternalAction:
+                known = claims.read_external(tx, decision_seq, desk.limits)
                 assert known.record is not None
                 assert isinstance(tx.outbox, StoredOutbox)
                 tx.outbox._session.change(_OVER, state="succeeded" if outcome.ok else "failed", of=known.record.seq)
-                return claims.read_outside(tx, decision_seq, desk.limits)
+                return claims.read_external(tx, decision_seq, desk.limits)
 
             return desk._store.transact("report", over)
 
-        self.replace(OutsideDesk, "report", once_more)
+        self.replace(ClaimService, "report", once_more)
 
 
 OUTSIDE: Sequence[Callable[[], Planted]] = (

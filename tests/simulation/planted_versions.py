@@ -48,7 +48,7 @@ class SetAsideIsStarted(OnVersions):
     name = "what was set aside is deployed again (proposal and gate)"
 
     def into(self, history: History) -> None:
-        self.replace(quarantine.Marks, "of", lambda *_: {})
+        self.replace(quarantine.QuarantineState, "of", lambda *_: {})
         self.replace(quarantine, "refused", lambda *_: "")
 
 
@@ -66,7 +66,7 @@ class RolledBackIsDeployed(OnVersions):
     name = "what people rolled back from is deployed again at once"
 
     def into(self, history: History) -> None:
-        self.replace(desired, "why_not_again", lambda *_: "")
+        self.replace(desired, "redeploy_refusal", lambda *_: "")
 
 
 class RollbacksAreRolledBack(OnVersions):

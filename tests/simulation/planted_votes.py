@@ -10,8 +10,8 @@ import msgspec
 
 from fleetwarden.controllers import approvals
 from fleetwarden.controllers.admission import gate
-from fleetwarden.controllers.approvals import ApprovalDesk
-from fleetwarden.controllers.state.desired import as_asked
+from fleetwarden.controllers.approvals import ApprovalService
+from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, LeaseFence, Needed, Tier, Vote
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import ApprovalState
@@ -66,7 +66,7 @@ class VotesTwice(OnVotes):
 
     def into(self, history: History) -> None:
         history.engine._connection.execute("DROP INDEX votes_of_person")
-        self.replace(ApprovalDesk, "_answerable", lambda desk, tx, seq, by: tx.approvals.get(seq))
+        self.replace(ApprovalService, "_answerable", lambda desk, tx, seq, by: tx.approvals.get(seq))
 
 
 class OwnYesCounts(OnVotes):
@@ -75,11 +75,11 @@ class OwnYesCounts(OnVotes):
     def into(self, history: History) -> None:
 
         def lenient(tx: Tx, configuration: Configuration, about: Sequence[str] | None = None) -> Configuration:
-            asked = as_asked(tx, configuration, about)
+            asked = effective_configuration(tx, configuration, about)
             options = msgspec.structs.replace(asked.policy.options, allow_self_approval=True)
             return msgspec.structs.replace(asked, policy=dataclasses.replace(asked.policy, options=options))
 
-        self.replace(approvals, "as_asked", lenient)
+        self.replace(approvals, "effective_configuration", lenient)
 
 
 class AnyTeamCounts(OnVotes):
@@ -94,7 +94,7 @@ class AnsweredTooLate(OnVotes):
     tilt: ClassVar[Mapping[str, Any]] = {**OnVotes.tilt, "approval_s": 40}
 
     def into(self, history: History) -> None:
-        self.replace(ApprovalDesk, "_answerable", lambda desk, tx, seq, by: tx.approvals.get(seq))
+        self.replace(ApprovalService, "_answerable", lambda desk, tx, seq, by: tx.approvals.get(seq))
         self.replace(StoredApprovals, "_refuse_if_expired", ignore)
 
 
@@ -109,11 +109,11 @@ class ExpiresEarly(OnVotes):
     name = "what nobody has answered expires before its time"
 
     def into(self, history: History) -> None:
-        def soon(desk: ApprovalDesk, fence: LeaseFence | None = None) -> int:
+        def soon(desk: ApprovalService, fence: LeaseFence | None = None) -> int:
             waiting = desk._store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
             return sum(desk._expire(one.seq, fence) for one in waiting)
 
-        self.replace(ApprovalDesk, "expire_due", soon)
+        self.replace(ApprovalService, "expire_due", soon)
 
     def tx(self, name: str, tx: Tx) -> Tx:
         return Through(tx, now=lambda: tx.now() + 60 * SECOND) if name == "expire" else tx

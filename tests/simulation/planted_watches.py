@@ -11,7 +11,7 @@ from fleetwarden.controllers.execution import settlement
 from fleetwarden.controllers.rollouts import rollback, watcher
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollouts import watch as rollouts_watch
-from fleetwarden.domain.rollouts.watch import DeployWatch, Sight, Verdict, WatchStatus
+from fleetwarden.domain.rollouts.watch import DeployWatch, Sight, WatchStatus, WatchVerdict
 from fleetwarden.store.repositories.fleet.watches import StoredWatches
 from tests.simulation.planted import Planted
 from tests.simulation.planted_intents import OnLoad
@@ -48,9 +48,9 @@ class WellBeforeItsTime(Planted):
     def into(self, history: History) -> None:
         verdict = rollouts_watch.verdict
 
-        def soon(watch: DeployWatch, now: Micros, checks: Any = ()) -> Verdict | None:
+        def soon(watch: DeployWatch, now: Micros, checks: Any = ()) -> WatchVerdict | None:
             if watch.last is Sight.HEALTHY:
-                return Verdict(status=WatchStatus.SUCCESS, reason="healthy")
+                return WatchVerdict(status=WatchStatus.SUCCESS, reason="healthy")
             return verdict(watch, now, checks)
 
         self.replace(watcher, "verdict", soon)
@@ -62,11 +62,11 @@ class UnseenIsWell(Planted):
     def into(self, history: History) -> None:
         verdict = rollouts_watch.verdict
 
-        def hopeful(watch: DeployWatch, now: Micros, checks: Any = ()) -> Verdict | None:
+        def hopeful(watch: DeployWatch, now: Micros, checks: Any = ()) -> WatchVerdict | None:
             told = verdict(watch, now, checks)
             if told is None or told.status is not WatchStatus.UNOBSERVED:
                 return told
-            return Verdict(status=WatchStatus.SUCCESS, reason=told.reason)
+            return WatchVerdict(status=WatchStatus.SUCCESS, reason=told.reason)
 
         self.replace(watcher, "verdict", hopeful)
 

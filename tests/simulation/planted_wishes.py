@@ -27,14 +27,14 @@ class OnlyTheFilesCount(Planted):
 
     def into(self, history: History) -> None:
         for owner in (executor, controller):
-            self.replace(owner, "as_asked", only_files)
+            self.replace(owner, "effective_configuration", only_files)
 
 
 class OursIsBlamedOnOthers(Planted):
     name = "what our own actions do counts as somebody else's doing"
 
     def into(self, history: History) -> None:
-        self.replace(settlement, "remember_left", ignore)
+        self.replace(settlement, "record_baseline", ignore)
         self.replace(drift, "held_until", ignore)
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from fleetwarden.controllers.events.matching import EventPlacing
-from fleetwarden.controllers.events.queue import Admission
-from fleetwarden.controllers.playbooks.runner import TRIAGE, Triage
+from fleetwarden.controllers.events.matching import EventMatcher
+from fleetwarden.controllers.events.queue import IngestQueue
+from fleetwarden.controllers.playbooks.runner import TRIAGE, PlaybookRunner
 from fleetwarden.controllers.playbooks.steps import PlaybookSteps
 from fleetwarden.controllers.runtime.worker import Handler
 from fleetwarden.ports.events import Receipt
@@ -21,15 +21,15 @@ __all__ = ["admission_of", "playbooks_of"]
 WAITING_MAX = 1_000
 
 
-def admission_of(plane: SimPlane) -> Admission:
+def admission_of(plane: SimPlane) -> IngestQueue:
     """Its intake of events: after the commit the steps are due."""
 
     def taken(tx: Tx, receipts: Sequence[Receipt]) -> None:
         if receipts:
             tx.after_commit(plane.wakes.waker("worker"))
 
-    placing = EventPlacing(plane.files)
-    return Admission(plane.store, placing.placed, taken, waiting_max=WAITING_MAX)
+    placing = EventMatcher(plane.files)
+    return IngestQueue(plane.store, placing.placed, taken, waiting_max=WAITING_MAX)
 
 
 def playbooks_of(plane: SimPlane) -> Mapping[str, Handler]:
@@ -45,5 +45,5 @@ def playbooks_of(plane: SimPlane) -> Mapping[str, Handler]:
         acting=frozenset(plane.history.substrates),
         unready=plane.readiness.of,
     )
-    triage = Triage(plane.store, files, plane.gate, steps, entries=lambda: (), written=dict)
+    triage = PlaybookRunner(plane.store, files, plane.gate, steps, entries=lambda: (), written=dict)
     return {TRIAGE: triage.handle}

@@ -15,8 +15,8 @@ from typing import Any, TypeVar
 import pytest
 
 from fleetwarden.controllers.notifications import delivery, routing
-from fleetwarden.controllers.notifications.delivery import Delivering
-from fleetwarden.controllers.notifications.routing import Spreading
+from fleetwarden.controllers.notifications.delivery import NotificationSender
+from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import FleetError, Retryable, StoreUnavailable
 from fleetwarden.domain.identifiers import SECOND
@@ -103,8 +103,8 @@ class History:
 
     def plane(self, name: str) -> Callable[[], None]:
         store: Any = FaultyStore(self.engine, self.weather)
-        spread = Spreading(store, Source(), lambda _: "")
-        deliver = Delivering(store, Source(), self, lambda job: job(), sender=name)
+        spread = NotificationRouter(store, Source(), lambda _: "")
+        deliver = NotificationSender(store, Source(), self, lambda job: job(), sender=name)
 
         def one_pass() -> None:
             fence = self.lease(name)
@@ -198,7 +198,7 @@ def test_every_notice_is_told_or_counted_at_least_once_and_nothing_else_is(tmp_p
 def _mark_first(real: Callable[..., int]) -> Callable[..., int]:
     """Spreading that moves its mark in a transaction of its own, before the messages are written."""
 
-    def spread(self: Spreading, tx: Tx, fence: LeaseFence | None) -> int:
+    def spread(self: NotificationRouter, tx: Tx, fence: LeaseFence | None) -> int:
         entries = routing._new(tx, 1)
         if entries and entries[0].seq % 7 == 0:
             mark = entries[0].mark
@@ -212,7 +212,7 @@ def _mark_first(real: Callable[..., int]) -> Callable[..., int]:
 def _settled_before(_: Callable[..., bool]) -> Callable[..., bool]:
     """Delivering that writes down that a message went out before it does."""
 
-    def send(self: Delivering, claimed: Any) -> bool:
+    def send(self: NotificationSender, claimed: Any) -> bool:
         self._store.transact("settle_message", lambda tx: delivery._settle(claimed, "", tx))
         self._channel.send(self._source.current().targets[claimed.target], delivery.message_of(claimed, "p"))
         return True
@@ -223,7 +223,7 @@ def _settled_before(_: Callable[..., bool]) -> Callable[..., bool]:
 @pytest.mark.req("PLB-5")
 @pytest.mark.parametrize(
     ("owner", "name", "fault"),
-    [(Spreading, "_spread", _mark_first), (Delivering, "_send", _settled_before)],
+    [(NotificationRouter, "_spread", _mark_first), (NotificationSender, "_send", _settled_before)],
     ids=["a notice is passed over", "sent is written down before it is sent"],
 )
 def test_the_auditor_notices_a_planted_fault(

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk
+from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.rollouts.rollback import WatchFollowUp
-from fleetwarden.controllers.rollouts.watcher import DeployWatches, Terms
+from fleetwarden.controllers.rollouts.watcher import DeployWatches, WatchDefaults
 from fleetwarden.ports.stores import Page, Tx
 from tests.simulation.auditor_of_watches import LATE
 
@@ -26,7 +26,7 @@ def watches_of(plane: SimPlane) -> DeployWatches:
         files,
         plane.sightings,
         plane.gate,
-        IntentDesk(plane.store, files, plane.wakes, plane.gate.texts),
+        IntentWriter(plane.store, files, plane.wakes, plane.gate.texts),
         acting=frozenset(plane.history.substrates),
         refusal=plane._refusal,
     )
@@ -38,7 +38,7 @@ def watches_of(plane: SimPlane) -> DeployWatches:
         follow_up.step,
         holder=plane.name,
         lease_s=30.0,
-        terms=Terms(poll_s=POLL_S),
+        terms=WatchDefaults(poll_s=POLL_S),
     )
 
 

@@ -18,24 +18,24 @@ from fleetwarden.adapters.notifications.log import JournalNotifier
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
 from fleetwarden.adapters.system import SystemClock, SystemIds
 from fleetwarden.app.actions.administration import Administration
-from fleetwarden.app.actions.approvals import Approving
-from fleetwarden.app.actions.proposals import Proposing
+from fleetwarden.app.actions.approvals import ApprovalOperations
+from fleetwarden.app.actions.proposals import ProposalOperations
 from fleetwarden.app.assembly import substrates
 from fleetwarden.app.assembly.components import Remedies
-from fleetwarden.app.assembly.observe_only import OBSERVATION, Onlooking
+from fleetwarden.app.assembly.observe_only import OBSERVATION, ObserveOnlyMode
 from fleetwarden.app.assembly.options import executor_limits, fleet_id, plane_facts
 from fleetwarden.app.auth import initial_token
 from fleetwarden.app.auth.identity import Caller, authenticate, authenticate_digest
-from fleetwarden.app.autoscaling.setup import Autoscaling, intent_limits, patience_of
-from fleetwarden.app.cluster import neighbours_of
+from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
+from fleetwarden.app.cluster import cluster_peers_of
 from fleetwarden.app.diagnostics.checks import Diagnosis
 from fleetwarden.app.diagnostics.metrics import Metrics
 from fleetwarden.app.fleet.circuit_breaker import condition_of
-from fleetwarden.app.fleet.explain import Explaining
+from fleetwarden.app.fleet.explain import Explainer
 from fleetwarden.app.fleet.logs import ReplicaLogs
-from fleetwarden.app.fleet.overrides import Wishes
-from fleetwarden.app.fleet.plan import Planning
-from fleetwarden.app.fleet.shutdown import Stopping
+from fleetwarden.app.fleet.overrides import OverrideOperations
+from fleetwarden.app.fleet.plan import PlanOperations
+from fleetwarden.app.fleet.shutdown import FleetShutdown
 from fleetwarden.app.fleet.status import FleetViews, PlaneFacts
 from fleetwarden.app.fleet.versions import VersionViews
 from fleetwarden.app.ledger.export import LedgerExport
@@ -48,7 +48,7 @@ from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.app.storage.operations import EpochOperations, open_migrated
 from fleetwarden.controllers.admission.gate import Gate
 from fleetwarden.controllers.approvals import WORK_KIND as APPROVED_ACTION
-from fleetwarden.controllers.approvals import ApprovalDesk
+from fleetwarden.controllers.approvals import ApprovalService
 from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
 from fleetwarden.controllers.cluster.publisher import published_elsewhere
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
@@ -58,18 +58,18 @@ from fleetwarden.controllers.maintenance.expiry import CADENCE as EXPIRY
 from fleetwarden.controllers.maintenance.expiry import Expiry
 from fleetwarden.controllers.maintenance.sealer import CADENCE as SEALER
 from fleetwarden.controllers.maintenance.sealer import Sealer
-from fleetwarden.controllers.observation.capture import Capturing
-from fleetwarden.controllers.observation.collector import Look, Sightings
-from fleetwarden.controllers.observation.health import Supervision
-from fleetwarden.controllers.reconciler.backoff import Restraint
+from fleetwarden.controllers.observation.capture import CaptureCollector
+from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
+from fleetwarden.controllers.observation.health import DependencyHealthMonitor
+from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.reconciler.controller import Reconciler
-from fleetwarden.controllers.reconciler.intent_dispatch import IntentAuthorising
+from fleetwarden.controllers.reconciler.intent_dispatch import IntentDispatcher
 from fleetwarden.controllers.reconciler.trigger import CADENCE as PUSH
-from fleetwarden.controllers.reconciler.trigger import Push
+from fleetwarden.controllers.reconciler.trigger import ReconcileTrigger
 from fleetwarden.controllers.runtime.readiness import Readiness
 from fleetwarden.controllers.runtime.scheduler import Loop, Subscription
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Worker
 from fleetwarden.domain.actions import ActionRequest, LeaseFence
 from fleetwarden.domain.fleet import Service
@@ -126,14 +126,14 @@ class Plane:
             require_capabilities(store)  # one that was opened here has shown them already
         self.store: Store = store if store is not None else open_migrated(settings, self.clock)
         self.holder = f"{settings.fleet_host}:{os.getpid()}:{self.ids.new()}"
-        self.wakes = Wakes()
+        self.wakes = Wakeups()
         self._admin_token = initial_token.watched(self.store, settings)
-        self.neighbours = neighbours_of(
+        self.neighbours = cluster_peers_of(
             settings, self.clock, self.store, self.configuration, self.wakes, holder=self.holder, by_hand=self._by_hand
         )
         if self.neighbours is not None:
             self.configuration = self.neighbours.configuration
-        self.push: Push | None = None  # there is none yet while the substrates are built
+        self.push: ReconcileTrigger | None = None  # there is none yet while the substrates are built
         built = substrates.build(settings, self.clock, fleet_id(settings, self.store, self.ids), self._ended)
         self._substrates = built
         if self.neighbours is not None and built.observers:
@@ -142,8 +142,8 @@ class Plane:
         self._actuators = {name: self._bounded(one) for name, one in served.items()}
         watching = [*built.observers, *put.observers] if observers is None else observers
         sources = (*built.evidence, *watching, *served.values())
-        self._capturing = Capturing(substrates.evidence_of(sources, None if self._by_hand else self.clock))
-        self.sightings = Sightings(
+        self._capturing = CaptureCollector(substrates.evidence_of(sources, None if self._by_hand else self.clock))
+        self.sightings = ObservationCollector(
             self.store,
             [one if self._by_hand else DeadlineObserver(self.clock, one) for one in watching],
             max_age_s=evidence_age_s(settings),
@@ -168,7 +168,7 @@ class Plane:
     def _build_controllers(self) -> None:
         settings, store, files = self.settings, self.store, self.configuration
         age = max(2.0 * settings.fleet_reconciler_interval, 30.0)
-        self.supervision = Supervision(store, max_age_s=age, envelope=self._health)
+        self.supervision = DependencyHealthMonitor(store, max_age_s=age, envelope=self._health)
         self.supervision.configured(store.read(lambda tx: tx.now()), files.current())
         self.readiness = Readiness(self.supervision, files)
         shared = self.neighbours
@@ -211,11 +211,11 @@ class Plane:
     def _build_passes(self) -> None:
         """What looks, proposes and carries on, over the gate and the executor."""
         settings, store, files, shared = self.settings, self.store, self.configuration, self.neighbours
-        patience = patience_of(settings)
-        self.desk = ApprovalDesk(self.ids, store, files, self.sightings, self.gate, self.wakes, patience=patience)
+        patience = approval_validity_of(settings)
+        self.desk = ApprovalService(self.ids, store, files, self.sightings, self.gate, self.wakes, patience=patience)
         self.expiry = Expiry(store, files, self.desk, self.wakes)
         interval, hold = settings.fleet_reconciler_interval, settings.fleet_rejected_hold_s
-        self.restraint = Restraint(store, interval_s=interval, rejected_hold_s=hold)
+        self.restraint = ProposalFilter(store, interval_s=interval, rejected_hold_s=hold)
         self.reconciler = Reconciler(
             self.ids,
             store,
@@ -230,7 +230,7 @@ class Plane:
             actions_max=settings.fleet_reconciler_max_actions,
             foreign_hold_s=settings.foreign_hold_s,
             condition=condition_of(settings, store),
-            intents=IntentAuthorising(store, files, self.gate, limits=intent_limits(settings)),
+            intents=IntentDispatcher(store, files, self.gate, limits=intent_limits(settings)),
         )
         self.autoscaling = Autoscaling(
             settings,
@@ -252,7 +252,7 @@ class Plane:
         self.worker = Worker(store, handlers, holder=self.holder, lease_s=settings.fleet_lease_ttl_s * 4)
         self.checkpoints = CheckpointFile(settings.fleet_data_dir)
         self.sealer = Sealer(store, self.checkpoints)
-        self.push = Push(self.clock, self.reconciler, self.wakes, lambda: self.loop.lease(RECONCILER))
+        self.push = ReconcileTrigger(self.clock, self.reconciler, self.wakes, lambda: self.loop.lease(RECONCILER))
         self.loop: Loop = Loop(
             self.clock,
             self.ids,
@@ -296,7 +296,7 @@ class Plane:
             every.append(Subscription(name=RECONCILER, interval_s=interval, run=self._reconcile))
             every.append(Subscription(name=PUSH, interval_s=1.0, run=self._pushed, leased=False, vital=False))
         else:
-            onlooking = Onlooking(
+            onlooking = ObserveOnlyMode(
                 self.configuration, self.sightings, self.reconciler, looked=self._looked, pausing=self._pausing
             )
             every += onlooking.subscriptions(settings.fleet_reconciler_interval if shared is None else None)
@@ -305,7 +305,7 @@ class Plane:
     def _pausing(self) -> bool:
         return self._ending or self.stopping.pausing()
 
-    def _looked(self, services: Sequence[Service], look: Look) -> None:
+    def _looked(self, services: Sequence[Service], look: Observation) -> None:
         """Health rests on looks also where another plane leads."""
         self.supervision.looked(look, self.sightings.asked(services))
 
@@ -362,8 +362,8 @@ class Plane:
         self.administration = Administration(
             self.store, self.recovery, self.configuration.freeze_file, lambda: self.configuration.current().fleet
         )
-        self.approving = Approving(self.desk)
-        self.proposing = Proposing(
+        self.approving = ApprovalOperations(self.desk)
+        self.proposing = ProposalOperations(
             self.ids,
             self.store,
             self.configuration,
@@ -396,15 +396,15 @@ class Plane:
             self.messages,
             self.events.admission,
         )
-        self.wishes = Wishes(self.store, self.configuration, self.wakes)
-        self.planning = Planning(self.reconciler, on=settings.fleet_reconciler)
+        self.wishes = OverrideOperations(self.store, self.configuration, self.wakes)
+        self.planning = PlanOperations(self.reconciler, on=settings.fleet_reconciler)
         self.diagnosis = Diagnosis(
             self.store, self.clock, self.supervision, self.loop.states, self.loop.leased, facts.fallbacks, silent
         )
         self.versions = VersionViews(self.store, self.configuration, self.fleet)
         self.logs = ReplicaLogs(self.configuration, self._capturing, shared)
-        self.explaining = Explaining(self.store, self.configuration, self.fleet, self.restraint)
-        self.stopping = Stopping(
+        self.explaining = Explainer(self.store, self.configuration, self.fleet, self.restraint)
+        self.stopping = FleetShutdown(
             self.clock,
             self.ids,
             self.store,

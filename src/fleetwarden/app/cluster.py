@@ -15,10 +15,10 @@ from fleetwarden.controllers.autoscaler.trigger import NEWS
 from fleetwarden.controllers.cluster.placement import PlacedConfiguration
 from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
 from fleetwarden.controllers.cluster.publisher import Publisher
-from fleetwarden.controllers.observation.collector import Look, Sightings
+from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.runtime.heartbeat import Heartbeat
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, rfc3339
@@ -26,15 +26,15 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.planes import Bell
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock
-from fleetwarden.store.factory import open_bell
+from fleetwarden.store.factory import open_wakeup_channel
 
-__all__ = ["LOOK_EVERY_S", "Neighbours", "folder_id", "neighbours_of"]
+__all__ = ["LOOK_EVERY_S", "ClusterPeers", "cluster_peers_of", "folder_id"]
 
 FOLDER_FILE = "host.id"
 LOOK_EVERY_S = 10.0  # a host is looked at as often as the reconciler does, and at least this often
 
 
-class Neighbours:
+class ClusterPeers:
     """A plane's side of a shared store.  `host`, `holder`: this plane's; `by_hand`: no threads of its own."""
 
     def __init__(
@@ -43,7 +43,7 @@ class Neighbours:
         clock: Clock,
         store: Store,
         configuration: ConfigurationSource,
-        wakes: Wakes,
+        wakes: Wakeups,
         *,
         holder: str,
         by_hand: bool,
@@ -57,7 +57,7 @@ class Neighbours:
         self._store = store
         self._wakes = wakes
         self._holder = holder
-        self._bell: Bell | None = None if by_hand else open_bell(settings.store_address, clock, plane=holder)
+        self._bell: Bell | None = None if by_hand else open_wakeup_channel(settings.store_address, clock, plane=holder)
 
     def register(self, fresh_id: str) -> None:
         """Answer for this host from this data folder.  Raises Misconfigured if another folder does.
@@ -74,7 +74,9 @@ class Neighbours:
                 "folder is lost for good, the host gets a new name, and `host:` in fleet.yml moves its services there",
             )
 
-    def publisher(self, sightings: Sightings, looked: Callable[[Sequence[Service], Look], None]) -> Publisher:
+    def publisher(
+        self, sightings: ObservationCollector, looked: Callable[[Sequence[Service], Observation], None]
+    ) -> Publisher:
         """What looks at this host and publishes it."""
         return Publisher(
             self._store, self.configuration, sightings, self._wakes, looked, host=self.host, holder=self._holder
@@ -109,20 +111,20 @@ class Neighbours:
         return told
 
 
-def neighbours_of(
+def cluster_peers_of(
     settings: Settings,
     clock: Clock,
     store: Store,
     configuration: ConfigurationSource,
-    wakes: Wakes,
+    wakes: Wakeups,
     *,
     holder: str,
     by_hand: bool,
-) -> Neighbours | None:
+) -> ClusterPeers | None:
     """The neighbours' side of this store, or None where one process owns it."""
     if store.health().dialect != "postgresql":
         return None
-    return Neighbours(settings, clock, store, configuration, wakes, holder=holder, by_hand=by_hand)
+    return ClusterPeers(settings, clock, store, configuration, wakes, holder=holder, by_hand=by_hand)
 
 
 def folder_id(folder: Path, fresh: str) -> str:

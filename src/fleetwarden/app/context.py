@@ -9,13 +9,13 @@ from typing import Protocol
 
 from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.admission.gate import Gate
-from fleetwarden.controllers.observation.collector import Sightings
-from fleetwarden.controllers.reconciler.backoff import Restraint
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import Reconciler
-from fleetwarden.controllers.reconciler.trigger import Push
+from fleetwarden.controllers.reconciler.trigger import ReconcileTrigger
 from fleetwarden.controllers.runtime.readiness import Readiness
 from fleetwarden.controllers.runtime.scheduler import Loop
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -37,13 +37,13 @@ class Parts(Protocol):
     ids: IdSource
     store: Store
     configuration: ConfigurationSource
-    sightings: Sightings
+    sightings: ObservationCollector
     readiness: Readiness
     gate: Gate
-    restraint: Restraint
-    wakes: Wakes
+    restraint: ProposalFilter
+    wakes: Wakeups
     provider: ScalingSignalProvider
-    push: Push | None
+    push: ReconcileTrigger | None
     notifier: Notifier
     acting: frozenset[str]
     holder: str

@@ -14,8 +14,8 @@ from fleetwarden.app.listing import Lists
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.app.storage.operations import EpochOperations, open_migrated
 from fleetwarden.controllers.execution.recovery import Recovery
-from fleetwarden.controllers.observation.collector import Sightings
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.ports.system import Clock
 
 __all__ = [
@@ -44,9 +44,9 @@ class Offline:
         self.store = open_migrated(settings, clock)
         self.epochs = EpochOperations(self.store)
         configuration = configuration_of(settings, clock)
-        sightings = Sightings(self.store, [], max_age_s=evidence_age_s(settings))
+        sightings = ObservationCollector(self.store, [], max_age_s=evidence_age_s(settings))
         recovery = Recovery(
-            self.store, configuration, sightings, Wakes(), frozenset, watch_window_s=settings.deploy_watch_window
+            self.store, configuration, sightings, Wakeups(), frozenset, watch_window_s=settings.deploy_watch_window
         )
         self.lists = Lists(self.store)
         self.ledger = LedgerExport(self.store, CheckpointFile(settings.fleet_data_dir))

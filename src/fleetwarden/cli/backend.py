@@ -14,12 +14,12 @@ from typing import Any, Protocol
 from fleetwarden.cli.client import PlaneClient, quoted
 from fleetwarden.cli.formatting import instant_of
 
-__all__ = ["Authority", "LocalAuthority", "RemoteAuthority", "opened"]
+__all__ = ["Backend", "LocalBackend", "RemoteBackend", "opened"]
 
 Item = dict[str, Any]
 
 
-class Authority(Protocol):
+class Backend(Protocol):
     """One call per question.  All raise the domain's errors."""
 
     def now(self) -> datetime | None:
@@ -60,7 +60,7 @@ class Authority(Protocol):
     def tokens(self) -> Item: ...
 
 
-class RemoteAuthority:
+class RemoteBackend:
     """Over HTTP."""
 
     def __init__(self, client: PlaneClient) -> None:
@@ -125,7 +125,7 @@ class RemoteAuthority:
         return self._get("/tokens")
 
 
-class LocalAuthority:
+class LocalBackend:
     """The store itself, as its owner.  `offline`: an `app.bootstrap.Offline`."""
 
     def __init__(self, offline: Any) -> None:
@@ -208,7 +208,7 @@ def _named(scope: str, value: str) -> Item:
 
 
 @contextmanager
-def opened(settings: Any) -> Iterator[LocalAuthority]:
+def opened(settings: Any) -> Iterator[LocalBackend]:
     """The store of a plane that does not run, for as long as the block lasts.
 
     Raises Misconfigured if a plane holds it after all.
@@ -217,6 +217,6 @@ def opened(settings: Any) -> Iterator[LocalAuthority]:
 
     offline = Offline(settings)
     try:
-        yield LocalAuthority(offline)
+        yield LocalBackend(offline)
     finally:
         offline.close()

@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 import typer
 
 from fleetwarden.cli import invocation
-from fleetwarden.cli.backend import Authority, RemoteAuthority, opened
+from fleetwarden.cli.backend import Backend, RemoteBackend, opened
 from fleetwarden.cli.client import PlaneClient
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.errors import Misconfigured, NotFound, Retryable
@@ -171,14 +171,14 @@ class Call:
         return self._setting("fleet_admin_token") or kept_token(self.settings) or ""
 
     @contextmanager
-    def authority(self, *, makes: bool = False) -> Iterator[Authority]:
+    def authority(self, *, makes: bool = False) -> Iterator[Backend]:
         """The plane, or its store while no plane runs.  `makes`: there need not be a store yet.
 
         Raises NotFound if nothing has run here yet.
         """
         client = self.remote()
         if client is not None:
-            yield RemoteAuthority(client)
+            yield RemoteBackend(client)
             return
         self.prepare_store(makes=makes)
         with opened(self.settings) as local:

@@ -14,28 +14,28 @@ from typing import TypeAlias
 import msgspec
 import structlog
 
-from fleetwarden.controllers.admission.gate import Gate, busy_reason, file_approval, rule_on, stale_reason
+from fleetwarden.controllers.admission.gate import Gate, busy_reason, evaluate_policy, request_approval, stale_reason
 from fleetwarden.controllers.execution.preflight import end_approval
-from fleetwarden.controllers.observation.collector import Sightings
-from fleetwarden.controllers.runtime.wakeups import Wakes
-from fleetwarden.controllers.runtime.worker import Step, still_ours
-from fleetwarden.controllers.state.desired import as_asked
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.controllers.runtime.worker import Step, require_claim
+from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
-from fleetwarden.controllers.state.intents import approval_ended, approval_granted, is_intents
+from fleetwarden.controllers.state.intents import approval_ended, approval_granted, belongs_to_intent
 from fleetwarden.domain.actions import PROPOSALS, ActionApproval, ActionRequest, Evidence, LeaseFence, Verdict, Vote
-from fleetwarden.domain.autoscaling.approval_validity import Patience, closed
+from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity, closed
 from fleetwarden.domain.errors import Conflict, Refused
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, IntentState
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.policy.external import carried_out_elsewhere
+from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.planner import facts, still_needed, undecidable
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import DecisionDraft, Store, Tx, WorkDraft, WorkItem
 from fleetwarden.ports.system import IdSource
 
-__all__ = ["WORK_KIND", "ApprovalDesk", "Voiced"]
+__all__ = ["WORK_KIND", "ApprovalService", "VoteResult"]
 
 log = structlog.get_logger(__name__)
 WORK_KIND = "approved_action"
@@ -43,7 +43,7 @@ _Seen: TypeAlias = tuple[Service | None, ObservedService | None]  # one look, an
 RETRY_S = 5.0  # while something temporary (freeze, rate, another action) holds a granted request
 
 
-class Voiced(StrEnum):
+class VoteResult(StrEnum):
     """What a person's answer led to."""
 
     GRANTED = "granted"
@@ -52,7 +52,7 @@ class Voiced(StrEnum):
     VOIDED = "voided"  # granted, and refused at once: policy forbids it or it is not needed any more
 
 
-class ApprovalDesk:
+class ApprovalService:
     """Takes answers, ends what expired, turns grants into work, and carries out that work's step."""
 
     def __init__(
@@ -60,11 +60,11 @@ class ApprovalDesk:
         ids: IdSource,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: Sightings,
+        sightings: ObservationCollector,
         gate: Gate,
-        wakes: Wakes,
+        wakes: Wakeups,
         *,
-        patience: Patience | None = None,
+        patience: ApprovalValidity | None = None,
     ) -> None:
         self._ids = ids
         self._store = store
@@ -72,11 +72,11 @@ class ApprovalDesk:
         self._sightings = sightings
         self._gate = gate
         self._wakes = wakes
-        self._patience = patience or Patience()
+        self._patience = patience or ApprovalValidity()
 
     def grant(
         self, seq: int, *, by: str, reason: str, teams: tuple[str, ...] = ()
-    ) -> tuple[Voiced, ActionApproval, str]:
+    ) -> tuple[VoteResult, ActionApproval, str]:
         """Say yes.  Returns what it led to, the approval as it stands, and a sentence.
 
         `teams` are the person's.  Raises NotFound, Conflict (already ended, already answered by this person,
@@ -87,9 +87,9 @@ class ApprovalDesk:
         seen = self._look(approval.request)
         freeze_file = self._configuration.freeze_file()
 
-        def run(tx: Tx) -> tuple[Voiced, ActionApproval, str]:
+        def run(tx: Tx) -> tuple[VoteResult, ActionApproval, str]:
             tx.lock_admission(exclusive=True)
-            configuration = as_asked(tx, self._configuration.current())
+            configuration = effective_configuration(tx, self._configuration.current())
             now = self._answerable(tx, seq, by)
             if now.request.requested_by == by and not configuration.policy.options.allow_self_approval:
                 raise Refused(
@@ -102,23 +102,23 @@ class ApprovalDesk:
             yes = sum(vote.decision == "approved" for vote in voted.votes)
             self._note(tx, voted, by, "granted", reason)
             if yes < voted.needed.count:
-                return Voiced.NOTED, voted, f"{yes} of {voted.needed.count} needed have granted {voted.id}"
+                return VoteResult.NOTED, voted, f"{yes} of {voted.needed.count} needed have granted {voted.id}"
             granted = tx.approvals.move(seq, came_from=ApprovalState.PENDING, to=ApprovalState.GRANTED)
-            ruling = rule_on(tx, configuration, freeze_file, granted.request, waives=frozenset(granted.waives))
+            ruling = evaluate_policy(tx, configuration, freeze_file, granted.request, waives=frozenset(granted.waives))
             if (why := _ends_it(granted, ruling, seen, configuration)) is not None:
                 approval_ended(tx, granted, why)
                 end_approval(tx, granted, ApprovalState.VOIDED, f"not carried out: {why}")
-                return Voiced.VOIDED, tx.approvals.get(seq), why
+                return VoteResult.VOIDED, tx.approvals.get(seq), why
             tx.after_commit(self._wakes.waker("fleet_reconciler"))
-            next_ = "may be claimed" if carried_out_elsewhere(granted.request) else "carried out on the next pass"
+            next_ = "may be claimed" if executed_externally(granted.request) else "carried out on the next pass"
             waits = f"; it waits: {ruling.reason}" if ruling.verdict is Verdict.DENY else f": {next_}"
-            return Voiced.GRANTED, granted, f"{granted.id} is granted{waits}"
+            return VoteResult.GRANTED, granted, f"{granted.id} is granted{waits}"
 
         return self._store.transact("grant", run)
 
     def _still_wanted(self, tx: Tx, approval: ActionApproval) -> None:
         """Raises Conflict where the evidence of a question about load is gone, or too old."""
-        if not is_intents(approval):
+        if not belongs_to_intent(approval):
             return
         if (why := evidence_gone(tx, tx.intents.by_approval(approval.seq), self._patience)) is not None:
             raise Conflict(
@@ -200,7 +200,7 @@ class ApprovalDesk:
         `unready`: why nothing may be done with a service now, so that its grants stay what they are.
         """
         granted = self._store.read(lambda tx: tx.approvals.in_state(ApprovalState.GRANTED))
-        granted = [one for one in granted if not carried_out_elsewhere(one.request)]  # whoever asked claims it
+        granted = [one for one in granted if not executed_externally(one.request)]  # whoever asked claims it
         granted = [one for one in granted if unready(one.request.target) is None]
 
         def run(tx: Tx) -> int:
@@ -210,7 +210,7 @@ class ApprovalDesk:
             for approval in granted:
                 if made >= most:
                     break
-                if is_intents(approval):
+                if belongs_to_intent(approval):
                     made += self._accept_intent(tx, approval.seq)
                     continue
                 draft = WorkDraft(
@@ -252,9 +252,9 @@ class ApprovalDesk:
 
         def run(tx: Tx) -> Step:
             tx.lock_admission(exclusive=True)
-            configuration = as_asked(tx, self._configuration.current(), [approval.request.target])
+            configuration = effective_configuration(tx, self._configuration.current(), [approval.request.target])
             now = tx.approvals.get(seq)
-            still_ours(tx, item)
+            require_claim(tx, item)
             if now.status is not ApprovalState.GRANTED:
                 return Step.done(f"{now.id} is {_told(now)}")
             self._gate.texts.keep(tx, configuration)
@@ -264,7 +264,7 @@ class ApprovalDesk:
             if tx.outbox.by_approval(seq) is not None:
                 return Step.later(RETRY_S, "begun; its outcome ends the approval")
             asked = msgspec.structs.replace(now.request, evidence=_evidence(now, seen[1]))
-            ruling = rule_on(tx, configuration, freeze_file, asked, waives=frozenset(now.waives))
+            ruling = evaluate_policy(tx, configuration, freeze_file, asked, waives=frozenset(now.waives))
             if (why := _ends_it(now, ruling, seen, configuration)) is not None:
                 end_approval(tx, now, ApprovalState.VOIDED, f"not carried out: {why}")
                 return Step.done(why)
@@ -308,7 +308,7 @@ class ApprovalDesk:
             to=ApprovalState.SUPERSEDED,
             note=f"asked again, since by now: {ruling.reason}",
         )
-        new = file_approval(
+        new = request_approval(
             tx, self._configuration.current(), tx.decisions.get(decision_seq), ruling.reason, waives, ruling.approvers
         )
         tx.approvals.replaced(approval.seq, new.seq)
@@ -340,7 +340,9 @@ class ApprovalDesk:
         )
 
     def _look(self, request: ActionRequest) -> _Seen:
-        asked = self._store.read(lambda tx: as_asked(tx, self._configuration.current(), [request.target]))
+        asked = self._store.read(
+            lambda tx: effective_configuration(tx, self._configuration.current(), [request.target])
+        )
         service = asked.fleet.services.get(request.target)
         return service, None if service is None else self._sightings.look_at(service)
 
@@ -352,12 +354,12 @@ def _ends_it(approval: ActionApproval, ruling: Ruling, seen: _Seen, configuratio
     """
     if ruling.verdict is Verdict.DENY and ruling.code in ("structure", "tier"):
         return ruling.reason
-    if configuration.fleet.error or approval.request.kind in PROPOSALS or carried_out_elsewhere(approval.request):
+    if configuration.fleet.error or approval.request.kind in PROPOSALS or executed_externally(approval.request):
         return None
     service = configuration.fleet.services.get(approval.request.target)
     if service is None:
         return f"{approval.request.target} is no longer in the registry"
-    if is_intents(approval) and (why := closed(service)) is not None:
+    if belongs_to_intent(approval) and (why := closed(service)) is not None:
         return why
     if service != seen[0] or undecidable(approval.request, seen[1]) is not None:
         return None

@@ -10,12 +10,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import Any, dataclass_transform
-
-import msgspec
 
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.records import Record
 
 __all__ = [
     "ACTUATED_KINDS",
@@ -100,22 +98,6 @@ class ExecutionState(StrEnum):
     SIMULATED = "simulated"
     FAILED = "failed"
     RECOVERY_PENDING = "recovery_pending"
-
-
-class RecordMeta(msgspec.StructMeta):
-    """Makes every record keyword only: msgspec itself applies that to the fields of the one class that says so."""
-
-    def __new__(mcls, name: str, bases: tuple[type, ...], namespace: dict[str, Any], **options: Any) -> RecordMeta:
-        options.setdefault("kw_only", True)
-        return super().__new__(mcls, name, bases, namespace, **options)
-
-
-@dataclass_transform(kw_only_default=True, frozen_default=True, field_specifiers=(msgspec.field,))
-class Record(msgspec.Struct, metaclass=RecordMeta, frozen=True, forbid_unknown_fields=True):
-    """Base of closed records: keyword only, immutable, unknown fields refused.
-
-    Those that are made by the thousand and hold plain values only say `gc=False`: nothing of them can lie in a cycle.
-    """
 
 
 class Evidence(Record, gc=False):

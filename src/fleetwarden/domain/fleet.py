@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import StrEnum
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.contract.authority import Catalogue
 from fleetwarden.domain.contract.parser import UnitSpec
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.domain.specs.watch import WatchBlock
 

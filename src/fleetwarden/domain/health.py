@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import Micros, seconds
+from fleetwarden.domain.records import Record
 
 __all__ = [
     "SCHEMA",

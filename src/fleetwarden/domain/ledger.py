@@ -10,8 +10,8 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Mapping, Sequence
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import Micros, canonical_json, digest
+from fleetwarden.domain.records import Record
 
 __all__ = ["FORMAT", "Leaf", "Seal", "content_digest", "merkle_root", "sealed"]
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
-__all__ = ["MASK", "names_secret", "scrubbed", "scrubbed_output"]
+__all__ = ["MASK", "names_secret", "redact", "redact_output"]
 
 MASK = "***"
 _LINE_MAX = 4096  # characters that are looked at and kept of one line
@@ -78,7 +78,7 @@ def names_secret(name: str) -> bool:
     return _SECRET_NAME.fullmatch(spaced) is not None
 
 
-def scrubbed(line: str) -> str:
+def redact(line: str) -> str:
     """The line without what looks like a secret and without control characters, at most 4,096 characters of it."""
     if len(line) > _LINE_MAX:
         line = line[:_LINE_MAX] + "…"
@@ -91,7 +91,7 @@ def scrubbed(line: str) -> str:
     return "".join(one if one == "\t" or one.isprintable() else "�" for one in line)
 
 
-def scrubbed_output(lines: Sequence[str], environment: Mapping[str, str]) -> Iterator[str]:
+def redact_output(lines: Sequence[str], environment: Mapping[str, str]) -> Iterator[str]:
     """A program's lines, scrubbed, the last one first.
 
     Also without what one line does not give away: the body of a private key, and the values of those variables of its
@@ -104,7 +104,7 @@ def scrubbed_output(lines: Sequence[str], environment: Mapping[str, str]) -> Ite
         line = MASK if index in hidden else _COLOUR.sub("", lines[index])
         for value in values:
             line = line.replace(value, MASK)
-        yield scrubbed(line)
+        yield redact(line)
 
 
 def _within_keys(lines: Sequence[str]) -> set[int]:

@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown
 from fleetwarden.domain.autoscaling.tracking.columns import Reason, Words, ceil_exact
 from fleetwarden.domain.autoscaling.tracking.recommendation import with_rates
-from fleetwarden.domain.autoscaling.tracking.scalar import Glance, Single
+from fleetwarden.domain.autoscaling.tracking.scalar import ScalarTracker, TickInput
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.signals.model import Aggregation
@@ -150,7 +150,7 @@ class _Used:
         self._spent = [True] * len(names)
         self._changed_at: Micros | None = None
 
-    def mark(self, glance: Glance, place: int, changed_at: Micros | None) -> None:
+    def mark(self, glance: TickInput, place: int, changed_at: Micros | None) -> None:
         """Say of each signal's value how far it counts at that tick.  `changed_at`: the count's last change."""
         if changed_at != self._changed_at:
             self._changed_at, self._spent = changed_at, [True] * len(self._spent)
@@ -191,7 +191,7 @@ class _Run:
     def play(self) -> None:
         """All ticks."""
         block, load = self._block, self._load
-        single, glance = Single(block), Glance(len(block.signals))
+        single, glance = ScalarTracker(block), TickInput(len(block.signals))
         names = [one.signal for one in block.signals]
         glance.faults = [0] * len(names)  # a sample that is none is no number, which is as good as a fault
         glance.per_replica = [name in load.per_replica for name in names]
@@ -224,13 +224,13 @@ class _Run:
         among = max(self._current, 1)
         return [total / among if each else total for total, each in zip(totals, per_replica, strict=True)]
 
-    def _settle(self, glance: Glance, now: Micros) -> None:
+    def _settle(self, glance: TickInput, now: Micros) -> None:
         self._starting[:] = [one for one in self._starting if one[0] > now]
         waiting = sum(number for _, number in self._starting)
         glance.ready = glance.current - waiting
         glance.status = Words.DEGRADED if waiting else Words.UP
 
-    def _move(self, single: Single, glance: Glance, desired: int, reason: Reason, place: int) -> Reason:
+    def _move(self, single: ScalarTracker, glance: TickInput, desired: int, reason: Reason, place: int) -> Reason:
         """Carry a wish out unless the cooldown or the rates hold it; the order is the autoscaler's."""
         before, now = self._current, int(self._load.ticks.times[place])
         up = desired > before

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.events.model import FleetEvent
 from fleetwarden.domain.events.parser import EventSource
+from fleetwarden.domain.records import Record
 
 __all__ = ["AlertSources", "Standing"]
 

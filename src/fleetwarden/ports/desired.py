@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.reconciliation.overrides import Baseline, ForeignChange, ForeignField, ForeignState, Override
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.pages import Page
 
 __all__ = ["Baselines", "ForeignChanges", "ForeignDraft", "OverrideDraft", "ServiceOverrides"]

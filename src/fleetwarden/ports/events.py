@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.events.model import AlertState, FleetEvent, StoredEvent
 from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.pages import Page
 
 __all__ = ["LOG_ENTRIES_MAX", "TRIAGE", "Events", "Receipt"]

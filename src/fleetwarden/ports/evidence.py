@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Protocol, runtime_checkable
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.records import Record
 
 __all__ = ["Captures", "EvidenceSource", "InstanceEvidence", "StoredCapture"]
 

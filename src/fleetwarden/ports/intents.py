@@ -12,11 +12,11 @@ from typing import Protocol
 
 import msgspec
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.autoscaling.approval_validity import Want
 from fleetwarden.domain.contract.lifecycle import ScaleIntent
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.lifecycles import IntentState
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.pages import Page
 
 __all__ = ["UNREAD", "Convergence", "IntentRow", "Intents", "NextRevision", "Unread"]

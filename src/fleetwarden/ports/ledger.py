@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.ledger import Seal
+from fleetwarden.domain.records import Record
 
 __all__ = ["Checkpoint", "CheckpointLog", "KeptText", "Ledger", "LedgerItem", "Texts"]
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.notifications.grouping import Delivery, DeliveryState
 from fleetwarden.domain.notifications.parser import NotifyDocument, Target
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.pages import Page
 
 __all__ = ["BlockedRow", "BlockedServices", "Channel", "Deliveries", "Message", "NotifySource", "TargetCount"]

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.records import Record
 
 __all__ = ["Page"]
 

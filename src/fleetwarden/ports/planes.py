@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.records import Record
 
 __all__ = ["Bell", "Host", "Hosts", "Placements"]
 

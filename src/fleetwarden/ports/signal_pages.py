@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from fleetwarden.domain.actions import Record
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.attestation import SentSample
 from fleetwarden.domain.signals.query import SignalQuery
 

@@ -21,7 +21,6 @@ from fleetwarden.domain.actions import (
     Needed,
     OutboxRecord,
     Outcome,
-    Record,
     Verdict,
     Vote,
 )
@@ -29,6 +28,7 @@ from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, WorkState
 from fleetwarden.domain.policy.budgets import Use
 from fleetwarden.domain.reconciliation.backoff import Streak
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.allocations import Allocations
 from fleetwarden.ports.autoscale_rows import AutoscaleRows
 from fleetwarden.ports.cooldowns import Cooldowns

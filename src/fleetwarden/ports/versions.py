@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.records import Record
 
 __all__ = ["RanVersion", "VersionHistory"]
 

@@ -19,10 +19,10 @@ from fleetwarden.store.sqlite.lock import LockHolder, lock_holder, refuse_networ
 
 if TYPE_CHECKING:
     from fleetwarden.store.postgresql.engine import PostgresqlStore
-    from fleetwarden.store.postgresql.wakeups import PostgresqlBell
+    from fleetwarden.store.postgresql.wakeups import PostgresqlWakeupChannel
     from fleetwarden.store.sqlite.engine import SqliteStore
 
-__all__ = ["LockHolder", "lock_holder", "open_bell", "open_store", "require_capabilities", "sqlite_path"]
+__all__ = ["LockHolder", "lock_holder", "open_store", "open_wakeup_channel", "require_capabilities", "sqlite_path"]
 
 _POSTGRESQL = ("postgresql://", "postgres://")
 _SQLITE = "sqlite:///"
@@ -113,10 +113,10 @@ def _open_postgresql(url: str | Callable[[], str], clock: Clock) -> PostgresqlSt
     return PostgresqlStore(url, clock)
 
 
-def open_bell(url: str | Callable[[], str], clock: Clock, *, plane: str) -> PostgresqlBell | None:
+def open_wakeup_channel(url: str | Callable[[], str], clock: Clock, *, plane: str) -> PostgresqlWakeupChannel | None:
     """Wake-ups between the planes at `url`, for the plane of that name; None where there is only one plane."""
     if isinstance(url, str) and sqlite_path(url) is not None:
         return None
-    from fleetwarden.store.postgresql.wakeups import PostgresqlBell
+    from fleetwarden.store.postgresql.wakeups import PostgresqlWakeupChannel
 
-    return PostgresqlBell(url, clock, plane=plane)
+    return PostgresqlWakeupChannel(url, clock, plane=plane)

@@ -16,7 +16,7 @@ from functools import partial
 from threading import Event, RLock
 from typing import Any, TypeAlias
 
-from fleetwarden.domain.actions import ActionRequest, Kind, Outcome, Record
+from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.errors import NotCalled, Retryable
 from fleetwarden.domain.fleet import (
     InstanceStatus,
@@ -27,6 +27,7 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.evidence import InstanceEvidence

@@ -34,7 +34,7 @@ from fleetwarden.adapters.substrates.process.spawning import PosixSpawner
 from fleetwarden.adapters.substrates.process.substrate import ProcessSubstrate
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app import bootstrap
-from fleetwarden.app.actions.approvals import NotCarriedOut
+from fleetwarden.app.actions.approvals import NotExecuted
 from fleetwarden.app.assembly import substrates
 from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings
@@ -216,7 +216,7 @@ class Driver(People):
         for approval in self.plane.store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING)):
             try:
                 self.plane.approving.answer(PERSON, approval.id, decision="approved", reason="go on")
-            except NotCarriedOut:
+            except NotExecuted:
                 continue
 
     def do_reject(self) -> None:

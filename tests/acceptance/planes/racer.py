@@ -9,7 +9,7 @@ import sys
 
 from fleetwarden.adapters.system import SystemClock, SystemIds
 from fleetwarden.controllers.admission.gate import Gate
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.actions import Tier
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeConfiguration, a_fleet, a_policy, a_request, a_service
@@ -22,7 +22,7 @@ def main(url: str, name: str) -> None:
     files = FakeConfiguration()
     files.declare(fleet=a_fleet(*services), policy=a_policy(Tier.AUTO, rate=(1_000_000, 3600), blast=(1, 3600)))
     store, ids = open_store(url, SystemClock()), SystemIds()
-    gate = Gate(store, files, Wakes(), prepared_ttl_s=3600)
+    gate = Gate(store, files, Wakeups(), prepared_ttl_s=3600)
     print("ready", flush=True)
     for line in sys.stdin:
         service = next(one for one in services if one.name == line.strip())

@@ -6,7 +6,7 @@ import pytest
 
 from fleetwarden.adapters.files.folder import ConfigurationFolder
 from fleetwarden.app.ledger.rule_texts import rule_text
-from fleetwarden.controllers.state.config_snapshots import KeptTexts
+from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.policy.document import SHIPPED_TEXT
 from fleetwarden.ports.stores import Page
@@ -71,7 +71,7 @@ def test_the_rule_is_told_as_it_was(folder, store, tmp_path):
     (tmp_path / "policy.yml").write_text(POLICY)
     folder.refresh()
     policy = folder.current().policy
-    store.transact("keep", lambda tx: KeptTexts().keep(tx, folder.current()))
+    store.transact("keep", lambda tx: ConfigSnapshots().keep(tx, folder.current()))
     wheres = [rule.where for rule in policy.rules]
     (tmp_path / "policy.yml").write_text("version: 1\n")
     assert folder.refresh()
@@ -106,7 +106,7 @@ def test_of_an_override_it_is_the_rule_that_stood_there_then(store):
 
 
 def test_texts_are_told_once_while_they_are_in_force_and_again_when_they_come_back(folder, store, tmp_path):
-    kept = KeptTexts()
+    kept = ConfigSnapshots()
 
     def told():
         store.transact("keep", lambda tx: kept.keep(tx, folder.current()))
@@ -126,7 +126,7 @@ def test_texts_are_told_once_while_they_are_in_force_and_again_when_they_come_ba
 
 
 def test_what_was_rolled_back_is_kept_the_next_time(folder, store):
-    kept = KeptTexts()
+    kept = ConfigSnapshots()
 
     def fails(tx):
         kept.keep(tx, folder.current())

@@ -18,7 +18,7 @@ import pytest
 
 from fleetwarden.adapters.signal_sources import prometheus as adapter
 from fleetwarden.adapters.signal_sources.prometheus import MARK, QUERIES_MAX, PrometheusSource, expression, read_all
-from fleetwarden.adapters.signal_sources.workers import SLOTS, Askers
+from fleetwarden.adapters.signal_sources.workers import SLOTS, QueryWorkers
 from fleetwarden.controllers.autoscaler.inputs import _too_thin
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.signals.model import (
@@ -250,7 +250,7 @@ def test_sources_share_what_a_process_may_ask(among: int, slots: int, queries: i
 
 @pytest.mark.req("SGP-3")
 def test_threads_of_a_source_that_is_closed_end() -> None:
-    asked = Askers("closing")
+    asked = QueryWorkers("closing")
     assert [one.result() for one in asked.ask([lambda: 1, lambda: 2])] == [1, 2]
     threads = [one for one in threading.enumerate() if one.name.startswith("signals-closing-")]
     assert len(threads) == SLOTS
@@ -272,7 +272,7 @@ def test_a_thread_that_waits_keeps_no_answer_alive() -> None:
         weakref.finalize(made, gone.set)
         return made
 
-    asked = Askers("large", slots=1)
+    asked = QueryWorkers("large", slots=1)
     try:
         futures = asked.ask([large])
         assert isinstance(futures[0].result(), Answer)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from fleetwarden import signals, wiring
-from fleetwarden.adapters.signal_sources.sequential import BATCH_S, OneByOne, as_provider
+from fleetwarden.adapters.signal_sources.sequential import BATCH_S, SequentialProvider, as_provider
 from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.plugins.injection import injected
 from fleetwarden.app.settings import load_settings
@@ -135,7 +135,7 @@ def test_a_trusted_one_is_read_pair_by_pair_and_drives_a_tick(tmp_path: Path) ->
 @pytest.mark.req("SGP-6")
 def test_one_pair_that_breaks_spoils_no_other_and_all_of_them_are_a_failed_source() -> None:
     gauge = Gauge(broken=("b",))
-    provider = OneByOne(gauge, lambda: gauge.clock)
+    provider = SequentialProvider(gauge, lambda: gauge.clock)
     found = provider.signal_values(pairs("a", "b", "c"), NOW)
     assert [fault(found[one]) for one in pairs("a", "b", "c")] == [None, signals.SampleFault.SOURCE_FAILED, None]
     gauge.broken = ("a", "b", "c")
@@ -147,7 +147,7 @@ def test_one_pair_that_breaks_spoils_no_other_and_all_of_them_are_a_failed_sourc
 @pytest.mark.req("SGP-6", "SGP-3")
 def test_a_slow_one_ends_with_its_batch_and_those_that_were_left_come_first_next() -> None:
     gauge = Gauge(takes=BATCH_S / 2)
-    provider = OneByOne(gauge, lambda: gauge.clock)
+    provider = SequentialProvider(gauge, lambda: gauge.clock)
     asked = pairs("a", "b", "c", "d", "e")
     found = provider.signal_values(asked, NOW)
     unasked = signals.SampleFault.NOT_ASKED
@@ -168,7 +168,7 @@ class Garbage(Gauge):
 @pytest.mark.req("SGP-6", "SGP-1")
 def test_what_is_no_reading_is_no_data() -> None:
     gauge = Garbage()
-    found = OneByOne(gauge, lambda: gauge.clock).signal_values(pairs("a", "b"), NOW)
+    found = SequentialProvider(gauge, lambda: gauge.clock).signal_values(pairs("a", "b"), NOW)
     assert [fault(one) for one in found.values()] == [signals.SampleFault.SOURCE_FAILED, None]
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.fleet.logs import ReplicaLogs
-from fleetwarden.controllers.observation.capture import Capturing
+from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.evidence import InstanceEvidence
@@ -31,7 +31,7 @@ class Written:
 def logs(*, here: bool = True, source: bool = True) -> ReplicaLogs:
     files = SimpleNamespace(current=lambda: a_configuration(a_fleet(a_service("web", process=True))))
     shared = SimpleNamespace(configuration=SimpleNamespace(is_here=lambda _: here))
-    return ReplicaLogs(cast(Any, files), Capturing({"process": Written()} if source else {}), cast(Any, shared))
+    return ReplicaLogs(cast(Any, files), CaptureCollector({"process": Written()} if source else {}), cast(Any, shared))
 
 
 @pytest.mark.req("RUN-5")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fleetwarden.adapters.files.yaml_tree import parse
-from fleetwarden.controllers.admission.gate import Admission, Answer
+from fleetwarden.controllers.admission.gate import Admission, AdmissionResult
 from fleetwarden.domain.actions import Evidence, Kind, Source
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND
@@ -62,25 +62,25 @@ def ask(
 @pytest.mark.parametrize("glass", [False, True])
 def test_a_person_cannot_fill_a_pool_past_its_capacity(full: Bench, glass: bool) -> None:
     refused = ask(full, "web", 5, total=2, glass=glass)
-    assert refused.answer is Answer.DENIED
+    assert refused.answer is AdmissionResult.DENIED
     assert "workload edge may have 9 units: others take 5" in refused.reason
     assert refused.decision is not None
     assert (refused.decision.code, refused.decision.rule) == ("quota", "scaling contract")
-    assert ask(full, "web", 4, total=2, glass=glass).answer is Answer.PREPARED
+    assert ask(full, "web", 4, total=2, glass=glass).answer is AdmissionResult.PREPARED
 
 
 @pytest.mark.req("CON-5")
 def test_a_person_cannot_pass_a_quota_and_can_always_shrink(full: Bench) -> None:
     refused = ask(full, "web", 7, total=2)
-    assert refused.answer is Answer.DENIED
+    assert refused.answer is AdmissionResult.DENIED
     assert "more than its quota of 6 units" in refused.reason
-    assert ask(full, "api", 1, total=5).answer is Answer.PREPARED
+    assert ask(full, "api", 1, total=5).answer is AdmissionResult.PREPARED
 
 
 @pytest.mark.req("CON-11", "CON-16")
 def test_of_two_that_fit_one_by_one_the_second_is_refused_right_before_its_call(full: Bench) -> None:
     first, second = ask(full, "web", 4, total=2), ask(full, "api", 6, total=5)
-    assert (first.answer, second.answer) == (Answer.PREPARED, Answer.PREPARED)
+    assert (first.answer, second.answer) == (AdmissionResult.PREPARED, AdmissionResult.PREPARED)
     full.act()
     states = {one.request.target: one.state for one in full.records()}
     assert sorted(states.values()) == [OutboxState.ABANDONED, OutboxState.SUCCEEDED]
@@ -95,9 +95,9 @@ def test_outside_its_window_a_person_is_refused_and_told_when_it_opens(bench: Be
     bench.files.declare(fleet=fleet(CLOSED % later), policy=a_policy())
     bench.substrate.boot("web", 2)
     refused = ask(bench, "web", 3, total=2)
-    assert refused.answer is Answer.DENIED
+    assert refused.answer is AdmissionResult.DENIED
     assert "which opens" in refused.reason
-    assert ask(bench, "web", 4, total=2, glass=True).answer is Answer.PREPARED
+    assert ask(bench, "web", 4, total=2, glass=True).answer is AdmissionResult.PREPARED
 
 
 @pytest.mark.req("CON-5", "CON-11", "CON-16")
@@ -105,8 +105,8 @@ def test_a_start_is_no_way_past_a_quota_or_a_pool(full: Bench) -> None:
     assert "more than its quota of 6 units" in ask(full, "web", 50, total=0, kind=Kind.START).reason
     assert "others take 5" in ask(full, "web", 5, total=0, kind=Kind.START).reason
     override(full, 40)
-    assert ask(full, "web", 40, total=0, kind=Kind.START).answer is Answer.DENIED
-    assert ask(full, "web", 4, total=0, kind=Kind.START).answer is Answer.PREPARED
+    assert ask(full, "web", 40, total=0, kind=Kind.START).answer is AdmissionResult.DENIED
+    assert ask(full, "web", 4, total=0, kind=Kind.START).answer is AdmissionResult.PREPARED
 
 
 @pytest.mark.req("CON-4", "REC-3")

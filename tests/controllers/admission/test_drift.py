@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fleetwarden.app.auth.identity import local_admin
-from fleetwarden.app.fleet.overrides import Wishes
+from fleetwarden.app.fleet.overrides import OverrideOperations
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import Mode, Presence
 from fleetwarden.domain.reconciliation.overrides import ForeignField, ForeignState
@@ -18,7 +18,7 @@ HOLD_S = 1800
 @pytest.fixture
 def wishes(bench):
     bench.look()  # the first look: what stands there is ours from now on
-    return Wishes(bench.store, bench.files, bench.wakes)
+    return OverrideOperations(bench.store, bench.files, bench.wakes)
 
 
 def changes(bench):

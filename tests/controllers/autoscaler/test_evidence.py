@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from fleetwarden.controllers.autoscaler.evidence import Evidences, KeptQueries
+from fleetwarden.controllers.autoscaler.evidence import EvidenceBuilder, QuerySnapshots
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.identifiers import SECOND, digest, rfc3339
 from fleetwarden.domain.signals.model import (
@@ -129,7 +129,7 @@ def none(signal: str, fault: SampleFault) -> NoSample:
 
 @pytest.mark.req("SIG-5", "SIG-7")
 def test_what_was_not_believed_is_counted_by_its_reason_and_an_undeclared_signal_is_named_alone() -> None:
-    evidences = Evidences(lambda _service, signal: WAITING if signal == "q" else None, NOW)
+    evidences = EvidenceBuilder(lambda _service, signal: WAITING if signal == "q" else None, NOW)
     readings: list[Reading] = [
         sample("q"),
         sample("mine"),
@@ -147,7 +147,7 @@ def test_what_was_not_believed_is_counted_by_its_reason_and_an_undeclared_signal
 
 @pytest.mark.req("SIG-7")
 def test_a_text_that_was_rolled_back_is_kept_by_the_next_decision_that_names_it(bench: Bench) -> None:
-    kept = KeptQueries()
+    kept = QuerySnapshots()
 
     def fail(tx: Tx) -> None:
         kept.keep(tx, ["a"])

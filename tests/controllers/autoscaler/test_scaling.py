@@ -12,11 +12,11 @@ import pytest
 import fleetwarden.controllers.autoscaler.controller as autoscaler_module
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.app.autoscaling.status import evaluation_view
-from fleetwarden.controllers.admission.gate import Answer as GateAnswer
+from fleetwarden.controllers.admission.gate import AdmissionResult
 from fleetwarden.controllers.autoscaler.controller import CADENCE
-from fleetwarden.controllers.autoscaler.intent_writer import PutAnswer
-from fleetwarden.controllers.autoscaler.proposals import Mover, Movers
-from fleetwarden.controllers.state.desired import as_asked
+from fleetwarden.controllers.autoscaler.intent_writer import WriteStatus
+from fleetwarden.controllers.autoscaler.proposals import ProposalBuilder, ScaleCandidate
+from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.overrides import note_override
 from fleetwarden.domain.actions import Kind, Source, Tier, Verdict
 from fleetwarden.domain.autoscaling.parser import read_block
@@ -81,7 +81,7 @@ def test_a_count_that_load_has_set_is_not_said_to_be_the_files(bench: Bench) -> 
     world = Scaling(bench)
 
     def wanted() -> tuple[int, str]:
-        one = bench.store.read(lambda tx: as_asked(tx, bench.files.current())).fleet.services["web"]
+        one = bench.store.read(lambda tx: effective_configuration(tx, bench.files.current())).fleet.services["web"]
         return one.replicas, one.source
 
     declared = bench.files.current().fleet.services["web"].source
@@ -409,7 +409,9 @@ def test_what_another_controller_writes_is_never_scaled_stopped_or_started(bench
         for kind, params in ((Kind.SCALE, {"replicas": 3}), (Kind.STOP, {}), (Kind.START, {"replicas": 1}))
     ]
     told = bench.gate.admit(asked, fence=None)
-    assert [(one.answer, one.decision.code) for one in told if one.decision] == [(GateAnswer.DENIED, "structure")] * 3
+    assert [(one.answer, one.decision.code) for one in told if one.decision] == [
+        (AdmissionResult.DENIED, "structure")
+    ] * 3
     assert all("external_hpa" in one.reason for one in told)
     assert bench.records() == []
 
@@ -793,15 +795,15 @@ def test_two_autoscalers_that_read_the_same_revision_make_one_intent(bench: Benc
     world.tick()
     other = Scaling(bench)  # it read revision 0 as well, and comes later
     service = bench.files.current().fleet.services["web"]
-    mover = Mover(service=service, row=0, current=2, desired=6, reason="scale_up", readings=(), targets=())
+    mover = ScaleCandidate(service=service, row=0, current=2, desired=6, reason="scale_up", readings=(), targets=())
     look = bench.sightings.look([service])
-    [wish] = Movers(bench.store, frozenset({""})).wishes([mover], look)
+    [wish] = ProposalBuilder(bench.store, frozenset({""})).wishes([mover], look)
     late = msgspec.structs.replace(wish, expected_revision=0)
     [answer] = other.desk.put([late], fence=bench.fence(CADENCE))
-    assert (answer.answer, world.states()) == (PutAnswer.STALE, ["intent_accepted"])
-    [wish] = Movers(bench.store, frozenset({""})).wishes([mover], look)
+    assert (answer.answer, world.states()) == (WriteStatus.STALE, ["intent_accepted"])
+    [wish] = ProposalBuilder(bench.store, frozenset({""})).wishes([mover], look)
     [answer] = other.desk.put([wish], fence=bench.fence(CADENCE))
-    assert (answer.answer, world.states()) == (PutAnswer.ACCEPTED, ["superseded", "intent_accepted"])
+    assert (answer.answer, world.states()) == (WriteStatus.ACCEPTED, ["superseded", "intent_accepted"])
 
 
 @pytest.mark.req("ASC-11", "SGP-1")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from fleetwarden.controllers.autoscaler import trigger
-from fleetwarden.controllers.autoscaler.trigger import Reactive
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.autoscaler.trigger import AutoscaleTrigger
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.stores import WorkDraft
 from tests.controllers.conftest import Bench
@@ -18,8 +18,8 @@ __all__ = ["sqlite"]
 class Path:
     def __init__(self, bench: Bench) -> None:
         self.bench = bench
-        self.wakes = Wakes()
-        self.reactive = Reactive(bench.store, self.wakes)
+        self.wakes = Wakeups()
+        self.reactive = AutoscaleTrigger(bench.store, self.wakes)
 
     def enqueue(self, key: str) -> None:
         draft = WorkDraft(kind="notify", key=key, payload={}, target="web")
@@ -88,22 +88,24 @@ def test_ticks_are_woken_five_seconds_apart_and_what_came_between_is_not_lost(sq
 def test_a_change_before_a_restart_or_under_another_leader_is_not_lost(path: Path) -> None:
     """Only a tick that has run moves the cursor on, whichever plane ran it."""
     ticks = [0]
-    leads = Reactive(path.bench.store, path.wakes, ticks=lambda: ticks[0])
+    leads = AutoscaleTrigger(path.bench.store, path.wakes, ticks=lambda: ticks[0])
     path.enqueue("a")
     assert leads.run()
-    restarted = Reactive(path.bench.store, path.wakes, ticks=lambda: ticks[0])  # before the tick it had woken
+    restarted = AutoscaleTrigger(path.bench.store, path.wakes, ticks=lambda: ticks[0])  # before the tick it had woken
     assert restarted.run()
     ticks[0] += 1
     assert not restarted.run()
-    assert not Reactive(path.bench.store, path.wakes, ticks=lambda: 0).run()  # a plane that does not lead knows it too
+    assert not AutoscaleTrigger(
+        path.bench.store, path.wakes, ticks=lambda: 0
+    ).run()  # a plane that does not lead knows it too
 
 
 @pytest.mark.req("ASC-9", "SIG-8", "CON-17")
 def test_a_sample_that_another_plane_took_wakes_the_one_that_leads_and_writes_nothing(path: Path) -> None:
     rung: list[str] = []
-    taker = Wakes()
+    taker = Wakeups()
     taker.connect(rung.append, {}, ())
-    Reactive(path.bench.store, taker).pushed()
+    AutoscaleTrigger(path.bench.store, taker).pushed()
     before = path.bench.store.read(lambda tx: tx.facts.get(trigger.CURSOR))
     path.wakes.connect(None, {}, [trigger.AUTOSCALER, trigger.NEWS])
     for name in rung:

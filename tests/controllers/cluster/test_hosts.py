@@ -9,9 +9,9 @@ import pytest
 
 from fleetwarden.controllers.cluster.placement import PlacedConfiguration
 from fleetwarden.controllers.cluster.publisher import Publisher, published_elsewhere
-from fleetwarden.controllers.observation.collector import Sightings
-from fleetwarden.controllers.runtime.heartbeat import Heartbeat, Wanted
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.runtime.heartbeat import Heartbeat, LeaseRequest
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.actions import LeaseFence, OutboxRecord, Source
 from fleetwarden.domain.errors import Fenced
 from fleetwarden.domain.fleet import ObservedService, ProcessSpec, Service
@@ -166,20 +166,20 @@ def test_a_leader_judges_what_other_hosts_published_and_never_what_is_too_old(be
     there = Publisher(
         bench.store,
         PlacedConfiguration(files, bench.store, host=THERE),
-        Sightings(bench.store, [Eyes()], max_age_s=20),
-        Wakes(),
+        ObservationCollector(bench.store, [Eyes()], max_age_s=20),
+        Wakeups(),
         lambda services, look: None,
         host=THERE,
         holder="p2",
     )
-    here = Sightings(bench.store, [], max_age_s=20, published=published_elsewhere(HERE))
+    here = ObservationCollector(bench.store, [], max_age_s=20, published=published_elsewhere(HERE))
     assert here.look([far]).seen == {}
     assert there.run() is True
     seen = here.look([far]).seen["far"]
     assert seen.ready == 1
     assert there.run() is False
     assert here.look([far]).seen["far"].observed_at > seen.observed_at
-    short = Sightings(bench.store, [], max_age_s=0, published=published_elsewhere(HERE))
+    short = ObservationCollector(bench.store, [], max_age_s=0, published=published_elsewhere(HERE))
     assert short.look([far]).seen == {}
 
 
@@ -193,8 +193,8 @@ def test_a_service_stays_where_it_runs_when_its_declared_host_is_taken_away(benc
     if moved:
         bench.store.transact("claim", lambda tx: tx.placements.claim("web", HERE))
     here, there = (PlacedConfiguration(files, bench.store, host=host) for host in (HERE, THERE))
-    looks = Sightings(bench.store, [processes], max_age_s=20)
-    Publisher(bench.store, there, looks, Wakes(), lambda services, look: None, host=THERE, holder="p2").run()
+    looks = ObservationCollector(bench.store, [processes], max_age_s=20)
+    Publisher(bench.store, there, looks, Wakeups(), lambda services, look: None, host=THERE, holder="p2").run()
     files.declare(fleet=a_fleet(on_host("web", "")))
     here.learn()
     assert not here.is_here(here.current().fleet.services["web"])
@@ -214,21 +214,21 @@ def test_what_runs_on_a_host_since_before_there_were_others_belongs_to_it(bench:
                 one.name: an_observation(one, at=at, instances=None if one.name == "old" else []) for one in services
             }
 
-    looks = Sightings(bench.store, [Eyes()], max_age_s=20)
+    looks = ObservationCollector(bench.store, [Eyes()], max_age_s=20)
     placed = PlacedConfiguration(files, bench.store, host=THERE)
-    Publisher(bench.store, placed, looks, Wakes(), lambda services, look: None, host=THERE, holder="p2").run()
+    Publisher(bench.store, placed, looks, Wakeups(), lambda services, look: None, host=THERE, holder="p2").run()
     assert bench.store.read(lambda tx: tx.placements.all()) == {"old": THERE}
 
 
 @pytest.mark.req("RUN-1", "RUN-17")
 def test_a_heartbeat_keeps_what_is_held_and_wakes_who_waits_for_what_lapsed(bench: Bench) -> None:
-    wakes = Wakes()
+    wakes = Wakeups()
     wakes.event("reconcile")
     mine = Heartbeat(bench.store, wakes, holder="p1", ttl_s=60)
     theirs = Heartbeat(bench.store, wakes, holder="p2", ttl_s=60)
     held = bench.store.transact("lease", lambda tx: tx.leases.acquire("reconcile", "0", "p1", 60 * SECOND))
-    holding = [Wanted(name="reconcile", shard="0", fence=held)]
-    waiting = [Wanted(name="reconcile", shard="0", fence=None)]
+    holding = [LeaseRequest(name="reconcile", shard="0", fence=held)]
+    waiting = [LeaseRequest(name="reconcile", shard="0", fence=None)]
     assert mine.beat(holding).extended == (held,)
     assert theirs.beat(waiting).lost == ()
     assert not wakes.event("reconcile").is_set()
@@ -240,14 +240,14 @@ def test_a_heartbeat_keeps_what_is_held_and_wakes_who_waits_for_what_lapsed(benc
     assert mine.beat(holding).lost == ("reconcile",)
     with pytest.raises(Fenced):
         bench.store.transact("write", lambda tx: tx.leases.check(held))
-    assert theirs.beat([Wanted(name="reconcile", shard="0", fence=taken)]).extended == (taken,)
+    assert theirs.beat([LeaseRequest(name="reconcile", shard="0", fence=taken)]).extended == (taken,)
 
 
 @pytest.mark.req("RUN-1", "RUN-17")
 def test_a_heartbeat_that_comes_too_late_holds_nothing(bench: Bench) -> None:
     """Its lease lapsed and nobody took it: what was begun under the old token must not go on as if nothing had been."""
-    beats = Heartbeat(bench.store, Wakes(), holder="p1", ttl_s=60)
+    beats = Heartbeat(bench.store, Wakeups(), holder="p1", ttl_s=60)
     held = bench.store.transact("lease", lambda tx: tx.leases.acquire("reconcile", "0", "p1", 0))
     bench.clock.advance(1)
-    assert beats.beat([Wanted(name="reconcile", shard="0", fence=held)]).lost == ("reconcile",)
+    assert beats.beat([LeaseRequest(name="reconcile", shard="0", fence=held)]).lost == ("reconcile",)
     assert bench.store.read(lambda tx: tx.leases.list()) == []

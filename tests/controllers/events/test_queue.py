@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 import msgspec
 import pytest
 
-from fleetwarden.controllers.events.queue import Admission
+from fleetwarden.controllers.events.queue import IngestQueue
 from fleetwarden.domain.errors import Refused, Retryable, StoreUnavailable
 from fleetwarden.domain.events.model import FleetEvent
 from fleetwarden.ports.events import Receipt
@@ -40,7 +40,7 @@ class Gate:
     def __init__(self, store: Store, waiting_max: int = 1000) -> None:
         self.store = Noted(store)
         self.taken: list[int] = []
-        self.admission = Admission(self.store, self.placed, self.noted, waiting_max=waiting_max)
+        self.admission = IngestQueue(self.store, self.placed, self.noted, waiting_max=waiting_max)
 
     def placed(self, events: Sequence[FleetEvent]) -> list[FleetEvent]:
         self.store.batches.append([one.fingerprint for one in events])

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from fleetwarden.adapters.ingress.polling import PolledSources
-from fleetwarden.controllers.events.queue import Admission
-from fleetwarden.controllers.events.resync import EventHealing
+from fleetwarden.controllers.events.queue import IngestQueue
+from fleetwarden.controllers.events.resync import EventResync
 from fleetwarden.domain.events.model import FleetEvent, StoredEvent
 from fleetwarden.domain.events.parser import EventsDocument, EventSource, Polling
 from fleetwarden.events import normalise
@@ -67,8 +67,8 @@ class Asking:
         poll = Polling(url=monitor.url, every_s=60, password_file="key")
         self.source = EventSource(name="main", kind=kind, poll=poll)
         sources = PolledSources(lambda: EventsDocument(sources={"main": self.source}), folder)
-        self.admission = Admission(store, list, lambda tx, receipts: None, waiting_max=1000)
-        self.healing = EventHealing(clock, store, sources, self.admission)
+        self.admission = IngestQueue(store, list, lambda tx, receipts: None, waiting_max=1000)
+        self.healing = EventResync(clock, store, sources, self.admission)
 
     def told(self, body: Any) -> None:
         """What the source's own notification says."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from fleetwarden.controllers.execution.preflight import Fate
-from fleetwarden.controllers.observation.collector import Sightings
+from fleetwarden.controllers.execution.preflight import PreflightResult
+from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.domain.actions import Kind, Source, Tier
 from fleetwarden.domain.errors import Fenced
 from fleetwarden.domain.fleet import Mode
@@ -131,7 +131,7 @@ def test_an_observer_that_breaks_blinds_nobody_else(bench: Bench) -> None:
             raise KeyError("a plug-in with a fault")
 
     broken = Broken(bench.clock, "process")
-    sightings = Sightings(bench.store, [broken, bench.substrate], max_age_s=60)
+    sightings = ObservationCollector(bench.store, [broken, bench.substrate], max_age_s=60)
     look = sightings.look([*bench.files.current().fleet.services.values(), a_service("db", process=True)])
     assert set(look.seen) == {"web"}
     assert "a plug-in with a fault" in look.failed[broken.name]
@@ -184,5 +184,5 @@ def test_a_record_that_somebody_else_has_is_left_alone(prepared: Bench) -> None:
     [record] = prepared.records()
     fence = prepared.fence("action_executor")
     prepared.act()
-    assert prepared.executor.execute(record, fence).fate is Fate.GONE
+    assert prepared.executor.execute(record, fence).fate is PreflightResult.GONE
     assert prepared.calls() == 1

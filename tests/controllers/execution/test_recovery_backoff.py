@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
-from fleetwarden.controllers.execution.recovery import WAIT_MAX_S, Patience
+from fleetwarden.controllers.execution.recovery import WAIT_MAX_S, RecoveryBackoff
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OutboxState
@@ -77,7 +77,7 @@ def test_a_changed_registry_is_looked_at_at_once(lost: Bench) -> None:
 
 @pytest.mark.req("PRO-6")
 def test_waits_double_up_to_a_bound_and_what_ended_is_forgotten() -> None:
-    patience = Patience()
+    patience = RecoveryBackoff()
     waits = []
     now = 0
     for _ in range(8):

@@ -8,7 +8,7 @@ import pytest
 
 from fleetwarden.controllers.notifications.blocked_repairs import AGAIN_AFTER, INCIDENT, BlockedRepairs
 from fleetwarden.controllers.observation.conditions import Condition
-from fleetwarden.controllers.reconciler.backoff import Restraint
+from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.fleet import Mode
@@ -155,7 +155,7 @@ def test_each_reason_has_its_command(sqlite: Database, what: str, command: str) 
     if what == "rejected":
         world.bench.look()
         [asked] = world.bench.approvals()
-        world.bench.reconciler._restraint = Restraint(store, interval_s=INTERVAL_S, rejected_hold_s=3600)
+        world.bench.reconciler._restraint = ProposalFilter(store, interval_s=INTERVAL_S, rejected_hold_s=3600)
         world.bench.desk.reject(asked.seq, by="ada", reason="not now")
     world.minutes(7)
     [page] = world.told()

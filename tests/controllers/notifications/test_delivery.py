@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from fleetwarden.controllers.notifications.delivery import CLAIM, Delivering
-from fleetwarden.controllers.notifications.relay import Messenger
-from fleetwarden.controllers.notifications.routing import Spreading
+from fleetwarden.controllers.notifications.delivery import CLAIM, NotificationSender
+from fleetwarden.controllers.notifications.relay import NotificationRelay
+from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.domain.errors import Fenced, Retryable
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.notifications.grouping import ATTEMPTS_MAX, WINDOW
@@ -56,8 +56,8 @@ class World:
 
     def __init__(self, store: Store, *routes: Route, groups: dict[str, str] | None = None) -> None:
         self.store, self.source, self.channel = store, Source(*routes), Channel()
-        self.spreading = Spreading(store, self.source, lambda name: (groups or {}).get(name, ""))
-        self.delivering = Delivering(store, self.source, self.channel, lambda job: job(), sender="h1")
+        self.spreading = NotificationRouter(store, self.source, lambda name: (groups or {}).get(name, ""))
+        self.delivering = NotificationSender(store, self.source, self.channel, lambda job: job(), sender="h1")
 
     def tell(self, *summaries: str, severity: str = "error", subject: str = "web", **detail: str) -> None:
         def run(tx):
@@ -229,7 +229,7 @@ def test_what_was_told_before_there_were_messages_is_not_told_again(store: Store
 
     world = World(store, Route(to=("oncall",)))
     world.tell("old news", severity="critical")
-    Messenger(store, Told()).run()
+    NotificationRelay(store, Told()).run()
     world.tell("news", severity="critical")
     world.step()
     assert world.channel.of("oncall") == ["[critical] web: news"]

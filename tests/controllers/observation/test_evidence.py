@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 import pytest
 
-from fleetwarden.controllers.observation.collector import Sightings
+from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from tests.controllers.conftest import Bench
@@ -34,13 +34,13 @@ class Shifted:
 @pytest.mark.parametrize("shift_s", [-61, 1, 3600])
 def test_an_answer_that_is_too_old_or_dated_ahead_is_no_evidence(bench: Bench, shift_s: int) -> None:
     bench.substrate.crash("web", 1)
-    sightings = Sightings(bench.store, [Shifted(bench, shift_s * SECOND)], max_age_s=60)
+    sightings = ObservationCollector(bench.store, [Shifted(bench, shift_s * SECOND)], max_age_s=60)
     assert sightings.look(list(bench.files.current().fleet.services.values())).seen == {}
 
 
 @pytest.mark.req("OBS-1")
 def test_an_answer_nobody_asked_for_is_left_out(bench: Bench) -> None:
-    look = Sightings(bench.store, [Shifted(bench, 0, also="other")], max_age_s=60).look(
+    look = ObservationCollector(bench.store, [Shifted(bench, 0, also="other")], max_age_s=60).look(
         list(bench.files.current().fleet.services.values())
     )
     assert set(look.seen) == {"web"}

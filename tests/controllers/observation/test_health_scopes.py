@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping, Sequence
 import msgspec
 import pytest
 
-from fleetwarden.controllers.observation.collector import SLOW_MIN_S, Sightings
-from fleetwarden.controllers.observation.health import Supervision
+from fleetwarden.controllers.observation.collector import SLOW_MIN_S, ObservationCollector
+from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.readiness import RETRY_S
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import Problem
@@ -28,7 +28,9 @@ def two(bench: Bench) -> Bench:
     processes.boot("proc")
     bench.processes = processes  # type: ignore[attr-defined]
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2), a_service("proc", process=True)))
-    bench.sightings = bench.reconciler._sightings = Sightings(bench.store, [bench.substrate, processes], max_age_s=60)
+    bench.sightings = bench.reconciler._sightings = ObservationCollector(
+        bench.store, [bench.substrate, processes], max_age_s=60
+    )
     bench.executor._sightings = bench.desk._sightings = bench.sightings
     bench.executor._actuators["process"] = processes
     bench.reconciler._acting = frozenset({"", "process"})
@@ -132,8 +134,8 @@ def envelope(status: HealthStatus, at: Micros) -> FleetHealthEvidence:
     )
 
 
-def judged_by(bench: Bench, judge: Callable[[], FleetHealthEvidence]) -> Supervision:
-    return Supervision(bench.store, max_age_s=60, envelope=judge)
+def judged_by(bench: Bench, judge: Callable[[], FleetHealthEvidence]) -> DependencyHealthMonitor:
+    return DependencyHealthMonitor(bench.store, max_age_s=60, envelope=judge)
 
 
 @pytest.mark.req("HLT-2")
@@ -161,7 +163,7 @@ def test_an_injected_envelope_that_is_old_or_fails_counts_as_unavailable(bench: 
 def timed(two: Bench) -> Bench:
     """`two`, with observers that are timed."""
     processes: FakeSubstrate = two.processes  # type: ignore[attr-defined]
-    two.sightings = two.reconciler._sightings = Sightings(
+    two.sightings = two.reconciler._sightings = ObservationCollector(
         two.store, [two.substrate, processes], max_age_s=60, clock=two.clock, slow_s=5
     )
     two.executor._sightings = two.desk._sightings = two.sightings
@@ -210,7 +212,7 @@ class Raising:
 
 @pytest.mark.req("HLT-1")
 def test_the_envelope_names_the_class_of_each_trouble(bench: Bench) -> None:
-    bench.reconciler._sightings = Sightings(bench.store, [Raising()], max_age_s=60)
+    bench.reconciler._sightings = ObservationCollector(bench.store, [Raising()], max_age_s=60)
     bench.look()
     bench.supervision.overdue("worker", "no pass for 99 s")
     known = bench.supervision.evidence().dependencies

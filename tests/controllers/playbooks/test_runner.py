@@ -11,7 +11,7 @@ import pytest
 
 from fleetwarden.controllers.approvals import WORK_KIND
 from fleetwarden.controllers.observation.circuit_breaker import FACT
-from fleetwarden.controllers.playbooks.runner import TRIAGE, Triage
+from fleetwarden.controllers.playbooks.runner import TRIAGE, PlaybookRunner
 from fleetwarden.controllers.playbooks.steps import PlaybookSteps
 from fleetwarden.controllers.runtime.worker import Worker
 from fleetwarden.controllers.state.watch_finish import end_watch
@@ -24,7 +24,7 @@ from fleetwarden.domain.lifecycles import ApprovalState, WorkState
 from fleetwarden.domain.playbooks.model import End, Entry, Playbook, PlaybookEntry, PlaybookStep, StepKind, When
 from fleetwarden.domain.policy.circuit_breaker import Breaker, Storms
 from fleetwarden.domain.policy.document import Options
-from fleetwarden.domain.rollouts.watch import Verdict, WatchStatus
+from fleetwarden.domain.rollouts.watch import WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Page, Tx, WorkDraft, WorkItem
 from fleetwarden.ports.watches import WatchDraft
 from fleetwarden.testing import a_fleet, a_policy, a_service
@@ -42,7 +42,7 @@ class Ward:
             bench.store, bench.files, bench.sightings, bench.gate, bench.reconciler._restraint,
             lambda request, service: None, acting=frozenset({""}),
         )  # fmt: skip
-        self.triage = Triage(
+        self.triage = PlaybookRunner(
             bench.store, bench.files, bench.gate, steps, entries=lambda: self.entries, written=lambda: self.written
         )
         handlers = {
@@ -82,7 +82,7 @@ class Ward:
 
     def _verdicts(self, tx: Tx) -> None:
         for watch in tx.watches.list(Page(state="running")):
-            end_watch(tx, watch, Verdict(status=self.watched, reason="as this test has it"))
+            end_watch(tx, watch, WatchVerdict(status=self.watched, reason="as this test has it"))
 
     def event(self, seq: int) -> StoredEvent:
         return self.bench.store.read(lambda tx: tx.events.get(seq))
@@ -556,7 +556,7 @@ def test_a_watch_that_another_took_the_place_of_counts_as_that_one(ward: Ward) -
     second = ward.bench.store.transact("another", lambda tx: open_watch(tx, draft, first))
     ward.step()
     assert ward.event(seq).remediation_status == "running", "the one that took its place is not over"
-    verdict = Verdict(status=WatchStatus.SUCCESS, reason="well")
+    verdict = WatchVerdict(status=WatchStatus.SUCCESS, reason="well")
     ward.bench.store.transact("over", lambda tx: end_watch(tx, second, verdict))
     ward.step()
     assert ward.came_to(seq)[-2:] == [("watch", "success"), ("end", "succeeded")]

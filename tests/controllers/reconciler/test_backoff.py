@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from fleetwarden.controllers.reconciler.backoff import Restraint
+from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.domain.actions import Kind, Source, Tier
 from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.identifiers import SECOND, rfc3339
@@ -338,7 +338,7 @@ def test_a_targeted_pass_holds_without_healthy_evidence_and_while_the_plane_stop
 # ------------------------------------------------------------------------------------------------ a person's no
 def asked_and_rejected(bench: Bench, hold_s: float) -> None:
     bench.policy(a_policy(Tier.APPROVAL_REQUIRED))
-    bench.reconciler._restraint = Restraint(bench.store, interval_s=INTERVAL_S, rejected_hold_s=hold_s)
+    bench.reconciler._restraint = ProposalFilter(bench.store, interval_s=INTERVAL_S, rejected_hold_s=hold_s)
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2)))
     bench.substrate.boot("web", 2)
     bench.substrate.crash("web", 0)

@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
-from fleetwarden.controllers.reconciler.trigger import CADENCE, NAMES_MAX, Push
+from fleetwarden.controllers.reconciler.trigger import CADENCE, NAMES_MAX, ReconcileTrigger
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import StoreUnavailable
 from fleetwarden.ports.stores import Page
@@ -16,13 +16,13 @@ from tests.controllers.conftest import Bench
 
 
 @pytest.fixture
-def push(bench: Bench) -> Push:
+def push(bench: Bench) -> ReconcileTrigger:
     """Three services run and were looked at once."""
     bench.files.declare(fleet=a_fleet(*(a_service(name) for name in ("api", "db", "lone"))))
     for name in ("api", "db", "lone"):
         bench.substrate.boot(name)
     bench.look()
-    return Push(bench.clock, bench.reconciler, bench.wakes, lambda: bench.fence(RECONCILER))
+    return ReconcileTrigger(bench.clock, bench.reconciler, bench.wakes, lambda: bench.fence(RECONCILER))
 
 
 def targets(bench: Bench) -> list[list[str]]:
@@ -32,7 +32,7 @@ def targets(bench: Bench) -> list[list[str]]:
 
 
 @pytest.mark.req("REC-7")
-def test_several_exits_make_one_pass_and_each_is_repaired(bench: Bench, push: Push) -> None:
+def test_several_exits_make_one_pass_and_each_is_repaired(bench: Bench, push: ReconcileTrigger) -> None:
     for name in ("db", "api", "db"):
         bench.substrate.crash(name, 0)
         push.ended(name)
@@ -45,7 +45,7 @@ def test_several_exits_make_one_pass_and_each_is_repaired(bench: Bench, push: Pu
 
 
 @pytest.mark.req("REC-7")
-def test_exits_during_a_pass_make_one_further_pass(bench: Bench, push: Push) -> None:
+def test_exits_during_a_pass_make_one_further_pass(bench: Bench, push: ReconcileTrigger) -> None:
     def at(point: str) -> None:
         if point == "observe" and "api" not in push.waiting():
             bench.substrate.crash("api", 0)
@@ -63,11 +63,11 @@ def test_exits_during_a_pass_make_one_further_pass(bench: Bench, push: Push) -> 
 
 
 @pytest.mark.req("REC-7")
-def test_a_pass_that_fails_leaves_its_names_for_the_next_one(bench: Bench, push: Push) -> None:
+def test_a_pass_that_fails_leaves_its_names_for_the_next_one(bench: Bench, push: ReconcileTrigger) -> None:
     def fails() -> LeaseFence | None:
         raise StoreUnavailable("the disk is full")
 
-    failing = Push(bench.clock, bench.reconciler, bench.wakes, fails)
+    failing = ReconcileTrigger(bench.clock, bench.reconciler, bench.wakes, fails)
     failing.ended("db")
     with pytest.raises(StoreUnavailable):
         failing.run()
@@ -76,8 +76,8 @@ def test_a_pass_that_fails_leaves_its_names_for_the_next_one(bench: Bench, push:
 
 
 @pytest.mark.req("REC-7")
-def test_where_another_plane_leads_the_whole_pass_is_woken_instead(bench: Bench, push: Push) -> None:
-    following = Push(bench.clock, bench.reconciler, bench.wakes, lambda: None)
+def test_where_another_plane_leads_the_whole_pass_is_woken_instead(bench: Bench, push: ReconcileTrigger) -> None:
+    following = ReconcileTrigger(bench.clock, bench.reconciler, bench.wakes, lambda: None)
     bench.wakes.event(RECONCILER).clear()
     bench.substrate.crash("db", 0)
     following.ended("db")
@@ -87,7 +87,7 @@ def test_where_another_plane_leads_the_whole_pass_is_woken_instead(bench: Bench,
 
 
 @pytest.mark.req("REC-7")
-def test_a_storm_of_exits_is_left_to_the_whole_pass(bench: Bench, push: Push) -> None:
+def test_a_storm_of_exits_is_left_to_the_whole_pass(bench: Bench, push: ReconcileTrigger) -> None:
     bench.wakes.event(RECONCILER).clear()
     for number in range(NAMES_MAX + 1):
         push.ended(f"s{number}")
@@ -97,7 +97,7 @@ def test_a_storm_of_exits_is_left_to_the_whole_pass(bench: Bench, push: Push) ->
 
 
 @pytest.mark.req("REC-6", "REC-7")
-def test_what_ends_again_and_again_is_looked_at_after_growing_pauses(bench: Bench, push: Push) -> None:
+def test_what_ends_again_and_again_is_looked_at_after_growing_pauses(bench: Bench, push: ReconcileTrigger) -> None:
     looked = []
     for second in range(40):
         push.ended("db")

@@ -7,13 +7,13 @@ from typing import Any
 import msgspec
 import pytest
 
-from fleetwarden.controllers.admission.gate import Answer
+from fleetwarden.controllers.admission.gate import AdmissionResult
 from fleetwarden.domain.actions import Kind, OutboxRecord, Source, Tier, Verdict
 from fleetwarden.domain.fleet import ProcessSpec, Service, VersionSpec
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
 from fleetwarden.domain.policy.rules import Rule
-from fleetwarden.domain.reconciliation.planner import Need, converge
+from fleetwarden.domain.reconciliation.planner import PlannedAction, converge
 from fleetwarden.ports.stores import Page
 from fleetwarden.ports.versions import RanVersion
 from fleetwarden.testing import a_fleet, a_policy, a_request, a_service, an_instance, an_observation
@@ -67,7 +67,7 @@ def ask(bench: Bench, kind: Kind, version: str, **fields: Any) -> OutboxRecord:
         **fields,
     )
     [one] = bench.gate.admit([request], fence=None)
-    assert one.answer is Answer.PREPARED, one.reason
+    assert one.answer is AdmissionResult.PREPARED, one.reason
     assert one.record is not None
     bench.act()
     seq = one.record.seq
@@ -230,10 +230,10 @@ def test_a_controllers_own_deploy_of_an_irreversible_version_says_so_in_its_para
     service = msgspec.structs.replace(a_service(version="2.0"), process=spec)
     seen = an_observation(service, at=1, instances=[an_instance(version="1.0")])
     need = converge(service, seen)
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert (need.kind, dict(need.params)) == (Kind.DEPLOY, {"version": "2.0", "irreversible": True})
     held = msgspec.structs.replace(service, rolled_back="it was rolled back")
-    assert not isinstance(converge(held, seen), Need)
+    assert not isinstance(converge(held, seen), PlannedAction)
 
 
 def _rules(kind: Kind, tier: Tier) -> list[Any]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from fleetwarden.controllers.admission.gate import Admission, Answer
+from fleetwarden.controllers.admission.gate import Admission, AdmissionResult
 from fleetwarden.domain.actions import Evidence, Kind
 from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.identifiers import SECOND
@@ -181,7 +181,7 @@ def test_a_start_does_not_bring_back_a_version_in_quarantine_that_ran_before_the
     reason = world.bench.reconciler.standings()["app"].reason
     assert "version 1.1 of app ran last and would be brought back" in reason
     denied = asked_to_start(world)
-    assert (denied.answer, denied.reason) == (Answer.DENIED, reason)
+    assert (denied.answer, denied.reason) == (AdmissionResult.DENIED, reason)
     [held] = world.quarantines()
     world.bench.store.transact("clear", lambda tx: tx.quarantines.clear(held.seq, by="ada", note="mended"))
     world.pass_by(1)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fleetwarden.controllers.admission.gate import Answer
-from fleetwarden.controllers.state.watch_start import follow_again
+from fleetwarden.controllers.admission.gate import AdmissionResult
+from fleetwarden.controllers.state.watch_start import retry_follow_up
 from fleetwarden.domain.actions import Kind, Source, Tier, Verdict
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.identifiers import SECOND
@@ -459,7 +459,9 @@ def test_a_rollback_that_ends_before_its_follow_up_is_written_down_is_asked_for_
     def another_thread_ends_it(name, fn):
         if name == "watch_followed" and not ended:
             ended.append(world.bench.records()[0].seq)
-            whole("last check", lambda tx: follow_again(tx, tx.outbox.abandon(ended[0], "refused at the last check")))
+            whole(
+                "last check", lambda tx: retry_follow_up(tx, tx.outbox.abandon(ended[0], "refused at the last check"))
+            )
         return whole(name, fn)
 
     world.bench.store.transact = another_thread_ends_it  # type: ignore[method-assign]
@@ -552,7 +554,7 @@ def test_nobody_deploys_or_starts_a_version_in_quarantine(world: Watched) -> Non
             observed_at=world.bench.store.read(lambda tx: tx.now()),
         )
         [answer] = world.bench.gate.admit([request], fence=None)
-        assert answer.answer is Answer.DENIED
+        assert answer.answer is AdmissionResult.DENIED
         assert "quarantine clear app" in answer.reason
 
 

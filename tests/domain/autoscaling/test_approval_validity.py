@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleetwarden.domain.autoscaling.approval_validity import Patience, Says, Want, closed, heard, unfit
+from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity, Says, Want, closed, heard, unfit
 from fleetwarden.domain.fleet import DesiredState, Mode, ScalingBlock
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.testing import a_service
 
 ASKED = 1_800_000_000 * SECOND
-PATIENCE = Patience()
+PATIENCE = ApprovalValidity()
 BLOCK = ScalingBlock(min=1, max=4, signals=(), line=3)
 TICKS = st.lists(st.sampled_from(list(Says)), min_size=1, max_size=60)
 

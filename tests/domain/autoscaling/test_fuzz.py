@@ -12,7 +12,7 @@ import msgspec
 import numpy as np
 import pytest
 
-from fleetwarden.controllers.autoscaler.inputs import see
+from fleetwarden.controllers.autoscaler.inputs import collect_inputs
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.autoscaling.tracking.columns import compile_blocks
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
@@ -112,7 +112,7 @@ class World:
         """The counts after this tick."""
         seen = {name: _seen(name, int(self.counts[row]), at) for row, name in enumerate(self.table.names)}
         declared = lambda _service, _signal: DECLARED  # noqa: E731 -- as short as it is
-        sight = see(self.table, self.pairs, self.services, seen, answers, declared, {}, self.memory, at)
+        sight = collect_inputs(self.table, self.pairs, self.services, seen, answers, declared, {}, self.memory, at)
         verdicts = evaluate(self.table, sight.columns, self.memory, at)
         moved = verdicts.desired != self.counts
         self.counts = np.where(moved, verdicts.desired, self.counts)

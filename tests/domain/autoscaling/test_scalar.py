@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.autoscaling.tracking.columns import Reason, Seen, Words, ceil_exact, compile_blocks
-from fleetwarden.domain.autoscaling.tracking.scalar import Glance, Single, _ceil
+from fleetwarden.domain.autoscaling.tracking.scalar import ScalarTracker, TickInput, _ceil
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
 from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.specs.scaling import ScalingBlock
@@ -80,7 +80,7 @@ def any_value(chance: Random, one: ScalingBlock, target: float, current: int) ->
     return chance.choice([*ABSURD, 0.0])
 
 
-def see(chance: Random, one: ScalingBlock, seen: Seen, glance: Glance, current: int) -> None:
+def see(chance: Random, one: ScalingBlock, seen: Seen, glance: TickInput, current: int) -> None:
     """The same world, as columns and as a glance."""
     pick = chance.choice
     seen.current[0] = glance.current = current
@@ -107,7 +107,7 @@ def test_plain_numbers_and_columns_say_the_same_at_every_tick(seed: int) -> None
     chance = Random(seed)
     one = any_block(chance)
     table = compile_blocks([("web", one)])
-    memory, single, glance = new_memory(table), Single(one), Glance(len(one.signals))
+    memory, single, glance = new_memory(table), ScalarTracker(one), TickInput(len(one.signals))
     now, current = 0, chance.randint(0, 65)
     if chance.random() < 0.5:
         memory.put_earlier([(now, {0: current})])
@@ -135,7 +135,7 @@ def test_windows_are_the_same_too_to_the_second_and_beyond_what_is_remembered_st
     chance = Random(window * pace)
     one = block({"min": 0, "max": 50, "signal": "q", "target": 10, "stabilization_window_s": window, "deadband": 0})
     table = compile_blocks([("web", one)])
-    memory, single, glance = new_memory(table), Single(one), Glance(1)
+    memory, single, glance = new_memory(table), ScalarTracker(one), TickInput(1)
     seen = Seen.blank(table)
     seen.current[0] = seen.ready[0] = seen.existing[0] = glance.current = glance.ready = glance.existing = 20
     seen.status[0] = glance.status = Words.UP
@@ -165,7 +165,7 @@ def test_the_extremes_of_two_windows_are_those_of_the_columns_while_entries_merg
     rules = {"scaleUp": {"stabilizationWindowSeconds": up_s}, "scaleDown": {"stabilizationWindowSeconds": down_s}}
     one = block({"max": 9000, "signal": "q", "target": 1, "behavior": rules})
     table, chance = compile_blocks([("web", one)]), Random(up_s)
-    memory, single, glance, seen = new_memory(table), Single(one), Glance(1), Seen.blank(table)
+    memory, single, glance, seen = new_memory(table), ScalarTracker(one), TickInput(1), Seen.blank(table)
     seen.status[0] = glance.status = Words.UP
     now = 0
     for number in range(600):

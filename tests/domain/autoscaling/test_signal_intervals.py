@@ -9,7 +9,7 @@ import pytest
 
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.autoscaling.tracking.columns import Reason, Seen, Words, compile_blocks
-from fleetwarden.domain.autoscaling.tracking.scalar import Glance, Single
+from fleetwarden.domain.autoscaling.tracking.scalar import ScalarTracker, TickInput
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.parsing.nodes import located
@@ -27,8 +27,8 @@ class Both:
 
     def __init__(self, one: ScalingBlock, current: int = 5) -> None:
         self.table = compile_blocks([("web", one)])
-        self.memory, self.single = new_memory(self.table), Single(one)
-        self.glance = Glance(len(one.signals))
+        self.memory, self.single = new_memory(self.table), ScalarTracker(one)
+        self.glance = TickInput(len(one.signals))
         self.current = current
 
     def tick(self, at_s: int, *values: float | None, again: tuple[bool, ...] = ()) -> Reason:

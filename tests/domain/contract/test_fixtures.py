@@ -10,9 +10,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from fleetwarden.domain.actions import LeaseFence, Record
+from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.contract import lifecycle, records
 from fleetwarden.domain.identifiers import canonical_json
+from fleetwarden.domain.records import Record
 
 FIXTURES = Path(__file__).parent / "fixtures" / "schema-1.json"
 TYPES: dict[str, type[Record]] = {

@@ -12,7 +12,7 @@ from fleetwarden.domain.notifications.grouping import (
     PER_WINDOW_MAX,
     WINDOW,
     Delivery,
-    Told,
+    RoutedNotice,
     fold,
     retry_after,
 )
@@ -20,9 +20,9 @@ from fleetwarden.domain.notifications.grouping import (
 NOW = 1_000_000 * SECOND
 
 
-def told(entry: int, subject: str = "web", severity: str = "error", kind: str = "gate", text: str = "") -> Told:
+def told(entry: int, subject: str = "web", severity: str = "error", kind: str = "gate", text: str = "") -> RoutedNotice:
     summary = text or f"{subject} news"
-    return Told(entry=entry, at=NOW + entry, severity=severity, subject=subject, kind=kind, summary=summary)
+    return RoutedNotice(entry=entry, at=NOW + entry, severity=severity, subject=subject, kind=kind, summary=summary)
 
 
 def numbered(rows: list[Delivery], first: int = 1) -> list[Delivery]:

@@ -14,12 +14,12 @@ from fleetwarden.domain.policy.circuit_breaker import (
     CALM,
     FLEET,
     RECENT,
-    Memory,
-    Sickness,
+    BreakerHistory,
     StormLimits,
     Storms,
+    UnhealthyCount,
     after_clear,
-    sickness,
+    count_unhealthy,
     step,
 )
 from fleetwarden.testing import a_service
@@ -39,8 +39,8 @@ def seen(status: ServiceStatus, *names: str, presence: Presence = Presence.START
     }
 
 
-def memory_of(services: Mapping[str, Service], *looks: tuple[int, dict[str, ObservedService]]) -> Memory:
-    made = Memory()
+def memory_of(services: Mapping[str, Service], *looks: tuple[int, dict[str, ObservedService]]) -> BreakerHistory:
+    made = BreakerHistory()
     for at, look in looks:
         made.look(services.values(), look, at)
     return made
@@ -68,8 +68,8 @@ def test_who_was_up_and_fell_is_sick_for_ten_minutes(status: ServiceStatus) -> N
     services = fleet()
     memory = memory_of(services, (0, seen(UP, *NAMES)), (5, seen(status, "a", "b")), (9, seen(status, "a", "b")))
     assert memory.fell == {"a": 5, "b": 5}
-    assert sickness(services, memory.fell, {}, Storms(), 5 + RECENT)[FLEET].names == ("a", "b")
-    assert sickness(services, memory.fell, {}, Storms(), 6 + RECENT)[FLEET].names == ()
+    assert count_unhealthy(services, memory.fell, {}, Storms(), 5 + RECENT)[FLEET].names == ("a", "b")
+    assert count_unhealthy(services, memory.fell, {}, Storms(), 6 + RECENT)[FLEET].names == ()
 
 
 @pytest.mark.req("POL-15")
@@ -87,7 +87,7 @@ def test_who_was_up_and_fell_is_sick_for_ten_minutes(status: ServiceStatus) -> N
 def test_what_is_no_failure_is_no_sickness(looks: list[dict[str, ObservedService]]) -> None:
     services = fleet()
     memory = memory_of(services, *enumerate(looks))
-    assert sickness(services, memory.fell, {}, Storms(), 10)[FLEET].names == ()
+    assert count_unhealthy(services, memory.fell, {}, Storms(), 10)[FLEET].names == ()
 
 
 def test_what_is_meant_to_be_stopped_or_is_not_declared_any_more_is_forgotten() -> None:
@@ -107,13 +107,13 @@ def test_what_is_in_flight_counts_and_what_is_scaled_or_started_does_not() -> No
         "d": "start_service",
         "x": "stop_service",
     }
-    assert sickness(services, {}, kinds, Storms(), 0)[FLEET].names == ("a", "b")
+    assert count_unhealthy(services, {}, kinds, Storms(), 0)[FLEET].names == ("a", "b")
 
 
 @pytest.mark.req("POL-15")
 def test_a_group_of_three_has_a_breaker_of_its_own_and_a_pair_has_none() -> None:
     services = {**fleet("a", "b", "c", group="web"), **fleet("d", "e", group="db"), **fleet(*"fghijklmno")}
-    found = sickness(services, dict.fromkeys(("a", "b", "c", "d", "e"), 0), {}, Storms(), 1)
+    found = count_unhealthy(services, dict.fromkeys(("a", "b", "c", "d", "e"), 0), {}, Storms(), 1)
     assert set(found) == {FLEET, "group:web"}
     opened = step(Storms(), found, LIMITS, 1)
     assert set(opened.open) == {FLEET, "group:web"}
@@ -124,8 +124,8 @@ def test_a_group_of_three_has_a_breaker_of_its_own_and_a_pair_has_none() -> None
     assert only.for_group("") is None
 
 
-def of(sick: int, total: int = 8) -> dict[str, Sickness]:
-    return {FLEET: Sickness(names=tuple(f"s{number}" for number in range(sick)), total=total)}
+def of(sick: int, total: int = 8) -> dict[str, UnhealthyCount]:
+    return {FLEET: UnhealthyCount(names=tuple(f"s{number}" for number in range(sick)), total=total)}
 
 
 @pytest.mark.req("POL-15")
@@ -146,16 +146,16 @@ def test_it_closes_after_five_calm_minutes_in_a_row() -> None:
 def test_closed_by_a_person_it_opens_again_only_for_new_sickness() -> None:
     services = fleet(*"abcdef")
     fell = dict.fromkeys(("a", "b", "c"), 5)
-    storms = step(Storms(), sickness(services, fell, {}, Storms(), 6), LIMITS, 6)
+    storms = step(Storms(), count_unhealthy(services, fell, {}, Storms(), 6), LIMITS, 6)
     assert FLEET in storms.open
-    storms = after_clear(storms, sickness(services, fell, {}, storms, 7), 7)
+    storms = after_clear(storms, count_unhealthy(services, fell, {}, storms, 7), 7)
     repairing = {"a": "restart_service", "b": "restart_service", "c": "restart_service"}
-    storms = step(storms, sickness(services, fell, repairing, storms, 8), LIMITS, 8)
+    storms = step(storms, count_unhealthy(services, fell, repairing, storms, 8), LIMITS, 8)
     assert not storms.open
-    storms = step(storms, sickness(services, {}, {}, storms, 9), LIMITS, 9, recovered={"a", "b", "c"})
+    storms = step(storms, count_unhealthy(services, {}, {}, storms, 9), LIMITS, 9, recovered={"a", "b", "c"})
     assert storms.excused == ()
     again = dict.fromkeys(("a", "b", "c"), 10 * SECOND)
-    assert FLEET in step(storms, sickness(services, again, {}, storms, 11 * SECOND), LIMITS, 11 * SECOND).open
+    assert FLEET in step(storms, count_unhealthy(services, again, {}, storms, 11 * SECOND), LIMITS, 11 * SECOND).open
 
 
 @given(st.lists(st.integers(0, 8), min_size=1, max_size=30), st.integers(1, 200))

@@ -13,7 +13,7 @@ from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.fleet import DesiredState, Fleet, InstanceStatus, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.reconciliation.dependencies import DEPENDENCIES_MAX, holds_up, refuse_rings, repairs
+from fleetwarden.domain.reconciliation.dependencies import DEPENDENCIES_MAX, holds_up, refuse_cycles, repairs
 from fleetwarden.domain.registry.parser import read_fleet
 from fleetwarden.testing import a_request, a_service, an_instance, an_observation
 
@@ -105,7 +105,7 @@ def test_exactly_those_that_reach_themselves_are_refused(needs: dict[str, list[s
                     ahead.append(following)
         return found
 
-    refused = refuse_rings(needs)
+    refused = refuse_cycles(needs)
     assert set(refused) == {name for name in needs if name in reached(name)}
     for name, (leads_on, ring) in refused.items():
         assert leads_on in needs[name]
@@ -117,9 +117,9 @@ def test_exactly_those_that_reach_themselves_are_refused(needs: dict[str, list[s
 @pytest.mark.req("REC-11")
 def test_a_very_long_chain_is_no_ring_and_needs_no_recursion() -> None:
     needs = {f"s{number}": [f"s{number + 1}"] for number in range(20_000)}
-    assert refuse_rings(needs) == {}
+    assert refuse_cycles(needs) == {}
     needs["s20000"] = ["s0"]
-    refused = refuse_rings(needs)
+    refused = refuse_cycles(needs)
     assert len(refused) == 20_001
     assert len(refused["s7"][1]) < 100
 

@@ -19,7 +19,7 @@ from fleetwarden.domain.reconciliation.overrides import (
     layered,
     left_by,
 )
-from fleetwarden.domain.reconciliation.planner import Need, Rest, converge, still_needed
+from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge, still_needed
 from fleetwarden.testing import a_request, a_service, an_observation
 
 WEB = a_service("web", replicas=2, version="1", source="fleet.yml:3")
@@ -64,14 +64,14 @@ def test_an_override_changes_what_it_names_and_nothing_else():
 @pytest.mark.req("AUT-12")
 def test_what_an_override_needs_is_asked_for_in_the_name_of_whoever_set_it():
     need = converge(layered(WEB, override(replicas=4), ()), seen())
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert (need.kind, need.params, need.by) == (Kind.SCALE, {"replicas": 4}, "ada")
     assert "O-3" in need.reason
     stop = converge(layered(WEB, override(state=DesiredState.STOPPED), ()), seen())
-    assert isinstance(stop, Need)
+    assert isinstance(stop, PlannedAction)
     assert (stop.kind, stop.by) == (Kind.STOP, "ada")
     repair = converge(layered(WEB, override(replicas=2), ()), seen(status=ServiceStatus.DOWN))
-    assert isinstance(repair, Need)
+    assert isinstance(repair, PlannedAction)
     assert (repair.kind, repair.by) == (Kind.RESTART, "")
 
 
@@ -80,10 +80,10 @@ def test_only_an_override_sets_the_count_of_a_service_with_a_scaling_block():
     scaled = a_service("web", replicas=2, scaling=ScalingBlock(line=3))
     for one, look in ((scaled, seen(5)), (layered(scaled, None, [change()]), seen(7))):
         rest = converge(one, look)
-        assert isinstance(rest, Rest)
+        assert isinstance(rest, NoAction)
         assert rest.code == "follows_load"
     need = converge(layered(scaled, override(replicas=4), ()), seen(5))
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert need.params == {"replicas": 4}
 
 
@@ -93,7 +93,7 @@ def test_a_change_after_an_override_is_held_though_the_service_follows_load():
     held = layered(scaled, override(replicas=4), [change()])
     rest = converge(held, seen(5))
     assert held.replicas == 5
-    assert isinstance(rest, Rest)
+    assert isinstance(rest, NoAction)
     assert rest.code == "foreign_held"
     assert not asked_for(scaled, change())  # load writes the count: nobody else's is what is asked for
     assert asked_for(layered(scaled, override(replicas=5), ()), change())
@@ -103,7 +103,7 @@ def test_a_change_after_an_override_is_held_though_the_service_follows_load():
 def test_a_held_change_is_what_is_asked_for_and_names_its_release():
     held = layered(WEB, override(replicas=3), [change()])
     rest = converge(held, seen(5, version="1"))
-    assert isinstance(rest, Rest)
+    assert isinstance(rest, NoAction)
     assert rest.code == "foreign_held"
     assert "scaled by somebody else, 2 → 5 (C-7), held until" in rest.reason
     assert "fleetwarden adopt web" in rest.reason
@@ -115,7 +115,7 @@ def test_a_paused_service_needs_nothing_whatever_is_seen():
     paused = layered(WEB, None, [change(pauses=True, hold_until=None)])
     for look in (None, seen(5), seen(5, status=ServiceStatus.DOWN), seen(1)):
         rest = converge(paused, look)
-        assert isinstance(rest, Rest)
+        assert isinstance(rest, NoAction)
         assert rest.code == "foreign_paused"
 
 
@@ -124,7 +124,7 @@ def test_an_adopted_change_is_asked_for_without_being_held():
     kept = layered(WEB, None, [change(status=ForeignState.ADOPTED, hold_until=None, ended_by="ada")])
     assert (kept.replicas, kept.held, kept.paused) == (5, "", "")
     need = converge(kept, seen(2, version="1"))
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert (need.params, need.by) == ({"replicas": 5}, "ada")
 
 

@@ -20,7 +20,15 @@ from fleetwarden.domain.fleet import (
     Service,
     ServiceStatus,
 )
-from fleetwarden.domain.reconciliation.planner import Need, Rest, converge, facts, identity, still_needed, undecidable
+from fleetwarden.domain.reconciliation.planner import (
+    NoAction,
+    PlannedAction,
+    converge,
+    facts,
+    identity,
+    still_needed,
+    undecidable,
+)
 
 UP, DOWN, STARTING = InstanceStatus.UP, InstanceStatus.DOWN, InstanceStatus.STARTING
 
@@ -62,21 +70,21 @@ def wish(service: Service, kind: Kind, source: str = Source.RECONCILER, **params
 @pytest.mark.req("REC-3", "REC-10")
 def test_one_dead_instance_of_two_is_repaired_alone() -> None:
     need = converge(declared(), seen(UP, DOWN))
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert (need.kind, need.params) == (Kind.RESTART, {"replica": 1})
 
 
 @pytest.mark.req("REC-3")
 def test_a_service_whose_instances_are_all_down_is_restarted_whole() -> None:
     need = converge(declared(), seen(DOWN, DOWN))
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert (need.kind, need.params) == (Kind.RESTART, {})
 
 
 @pytest.mark.req("REC-3")
 def test_down_comes_before_a_wrong_count() -> None:
     need = converge(declared(replicas=2), seen(status=ServiceStatus.DOWN))
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert need.kind == Kind.RESTART
 
 
@@ -84,7 +92,7 @@ def test_down_comes_before_a_wrong_count() -> None:
 @pytest.mark.parametrize("presence", [Presence.NEVER_STARTED, Presence.NOT_SINCE_BOOT, Presence.STOPPED_BY_US])
 def test_what_was_not_started_is_started_not_restarted(presence: Presence) -> None:
     need = converge(declared(), seen(status=ServiceStatus.DOWN, presence=presence))
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert (need.kind, need.params) == (Kind.START, {"replicas": 2})
 
 
@@ -92,14 +100,14 @@ def test_what_was_not_started_is_started_not_restarted(presence: Presence) -> No
 @pytest.mark.parametrize(("there", "direction"), [(1, "up"), (3, "down")])
 def test_a_wrong_wanted_count_is_scaled_to_the_declared_one(there: int, direction: str) -> None:
     need = converge(declared(replicas=2), seen(*[UP] * there))
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert (need.kind, need.params, need.direction) == (Kind.SCALE, {"replicas": 2}, direction)
 
 
 @pytest.mark.req("AUT-26")
 def test_a_dead_slot_is_not_a_missing_replica() -> None:
     need = converge(declared(replicas=2), seen(UP, DOWN))
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert need.kind == Kind.RESTART
 
 
@@ -107,51 +115,51 @@ def test_a_dead_slot_is_not_a_missing_replica() -> None:
 def test_a_scaling_block_owns_the_count_but_not_the_repair() -> None:
     service = declared(replicas=2, scaling=ScalingBlock(line=9))
     rest = converge(service, seen(UP))
-    assert isinstance(rest, Rest)
+    assert isinstance(rest, NoAction)
     assert rest.code == "follows_load"
     need = converge(service, seen(UP, UP, DOWN))
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert (need.kind, need.params) == (Kind.RESTART, {"replica": 2})
 
 
 @pytest.mark.req("REC-3")
 def test_up_but_declared_stopped_is_stopped() -> None:
     need = converge(declared(desired=DesiredState.STOPPED), seen(UP, UP))
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert need.kind == Kind.STOP
 
 
 @pytest.mark.req("REC-3")
 def test_down_and_declared_stopped_needs_nothing() -> None:
     rest = converge(declared(desired=DesiredState.STOPPED), seen(DOWN, DOWN))
-    assert isinstance(rest, Rest)
+    assert isinstance(rest, NoAction)
     assert rest.code == "stopped"
 
 
 @pytest.mark.req("REC-3", "OBS-1")
 def test_no_observation_and_an_unknown_state_propose_nothing() -> None:
     for observed in (None, seen(UP, status=ServiceStatus.UNKNOWN)):
-        assert isinstance(converge(declared(replicas=7), observed), Rest)
+        assert isinstance(converge(declared(replicas=7), observed), NoAction)
 
 
 @pytest.mark.req("REC-10")
 def test_a_starting_instance_is_left_in_peace() -> None:
     rest = converge(declared(), seen(UP, STARTING))
-    assert isinstance(rest, Rest)
+    assert isinstance(rest, NoAction)
     assert rest.code == "starting"
 
 
 @pytest.mark.req("ACT-2")
 def test_observe_mode_never_proposes() -> None:
-    assert isinstance(converge(declared(mode=Mode.OBSERVE), seen(DOWN, DOWN)), Rest)
+    assert isinstance(converge(declared(mode=Mode.OBSERVE), seen(DOWN, DOWN)), NoAction)
 
 
 @pytest.mark.req("REC-8")
 def test_zero_replicas_means_zero() -> None:
     never = seen(status=ServiceStatus.UP, presence=Presence.NEVER_STARTED)
-    assert isinstance(converge(declared(replicas=0), never), Rest)
+    assert isinstance(converge(declared(replicas=0), never), NoAction)
     need = converge(declared(replicas=0), seen(UP))
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert (need.kind, need.params) == (Kind.SCALE, {"replicas": 0})
 
 
@@ -169,7 +177,7 @@ def test_a_need_is_still_needed_on_the_very_same_evidence(
     service = declared(replicas=replicas, desired=desired)
     observed = seen(*statuses, status=status, presence=presence)
     need = converge(service, observed)
-    if isinstance(need, Need):
+    if isinstance(need, PlannedAction):
         request = wish(service, need.kind, **need.params)
         assert still_needed(request, service, observed) is None
 
@@ -226,7 +234,7 @@ def test_an_instance_whose_name_is_no_number_is_repaired_by_restarting_the_whole
         two, instances=tuple(msgspec.structs.replace(one, id=f"web-{one.id}") for one in two.instances)
     )
     need = converge(declared(), named)
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert need.params == {}
     assert still_needed(wish(declared(), need.kind), declared(), named) is None
 
@@ -238,6 +246,6 @@ def test_evidence_is_bounded_whatever_an_observer_says() -> None:
         loud, instances=tuple(msgspec.structs.replace(one, detail="y" * 400_000) for one in loud.instances)
     )
     need = converge(declared(), loud)
-    assert isinstance(need, Need)
+    assert isinstance(need, PlannedAction)
     assert len(need.reason) < 1_000
     assert len(str(facts(loud))) < 5_000

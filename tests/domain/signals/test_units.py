@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from fleetwarden.app.autoscaling.status import ScalingViews
-from fleetwarden.controllers.autoscaler.inputs import Sight, see
+from fleetwarden.controllers.autoscaler.inputs import TickInputs, collect_inputs
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.autoscaling.tracking.columns import compile_blocks
 from fleetwarden.domain.autoscaling.tracking.vectorized import new_memory
@@ -36,7 +36,7 @@ class World:
         self.memory = new_memory(self.table)
         self.at = NOW
 
-    def see(self, value: float, **over: Any) -> Sight:
+    def see(self, value: float, **over: Any) -> TickInputs:
         self.at += 15 * SECOND
         pair = Pair(service="web", signal="cpu")
         fields: dict[str, Any] = {
@@ -62,7 +62,9 @@ class World:
         )
         answers = {pair: Sample(**(fields | over))}
         services, observed = {"web": self.service}, {"web": seen}
-        return see(self.table, [pair], services, observed, answers, lambda *_: None, {}, self.memory, self.at)
+        return collect_inputs(
+            self.table, [pair], services, observed, answers, lambda *_: None, {}, self.memory, self.at
+        )
 
     def told(self, value: float, **over: Any) -> str:
         """ "none" if it is not believed, "thin" if it is no reason to shrink."""

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from fleetwarden.app.actions.approvals import NotCarriedOut
+from fleetwarden.app.actions.approvals import NotExecuted
 from fleetwarden.app.auth.identity import Forbidden, Unauthenticated
 from fleetwarden.domain import errors
 from fleetwarden.domain.errors import FleetError, Misconfigured, Problem
@@ -34,7 +34,7 @@ EXPECTED = {
     BodyTimeout("slow"): 408,
     Unauthenticated("who"): 401,
     Forbidden("not you"): 403,
-    NotCarriedOut("void"): 409,
+    NotExecuted("void"): 409,
     FleetError("a fault"): 500,
 }
 

@@ -18,7 +18,7 @@ from fleetwarden.adapters.ingress.sanitize import (
     labels_of,
     names_alert,
     one_line,
-    told_time,
+    reported_time,
 )
 from fleetwarden.domain.events.classification import class_of, is_no_data, is_test, severity_of
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
@@ -72,7 +72,7 @@ def event_of(alert: Mapping[str, Any], body: Mapping[str, Any], source: str, *, 
         annotations=notes,
         summary=summary or clean(name, 500) or "alert",
         url=clean(alert.get("generatorURL")) if isinstance(alert.get("generatorURL"), str) else "",
-        starts_at=told_time(alert.get("startsAt")),
-        ends_at=told_time(alert.get("endsAt")) if resolved else None,
+        starts_at=reported_time(alert.get("startsAt")),
+        ends_at=reported_time(alert.get("endsAt")) if resolved else None,
         truncated=truncated,
     )

@@ -17,7 +17,7 @@ from fleetwarden.adapters.ingress.sanitize import (
     labels_of,
     names_alert,
     one_line,
-    told_time,
+    reported_time,
     without_secrets,
 )
 from fleetwarden.domain.events.classification import class_of, is_no_data, is_notice, is_test, phase_of, severity_of
@@ -64,7 +64,7 @@ def read(
     if class_ is EventClass.NONE and status in _CLASS_OF_STATUS and not is_notice(summary):
         class_ = EventClass.DOWN
     severity = severity_of(of("severity"), Severity.INFO)
-    starts_at, ends_at = told_time(of("starts_at")), told_time(of("ends_at"))
+    starts_at, ends_at = reported_time(of("starts_at")), reported_time(of("ends_at"))
     told = names_alert(of("labels"), labels)
     parts = ("generic", source, subject, told) if phase is not Phase.NOTE else ("note", source, without_secrets(body))
     return [

@@ -15,7 +15,7 @@ import msgspec
 
 from fleetwarden.domain.events.matching import DEFAULT_LABELS
 from fleetwarden.domain.identifiers import Micros, instant
-from fleetwarden.domain.redaction import MASK, names_secret, scrubbed
+from fleetwarden.domain.redaction import MASK, names_secret, redact
 
 __all__ = [
     "FINGERPRINT_MAX",
@@ -28,7 +28,7 @@ __all__ = [
     "labels_of",
     "names_alert",
     "one_line",
-    "told_time",
+    "reported_time",
     "without_secrets",
 ]
 
@@ -71,7 +71,7 @@ def clean(value: Any, longest: int = VALUE_MAX) -> str:
     text: str = value if isinstance(value, str) else json_text(without_secrets(value))
     if text in _NO_SECRET:
         return text
-    kept = scrubbed(text[: longest + 1].replace("\r", " ").replace("\n", " "))
+    kept = redact(text[: longest + 1].replace("\r", " ").replace("\n", " "))
     if len(kept) > longest:
         kept = kept[:longest] + "…"
     if kept == text and len(text) <= SHORT:
@@ -172,7 +172,7 @@ def fingerprint(given: Any, *parts: Any) -> str:
     return hashlib.sha256(msgspec.json.encode(made, order="sorted")).hexdigest()[:32]
 
 
-def told_time(value: Any) -> Micros | None:
+def reported_time(value: Any) -> Micros | None:
     """A time as a sender writes it: RFC 3339, the same without a zone (UTC), or seconds or milliseconds since 1970.
 
     None for what is no time, for the year 1 (which is Go's way to say that there is none), and beyond what can be kept.

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from fleetwarden.adapters.ingress.sanitize import clean, fingerprint, first_text, labels_of, one_line, told_time
+from fleetwarden.adapters.ingress.sanitize import clean, fingerprint, first_text, labels_of, one_line, reported_time
 from fleetwarden.domain.events.classification import pressed
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
 
@@ -50,7 +50,7 @@ def read(body: Mapping[str, Any]) -> list[FleetEvent]:
     phase = _PHASES.get(status, Phase.NOTE)
     name = first_text(monitor.get("name"), monitor.get("pathName"))
     summary = one_line(body.get("msg")) or one_line(beat.get("msg")) or f"monitor {status}"
-    at = told_time(beat.get("time"))
+    at = reported_time(beat.get("time"))
     class_ = EventClass.NONE
     if phase is not Phase.NOTE:
         class_ = EventClass.PRESSURE if pressed(name, one_line(beat.get("msg"))) else EventClass.DOWN

@@ -16,7 +16,7 @@ from typing import Any, ClassVar, Self
 
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.notifications.parser import Target
-from fleetwarden.domain.redaction import scrubbed
+from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.notices import Message
 from fleetwarden.ports.system import Notice, Notifier
 
@@ -145,7 +145,7 @@ class _Listening(logging.Handler):
         if not self.alone:
             return ""
         pieces = [one for one in _pieces(address) if len(one) >= 6]
-        kept = [scrubbed(line) for line in self._said if not any(piece.lower() in line.lower() for piece in pieces)]
+        kept = [redact(line) for line in self._said if not any(piece.lower() in line.lower() for piece in pieces)]
         return f": {'; '.join(kept)[:SAID_MAX]}" if kept else ""
 
 

@@ -21,7 +21,7 @@ import httpx2
 import msgspec
 import structlog
 
-from fleetwarden.adapters.signal_sources.workers import SLOTS, Askers
+from fleetwarden.adapters.signal_sources.workers import SLOTS, QueryWorkers
 from fleetwarden.domain.autoscaling.parser import SIGNALS_MAX
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import SECOND
@@ -107,7 +107,7 @@ class PrometheusSource:
         self._folder = folder
         self._lock = Lock()
         self._turn = 0
-        self._askers = Askers(spec.name, SLOTS // among)
+        self._askers = QueryWorkers(spec.name, SLOTS // among)
         self._client: httpx2.Client | None = None
         self._client_of: tuple[Any, ...] = ()
 

@@ -14,9 +14,9 @@ from collections.abc import Callable, Mapping, Sequence
 import msgspec
 
 from fleetwarden.adapters.signal_sources.prometheus import MARK, SERIES_MAX, PrometheusSource, expression
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import Aggregation, Definition
 
 __all__ = ["PART_S_MAX", "Span", "known_ends", "read_span"]

@@ -16,13 +16,13 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.model import NoSample, Pair, Reading, Sample, SampleFault
 from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider, SingleSignalProvider
 
-__all__ = ["BATCH_S", "OneByOne", "as_provider"]
+__all__ = ["BATCH_S", "SequentialProvider", "as_provider"]
 
 log = structlog.get_logger(__name__)
 BATCH_S = 10.0  # what a bulk call has for all pairs
 
 
-class OneByOne:
+class SequentialProvider:
     """Makes a `ScalingSignalProvider` of a `SingleSignalProvider`.  `monotonic`: seconds of a clock that never goes
     back.  Pairs that a batch did not come to are the first of the next one."""
 
@@ -107,4 +107,4 @@ def as_provider(given: SignalProvider, monotonic: Callable[[], float]) -> Scalin
             f"{kind} cannot be used: it has no bulk call signal_values, and is not marked as trusted in this process",
             hint="answer all pairs in one signal_values; trusted_in_process = True is for what answers from memory",
         )
-    return OneByOne(given, monotonic)  # type: ignore[arg-type]
+    return SequentialProvider(given, monotonic)  # type: ignore[arg-type]

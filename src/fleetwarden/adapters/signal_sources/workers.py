@@ -13,13 +13,13 @@ from concurrent.futures import Future
 from threading import Lock, Thread
 from typing import TypeVar
 
-__all__ = ["SLOTS", "Askers"]
+__all__ = ["SLOTS", "QueryWorkers"]
 
 T = TypeVar("T")
 SLOTS = 4
 
 
-class Askers:
+class QueryWorkers:
     """One source's: at most `slots` of its calls are in flight (1 to SLOTS).  `name`: of its threads."""
 
     def __init__(self, name: str = "", slots: int = SLOTS) -> None:

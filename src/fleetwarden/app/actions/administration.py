@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from fleetwarden.app import serializers
-from fleetwarden.app.actions.freezes import Freezing
+from fleetwarden.app.actions.freezes import FreezeOperations
 from fleetwarden.app.auth.identity import (
     Caller,
     Role,
@@ -34,7 +34,7 @@ __all__ = ["Administration"]
 TOKEN_FOR_MAX_S = 3660 * 86_400
 
 
-class Administration(Freezing):
+class Administration(FreezeOperations):
     """Changes to the plane's own state, freezes included."""
 
     def __init__(

@@ -8,23 +8,23 @@ from __future__ import annotations
 
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
-from fleetwarden.controllers.approvals import ApprovalDesk, Voiced
+from fleetwarden.controllers.approvals import ApprovalService, VoteResult
 from fleetwarden.domain.errors import Conflict, Misconfigured
 from fleetwarden.domain.identifiers import JsonValue, parse_id
 
-__all__ = ["Approving", "NotCarriedOut"]
+__all__ = ["ApprovalOperations", "NotExecuted"]
 
 REASON_MAX = 2000
 
 
-class NotCarriedOut(Conflict):
+class NotExecuted(Conflict):
     """The grant was taken and refused at once: forbidden by now, or not needed any more."""
 
     code = "voided"
 
 
-class Approving:
-    def __init__(self, desk: ApprovalDesk) -> None:
+class ApprovalOperations:
+    def __init__(self, desk: ApprovalService) -> None:
         self._desk = desk
 
     def answer(self, caller: Caller, job_id: str, *, decision: object, reason: object) -> dict[str, JsonValue]:
@@ -43,11 +43,11 @@ class Approving:
         if decision == "denied":
             rejected = self._desk.reject(seq, by=caller.person, reason=why, teams=caller.teams)
             return {
-                "outcome": Voiced.REJECTED.value,
+                "outcome": VoteResult.REJECTED.value,
                 "message": f"{rejected.id} is rejected",
                 **serializers.approval(rejected),
             }
         voiced, approval, message = self._desk.grant(seq, by=caller.person, reason=why, teams=caller.teams)
-        if voiced is Voiced.VOIDED:
-            raise NotCarriedOut(f"{approval.id} is not carried out: {message}")
+        if voiced is VoteResult.VOIDED:
+            raise NotExecuted(f"{approval.id} is not carried out: {message}")
         return {"outcome": voiced.value, "message": message, **serializers.approval(approval)}

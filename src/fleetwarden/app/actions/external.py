@@ -11,31 +11,31 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from fleetwarden.app import serializers
-from fleetwarden.app.actions.idempotency import check_asking, key_of, other_body
+from fleetwarden.app.actions.idempotency import check_request_fields, key_of, other_body
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
 from fleetwarden.app.context import Parts
-from fleetwarden.controllers.admission.gate import Admission, Answer, rule_on
-from fleetwarden.controllers.external.claims import OutsideAction, OutsideDesk, read_outside
+from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, evaluate_policy
+from fleetwarden.controllers.external.claims import ClaimService, ExternalAction, read_external
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import ActionDecision, ActionRequest, Evidence, Outcome, Source, Verdict
 from fleetwarden.domain.errors import Conflict, Misconfigured, Refused
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, parse_id, rfc3339
 from fleetwarden.domain.policy import validation
-from fleetwarden.domain.policy.external import LASTING, OutsideLimits, OutsideState, kind_problem
+from fleetwarden.domain.policy.external import LASTING, ExternalLimits, ExternalState, kind_problem
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["DETAIL_MAX", "OutsideActions", "limits_of", "request_of"]
+__all__ = ["DETAIL_MAX", "ExternalOperations", "limits_of", "request_of"]
 
 DETAIL_MAX = 2000  # characters
 CODE_MAX = 64
 SWEEP_S = 10.0
 
 
-def limits_of(parts: Parts) -> OutsideLimits:
+def limits_of(parts: Parts) -> ExternalLimits:
     """How long a claim may wait and take, by the settings."""
     settings = parts.settings
-    return OutsideLimits(
+    return ExternalLimits(
         start_us=int(settings.fleet_outside_start_s * SECOND), run_us=int(settings.fleet_outside_run_s * SECOND)
     )
 
@@ -91,12 +91,12 @@ def _refuse_unless_live(service: Service | None) -> None:
         )
 
 
-class OutsideActions:
+class ExternalOperations:
     """The outside actions of one plane."""
 
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
-        self.desk = OutsideDesk(parts.store, parts.configuration, parts.gate.texts, limits=limits_of(parts))
+        self.desk = ClaimService(parts.store, parts.configuration, parts.gate.texts, limits=limits_of(parts))
 
     def subscriptions(self) -> Sequence[Subscription]:
         """What runs: claims without a result become unknown outcomes."""
@@ -119,7 +119,7 @@ class OutsideActions:
         with another body), StoreUnavailable.
         """
         require_somewhere(caller, Role.OPERATOR)
-        check_asking(reason, key)
+        check_request_fields(reason, key)
         inner = key_of(caller.person, key or self._parts.ids.new())
         request = request_of(
             self._parts,
@@ -163,30 +163,30 @@ class OutsideActions:
         """Whether a freeze or a storm would deny it now as well: then it is not asked again, and writes nothing."""
         configuration = self._parts.configuration
         files, file = configuration.current(), configuration.freeze_file()
-        ruling = self._parts.store.read(lambda tx: rule_on(tx, files, file, request))
+        ruling = self._parts.store.read(lambda tx: evaluate_policy(tx, files, file, request))
         return ruling.verdict is Verdict.DENY and ruling.code in LASTING
 
     def show(self, caller: Caller, action_id: str) -> dict[str, JsonValue]:
         """One outside action by its id, its approval's (`A-…`) or its record's (`X-…`).  Raises Forbidden, NotFound."""
         require(caller, Role.VIEWER)
-        return outside_view(self._shown(self._found(action_id).decision.seq))
+        return external_view(self._shown(self._found(action_id).decision.seq))
 
     def claim(self, caller: Caller, action_id: str) -> dict[str, JsonValue]:
         """Take the authorisation up, right before acting: whoever gets an answer is the only one who does.
 
-        Raises Forbidden, NotFound, Conflict, Refused as `OutsideDesk.claim` does; then nothing was claimed.
+        Raises Forbidden, NotFound, Conflict, Refused as `ClaimService.claim` does; then nothing was claimed.
         """
         decision_seq = self._operable(caller, action_id)
         target = self._found(action_id).request.target
         _refuse_unless_live(self._parts.configuration.current().last_good_fleet.services.get(target))
-        return outside_view(self.desk.claim(decision_seq, by=caller.person))
+        return external_view(self.desk.claim(decision_seq, by=caller.person))
 
     def report(
         self, caller: Caller, action_id: str, *, ok: bool, detail: str = "", code: str | None = None
     ) -> dict[str, JsonValue]:
         """Say how it ended, once.  `code`: a machine word for a failure.
 
-        Raises Forbidden, Misconfigured, NotFound, Conflict, Refused as `OutsideDesk.report` does.
+        Raises Forbidden, Misconfigured, NotFound, Conflict, Refused as `ClaimService.report` does.
         """
         decision_seq = self._operable(caller, action_id)
         if ok and code:
@@ -194,7 +194,7 @@ class OutsideActions:
         if len(detail) > DETAIL_MAX or len(code or "") > CODE_MAX:
             raise Misconfigured(f"detail has at most {DETAIL_MAX} characters, code {CODE_MAX}")
         outcome = Outcome(ok=ok, detail=detail, code="" if ok else code or "failed")
-        return outside_view(self.desk.report(decision_seq, by=caller.person, outcome=outcome))
+        return external_view(self.desk.report(decision_seq, by=caller.person, outcome=outcome))
 
     def _operable(self, caller: Caller, action_id: str) -> int:
         require_somewhere(caller, Role.OPERATOR)
@@ -203,15 +203,15 @@ class OutsideActions:
         require(caller, Role.OPERATOR, None if service is None else service.group)
         return found.decision.seq
 
-    def _found(self, action_id: str) -> OutsideAction:
-        return self._parts.store.read(lambda tx: read_outside(tx, _decision_of(tx, action_id), self.desk.limits))
+    def _found(self, action_id: str) -> ExternalAction:
+        return self._parts.store.read(lambda tx: read_external(tx, _decision_of(tx, action_id), self.desk.limits))
 
-    def _shown(self, decision_seq: int) -> OutsideAction:
+    def _shown(self, decision_seq: int) -> ExternalAction:
         return self.desk.show(decision_seq)
 
     @staticmethod
-    def _proposed(action: OutsideAction) -> dict[str, JsonValue]:
-        told = outside_view(action)
+    def _proposed(action: ExternalAction) -> dict[str, JsonValue]:
+        told = external_view(action)
         decision, approval = action.decision, action.approval
         denied = told["decision"] == "deny"
         fresh = told["state"] in ("waiting", "authorised", "denied")  # else what stands before it, or what became of it
@@ -220,7 +220,7 @@ class OutsideActions:
             "decision_id": decision.id,
             "approval_id": told["approval_id"],
             "action_id": None if denied else decision.id,
-            "state": OutsideState.HELD.value if denied and decision.code in LASTING else told["state"],
+            "state": ExternalState.HELD.value if denied and decision.code in LASTING else told["state"],
             "reason": decision.reason if fresh else told["reason"],
             "requested_by": decision.request.requested_by,
             "dry_run": False,
@@ -234,7 +234,7 @@ def _decided(admission: Admission) -> int:
     """The number of the decision that stands for an admission."""
     if admission.decision is not None:
         return admission.decision.seq
-    if admission.answer is not Answer.WAITING or admission.approval is None:
+    if admission.answer is not AdmissionResult.WAITING or admission.approval is None:
         raise Conflict(f"nothing was decided: {admission.reason}", code="target_busy", hint="try again later")
     return admission.approval.decision_seq  # somebody was asked about this very request before
 
@@ -248,7 +248,7 @@ def _decision_of(tx: Tx, action_id: str) -> int:
     return parse_id("D", text)
 
 
-def outside_view(action: OutsideAction) -> dict[str, JsonValue]:
+def external_view(action: ExternalAction) -> dict[str, JsonValue]:
     """As JSON: `{id, at, kind, target, state, may_proceed, …}`; `execution_id` is of its record, once claimed."""
     decision, record, stage = action.decision, action.record, action.stage
     holder = "" if record is None or record.fence is None else record.fence.holder

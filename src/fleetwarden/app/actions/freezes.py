@@ -22,13 +22,13 @@ from fleetwarden.domain.policy.external import kind_problem
 from fleetwarden.domain.reconciliation.recovery import after_horizon
 from fleetwarden.ports.stores import Freeze, Page, Store, Tx
 
-__all__ = ["FOR_MAX_S", "REASON_MAX", "Freezing"]
+__all__ = ["FOR_MAX_S", "REASON_MAX", "FreezeOperations"]
 
 FOR_MAX_S = 366 * 86_400
 REASON_MAX = 500  # it stands in every denial while the freeze holds
 
 
-class Freezing:
+class FreezeOperations:
     """`freeze_file` looks for a FREEZE file now and returns its path or ""; `fleet` is what is declared now (left out:
     names are taken as they are given)."""
 
@@ -68,7 +68,8 @@ class Freezing:
                 actor=caller.person,
                 subject=value,
                 severity="warning",
-                summary=f"{caller.person} froze {freezes.words(scope, value)}" + (f": {reason}" if reason else ""),
+                summary=f"{caller.person} froze {freezes.describe_freeze(scope, value)}"
+                + (f": {reason}" if reason else ""),
                 detail={"freeze": made.seq},
             )
             return _frozen(tx, file, scope, value)
@@ -96,7 +97,11 @@ class Freezing:
             for one in chosen:
                 tx.freezes.lift(one.seq, caller.person)
             ids = ", ".join(show_id("F", one.seq) for one in chosen)
-            what = f"the freeze of {freezes.words(scope, value)}" if scope else f"every freeze ({ids or 'none stood'})"
+            what = (
+                f"the freeze of {freezes.describe_freeze(scope, value)}"
+                if scope
+                else f"every freeze ({ids or 'none stood'})"
+            )
             tx.journal.write(
                 topic="freeze",
                 actor=caller.person,

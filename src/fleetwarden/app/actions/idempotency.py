@@ -9,13 +9,13 @@ from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.errors import Misconfigured, OutboxConflict
 from fleetwarden.domain.identifiers import digest
 
-__all__ = ["KEY_MAX", "REASON_MAX", "check_asking", "key_of", "other_body"]
+__all__ = ["KEY_MAX", "REASON_MAX", "check_request_fields", "key_of", "other_body"]
 
 KEY_MAX = 200  # characters
 REASON_MAX = 2000
 
 
-def check_asking(reason: str, key: str | None) -> None:
+def check_request_fields(reason: str, key: str | None) -> None:
     """Raises Misconfigured where the reason is missing or too long, or the key empty or too long."""
     if not reason.strip() or len(reason) > REASON_MAX:
         raise Misconfigured(f"a proposal needs a reason of 1 to {REASON_MAX} characters", hint="nothing was proposed")

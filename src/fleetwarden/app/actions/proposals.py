@@ -13,20 +13,20 @@ from collections.abc import Callable, Mapping
 import msgspec
 
 from fleetwarden.app import serializers
-from fleetwarden.app.actions.idempotency import check_asking, key_of, other_body
+from fleetwarden.app.actions.idempotency import check_request_fields, key_of, other_body
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
-from fleetwarden.controllers.admission.gate import Admission, Answer, Gate
+from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
 from fleetwarden.controllers.admission.implied_kinds import EQUIVOCAL, refuse_bypass
-from fleetwarden.controllers.observation.collector import Sightings
+from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
-from fleetwarden.controllers.state.desired import as_asked
-from fleetwarden.controllers.state.overrides import held_by
+from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.overrides import describe_pin
 from fleetwarden.controllers.state.versions import known_versions
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionDecision, ActionRequest, Kind, Source
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.reconciliation.planner import Need
+from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.registry.process import check_ports
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.rollback import way_back
@@ -34,12 +34,12 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
 
-__all__ = ["Proposing"]
+__all__ = ["ProposalOperations"]
 
 COMPLETED = {Kind.START.value: "replicas", Kind.ROLLBACK.value: "version"}  # what may be left to the plane
 
 
-class Proposing:
+class ProposalOperations:
     """`refusal`: why no actuator of this plane would ever carry a request out, or None.  `acting`: substrates that may
     act; elsewhere what is proposed is decided and simulated."""
 
@@ -48,7 +48,7 @@ class Proposing:
         ids: IdSource,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: Sightings,
+        sightings: ObservationCollector,
         gate: Gate,
         refusal: Callable[[ActionRequest, Service], str | None],
         *,
@@ -81,7 +81,7 @@ class Proposing:
         """
         require_somewhere(caller, Role.OPERATOR)
         _check(kind)
-        check_asking(reason, key)
+        check_request_fields(reason, key)
         service = self._service(target)
         require(caller, Role.ADMIN if break_glass else Role.OPERATOR, service.group)
         inner = key_of(caller.person, key or self._ids.new())
@@ -143,7 +143,7 @@ class Proposing:
 
     def _service(self, target: str) -> Service:
         """The service as it is asked for now, overrides included."""
-        fleet = self._store.read(lambda tx: as_asked(tx, self._configuration.current())).fleet
+        fleet = self._store.read(lambda tx: effective_configuration(tx, self._configuration.current())).fleet
         if fleet.error:
             raise Retryable(f"the registry cannot be read: {fleet.error}", hint="nothing was proposed")
         service = fleet.services.get(target)
@@ -182,7 +182,7 @@ class Proposing:
             )
         check_ports(service, params.get("replicas"), self._configuration.current().fleet)
         seen = self._seen(service)
-        need = Need(kind=Kind(kind), params=params, reason=reason, direction=_direction(kind, params, seen))
+        need = PlannedAction(kind=Kind(kind), params=params, reason=reason, direction=_direction(kind, params, seen))
         request = request_for(
             need, service, seen, key=key, source=Source.OPERATOR, by=caller.person, acting=self._acting
         )
@@ -195,7 +195,7 @@ class Proposing:
         return request
 
     def _admitted(self, admission: Admission) -> dict[str, JsonValue]:
-        if admission.answer in (Answer.BUSY, Answer.STALE):
+        if admission.answer in (AdmissionResult.BUSY, AdmissionResult.STALE):
             raise Conflict(f"nothing was decided: {admission.reason}", code="target_busy", hint="try again later")
         if admission.decision is None:  # somebody was asked about this very request before
             assert admission.approval is not None
@@ -219,7 +219,7 @@ class Proposing:
                 "requested_by": now.request.requested_by,
                 "dry_run": now.request.dry_run,
                 "break_glass": now.request.break_glass,
-                "held": held_by(now.request) or None,
+                "held": describe_pin(now.request) or None,
                 "approval": None if approval is None else serializers.approval(approval),
             }
 

@@ -11,11 +11,11 @@ from collections.abc import Mapping
 from fleetwarden.app.actions.external import request_of
 from fleetwarden.app.auth.identity import Caller, Role, require_somewhere
 from fleetwarden.app.context import Parts
-from fleetwarden.controllers.external.claims import OutsideDesk
+from fleetwarden.controllers.external.claims import ClaimService
 from fleetwarden.controllers.external.rollout_gate import RolloutGate
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, JsonValue
-from fleetwarden.domain.redaction import MASK, names_secret, scrubbed
+from fleetwarden.domain.redaction import MASK, names_secret, redact
 
 __all__ = ["KIND", "Hook", "RolloutGates", "token_of"]
 
@@ -43,7 +43,7 @@ def token_of(metadata: Mapping[str, str]) -> str:
 class RolloutGates:
     """The gates of one plane."""
 
-    def __init__(self, parts: Parts, desk: OutsideDesk) -> None:
+    def __init__(self, parts: Parts, desk: ClaimService) -> None:
         self._parts = parts
         settings = parts.settings
         self._gate = RolloutGate(
@@ -88,8 +88,8 @@ class RolloutGates:
 
 def _facts(hook: Hook) -> dict[str, JsonValue]:
     told = {
-        scrubbed(name)[:64]: MASK if names_secret(name) else scrubbed(value)[:VALUE_MAX]
+        redact(name)[:64]: MASK if names_secret(name) else redact(value)[:VALUE_MAX]
         for name, value in hook.metadata.items()
         if name not in (TOKEN, KIND_KEY, TARGET_KEY)
     }
-    return {"phase": scrubbed(hook.phase)[:64], "metadata": told}
+    return {"phase": redact(hook.phase)[:64], "metadata": told}

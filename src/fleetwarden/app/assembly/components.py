@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from fleetwarden.app.actions.external import OutsideActions
+from fleetwarden.app.actions.external import ExternalOperations
 from fleetwarden.app.actions.rollout_gates import RolloutGates
 from fleetwarden.app.context import Parts
 from fleetwarden.app.events.playbooks import Playbooks
 from fleetwarden.app.events.setup import EventIntake
-from fleetwarden.app.fleet.circuit_breaker import StormDesk
-from fleetwarden.app.notifications.setup import Telling
-from fleetwarden.app.rollouts.operations import Quarantining
-from fleetwarden.app.rollouts.setup import Watching
+from fleetwarden.app.fleet.circuit_breaker import CircuitBreakerOperations
+from fleetwarden.app.notifications.setup import Notifications
+from fleetwarden.app.rollouts.operations import QuarantineOperations
+from fleetwarden.app.rollouts.setup import Rollouts
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.controllers.runtime.worker import Handler
 from fleetwarden.domain.fleet import Fleet
@@ -32,14 +32,14 @@ class Remedies:
         def fleet() -> Fleet:
             return parts.configuration.current().last_good_fleet
 
-        self.storms = StormDesk(parts.store, fleet)
-        self.quarantining = Quarantining(parts.store, fleet, parts.wakes)
-        self.watching = Watching(parts)
+        self.storms = CircuitBreakerOperations(parts.store, fleet)
+        self.quarantining = QuarantineOperations(parts.store, fleet, parts.wakes)
+        self.watching = Rollouts(parts)
         self.events = EventIntake(parts)
         self.playbooks = Playbooks(parts)
-        self.outside = OutsideActions(parts)
+        self.outside = ExternalOperations(parts)
         self.gates = RolloutGates(parts, self.outside.desk)
-        self.telling = Telling(parts)
+        self.telling = Notifications(parts)
 
     def handlers(self) -> Mapping[str, Handler]:
         """Who does a step, by the kind of work; the steps of watches have a pass of their own."""

@@ -9,30 +9,30 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from fleetwarden.controllers.observation.collector import Look, Sightings
+from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.reconciler.controller import Reconciler
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.configuration import ConfigurationSource
 
-__all__ = ["GRANTS", "OBSERVATION", "Onlooking"]
+__all__ = ["GRANTS", "OBSERVATION", "ObserveOnlyMode"]
 
 OBSERVATION = "observation"
 GRANTS = "grants"
 GRANTS_EVERY_S = 1.0
 
 
-class Onlooking:
+class ObserveOnlyMode:
     """`looked` hears of every look; `pausing`: whether nothing may begin now."""
 
     def __init__(
         self,
         configuration: ConfigurationSource,
-        sightings: Sightings,
+        sightings: ObservationCollector,
         reconciler: Reconciler,
         *,
-        looked: Callable[[Sequence[Service], Look], None],
+        looked: Callable[[Sequence[Service], Observation], None],
         pausing: Callable[[], bool],
     ) -> None:
         self._configuration = configuration

@@ -12,9 +12,9 @@ import hmac
 import secrets
 from enum import StrEnum
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.errors import Misconfigured, Refused
 from fleetwarden.domain.identifiers import name_problem
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Store, StoredToken
 
 __all__ = [

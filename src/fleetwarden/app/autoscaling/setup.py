@@ -16,35 +16,35 @@ from fleetwarden.app.autoscaling.status import ScalingViews
 from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.admission.intent_validation import IntentLimits
 from fleetwarden.controllers.autoscaler.controller import CADENCE, Autoscaler
-from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk
+from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.autoscaler.report import AutoscaleEvaluation, ServiceEvaluation
 from fleetwarden.controllers.autoscaler.trigger import CADENCE as REACTIVE
-from fleetwarden.controllers.autoscaler.trigger import Reactive
-from fleetwarden.controllers.observation.collector import Sightings
-from fleetwarden.controllers.observation.health import Supervision
+from fleetwarden.controllers.autoscaler.trigger import AutoscaleTrigger
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.scheduler import Subscription
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.signals.ingest import SignalIntake
-from fleetwarden.controllers.state.config_snapshots import KeptTexts
+from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.autoscaling.approval_validity import Patience
+from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import SignalProvider
 from fleetwarden.ports.stores import Store
 
-__all__ = ["Autoscaling", "intent_limits", "patience_of"]
+__all__ = ["Autoscaling", "approval_validity_of", "intent_limits"]
 
 
 def intent_limits(settings: Settings) -> IntentLimits:
     """What an accepted intent is held against."""
     return IntentLimits(
-        max_age_s=settings.intent_max_age_s, skew_s=settings.ledger_skew_s, patience=patience_of(settings)
+        max_age_s=settings.intent_max_age_s, skew_s=settings.ledger_skew_s, patience=approval_validity_of(settings)
     )
 
 
-def patience_of(settings: Settings) -> Patience:
+def approval_validity_of(settings: Settings) -> ApprovalValidity:
     """How long a question lives without its evidence: three ticks at least, where ticks are rare."""
-    return Patience(
+    return ApprovalValidity(
         absent_s=settings.question_absent_s,
         silent_s=max(settings.question_silent_s, 3 * settings.fleet_autoscaler_interval),
         floor_s=settings.question_floor_s,
@@ -59,10 +59,10 @@ class Autoscaling:
         settings: Settings,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: Sightings,
-        supervision: Supervision,
-        wakes: Wakes,
-        texts: KeptTexts,
+        sightings: ObservationCollector,
+        supervision: DependencyHealthMonitor,
+        wakes: Wakeups,
+        texts: ConfigSnapshots,
         injected: SignalProvider | None,
         *,
         acting: frozenset[str],
@@ -70,8 +70,8 @@ class Autoscaling:
         self.settings = settings
         supervision.signals_every(settings.fleet_autoscaler_interval)
         self.sources = signal_sources.build(settings, store, injected)
-        self.desk = IntentDesk(
-            store, configuration, wakes, texts, skew_s=settings.ledger_skew_s, patience=patience_of(settings)
+        self.desk = IntentWriter(
+            store, configuration, wakes, texts, skew_s=settings.ledger_skew_s, patience=approval_validity_of(settings)
         )
         self.autoscaler = Autoscaler(
             store,
@@ -86,7 +86,7 @@ class Autoscaling:
             max_age_s=settings.intent_max_age_s,
             skew_s=settings.ledger_skew_s,
         )
-        self.reactive = Reactive(store, wakes, ticks=lambda: self.autoscaler.ticks)
+        self.reactive = AutoscaleTrigger(store, wakes, ticks=lambda: self.autoscaler.ticks)
         file = self.sources.file
         document = self.sources.document
         intake = SignalIntake(store, configuration, document, self.sources.authenticator, taken=self.reactive.pushed)

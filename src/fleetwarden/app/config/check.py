@@ -14,12 +14,12 @@ from fleetwarden.adapters.files.documents import read_document, read_tree
 from fleetwarden.adapters.files.notify import NOTIFY, NotifyFile
 from fleetwarden.adapters.notifications.apprise_channel import library_problem
 from fleetwarden.app.plugins import discovery
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.notifications.parser import NotifyDocument, Route
 from fleetwarden.domain.playbooks.parser import read_playbooks_file
 from fleetwarden.domain.policy import lint, parser
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry import parser as registry_parser
 
 __all__ = ["PlaybookFindings", "PolicyFindings", "check_notify", "check_playbooks", "check_policy", "notify_warnings"]

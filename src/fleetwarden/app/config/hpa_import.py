@@ -14,7 +14,6 @@ from pathlib import Path
 
 from fleetwarden.adapters.files import yaml_tree
 from fleetwarden.adapters.files.documents import read_tree
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.autoscaling.hpa_import import ImportedHpa, import_hpa
 from fleetwarden.domain.autoscaling.hpa_metrics import ImportedSignal
 from fleetwarden.domain.autoscaling.parser import read_block
@@ -22,6 +21,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import ScalingError
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Node
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.parser import PUSHED, read_signals_file
 
 __all__ = ["Imported", "imported_hpa"]

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from fleetwarden.adapters.files.documents import read_document, read_tree
-from fleetwarden.domain.actions import Kind, Record
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy import cases, lint
@@ -21,6 +21,7 @@ from fleetwarden.domain.policy.cases import Case
 from fleetwarden.domain.policy.engine import SHIPPED, Policy, Situation, read_policy
 from fleetwarden.domain.policy.explain import Explained
 from fleetwarden.domain.policy.inputs import Rows, micros_of, override_of, request_of, request_problem
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry import parser
 
 __all__ = ["Tried", "doubts", "explain", "known_services", "policy_of", "try_cases"]

@@ -11,13 +11,13 @@ from typing import Literal, Protocol, TypeAlias, TypeVar
 
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.auth.rotation import OLD
-from fleetwarden.controllers.observation.health import Supervision
+from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.scheduler import TickState
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.health import HealthStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, show_id
 from fleetwarden.domain.lifecycles import OutboxState, WorkState
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Lease, Page, Store, StoreHealth, Tx
 from fleetwarden.ports.system import Clock
 
@@ -183,7 +183,7 @@ class Diagnosis:
         self,
         store: Store,
         clock: Clock,
-        supervision: Supervision,
+        supervision: DependencyHealthMonitor,
         ticks: Mapping[str, TickState],
         leased: Sequence[str],
         warnings: Sequence[str],

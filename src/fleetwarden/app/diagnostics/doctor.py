@@ -26,7 +26,7 @@ from fleetwarden.app.storage.operations import Storage
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.store.factory import open_store
 from fleetwarden.store.sqlite.lock import network_file_system
-from fleetwarden.store.sqlite.readonly import Glance
+from fleetwarden.store.sqlite.readonly import ReadOnlyStore
 
 __all__ = ["LocalExamination", "examine_here"]
 
@@ -215,7 +215,7 @@ def _store(settings: Settings, running: RunningPlane | None) -> list[Finding]:
 def _closed_store(settings: Settings, file: Path | None) -> list[Finding]:
     """What the rows tell.  A file's lock is not taken: a plane may start in this moment."""
     if file is not None:
-        return examine_store(Glance(file, system_clock()), system_clock())
+        return examine_store(ReadOnlyStore(file, system_clock()), system_clock())
     try:
         store = open_store(settings.store_address, system_clock())
     except FleetError as error:

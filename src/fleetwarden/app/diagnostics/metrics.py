@@ -15,11 +15,11 @@ from prometheus_client.registry import CollectorRegistry
 
 import fleetwarden
 from fleetwarden.app.autoscaling.setup import Autoscaling
-from fleetwarden.app.notifications.operations import Messages
-from fleetwarden.controllers.events.queue import Admission
+from fleetwarden.app.notifications.operations import NotificationOperations
+from fleetwarden.controllers.events.queue import IngestQueue
 from fleetwarden.controllers.observation.circuit_breaker import known_storms
-from fleetwarden.controllers.observation.collector import Sightings
-from fleetwarden.controllers.observation.health import Supervision
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.scheduler import TickState
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.health import HealthStatus
@@ -70,12 +70,12 @@ class Metrics:
         clock: Clock,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: Sightings,
-        supervision: Supervision,
+        sightings: ObservationCollector,
+        supervision: DependencyHealthMonitor,
         ticks: Mapping[str, TickState],
         autoscaling: Autoscaling,
-        messages: Messages,
-        admission: Admission,
+        messages: NotificationOperations,
+        admission: IngestQueue,
     ) -> None:
         self._clock = clock
         self._store = store

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fleetwarden.controllers.admission.escalation import escalate_to_people
+from fleetwarden.controllers.admission.escalation import escalate_for_approval
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.playbooks.model import FAILURES_MAX
@@ -46,6 +46,6 @@ def escalate_repeated_failure(plane: Parts, service: str, *, failures: int, reas
 
     def run(tx: Tx) -> str:
         tx.lock_admission(exclusive=True)
-        return escalate_to_people(tx, configuration, plane.gate.texts, file, request, request.reason).approval
+        return escalate_for_approval(tx, configuration, plane.gate.texts, file, request, request.reason).approval
 
     return plane.store.transact("repeated_failure", run) or None

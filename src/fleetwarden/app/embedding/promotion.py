@@ -13,10 +13,10 @@ from typing import Any, Protocol
 
 from fleetwarden.app.auth.identity import Caller, Role
 from fleetwarden.app.bootstrap import Plane
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.identifiers import JsonValue, digest
-from fleetwarden.domain.redaction import scrubbed
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.redaction import redact
 
 __all__ = ["KIND", "Actions", "GovernedAutoMerger", "MergeState", "PlaneActions", "Promotion"]
 
@@ -166,7 +166,7 @@ def _words(said: object) -> str:
         text = said if isinstance(said, str) else str(said)
     except Exception:  # noqa: BLE001 -- as above
         text = type(said).__name__
-    return "\n".join(map(scrubbed, text[: 2 * DETAIL_MAX].splitlines()))[:DETAIL_MAX]
+    return "\n".join(map(redact, text[: 2 * DETAIL_MAX].splitlines()))[:DETAIL_MAX]
 
 
 _OF: Mapping[str, MergeState] = {

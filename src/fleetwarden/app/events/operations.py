@@ -15,7 +15,7 @@ from fleetwarden.adapters.ingress.parser import UnreadableEvents, read_events
 from fleetwarden.adapters.ingress.signatures import signature_problem
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, Unauthenticated, require
-from fleetwarden.controllers.events.queue import Admission, Ticket
+from fleetwarden.controllers.events.queue import IngestQueue, Ticket
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.events.model import FleetEvent, StoredEvent
 from fleetwarden.domain.events.parser import EventsDocument, EventSource
@@ -44,7 +44,7 @@ class EventOperations:
 
     def __init__(
         self,
-        admission: Admission,
+        admission: IngestQueue,
         document: Callable[[], EventsDocument],
         clock: Clock,
         folder: Path,
@@ -65,7 +65,7 @@ class EventOperations:
     def submit(
         self, caller: Callable[[], Caller], delivery: Delivery, told: Callable[[], None] | None = None
     ) -> tuple[Ticket, bool]:
-        """Read a body and put it into the queue; see `Admission.submit`, also for `told`.
+        """Read a body and put it into the queue; see `IngestQueue.submit`, also for `told`.
 
         `caller` is asked where no signature vouches.  Raises Unauthenticated, Forbidden, UnreadableEvents, Refused
         (`too_large`), Retryable (`busy`), StoreUnavailable.

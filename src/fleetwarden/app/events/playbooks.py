@@ -17,7 +17,7 @@ from fleetwarden.adapters.files.playbooks import PLAYBOOKS, PlaybooksFile
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.context import Parts
 from fleetwarden.app.plugins import discovery
-from fleetwarden.controllers.playbooks.runner import TRIAGE, Triage
+from fleetwarden.controllers.playbooks.runner import TRIAGE, PlaybookRunner
 from fleetwarden.controllers.playbooks.steps import PlaybookSteps
 from fleetwarden.controllers.runtime.worker import Handler
 from fleetwarden.domain.errors import Misconfigured
@@ -126,7 +126,7 @@ class Playbooks:
             acting=parts.acting,
             unready=parts.readiness.of,
         )
-        triage = Triage(
+        triage = PlaybookRunner(
             parts.store,
             parts.configuration,
             parts.gate,

@@ -9,12 +9,12 @@ from fleetwarden.adapters.files.events import EventsFile
 from fleetwarden.adapters.ingress.polling import PolledSources
 from fleetwarden.app.context import Parts
 from fleetwarden.app.events.operations import EventOperations
-from fleetwarden.controllers.events.matching import EventPlacing
-from fleetwarden.controllers.events.queue import Admission
+from fleetwarden.controllers.events.matching import EventMatcher
+from fleetwarden.controllers.events.queue import IngestQueue
 from fleetwarden.controllers.events.resync import CADENCE as HEALING
-from fleetwarden.controllers.events.resync import EventHealing
+from fleetwarden.controllers.events.resync import EventResync
 from fleetwarden.controllers.events.retention import CADENCE as KEEPING
-from fleetwarden.controllers.events.retention import EventKeeping
+from fleetwarden.controllers.events.retention import EventRetention
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.events import Receipt
@@ -33,8 +33,8 @@ class EventIntake:
         self.parts = parts
         settings = parts.settings
         self.file = EventsFile(settings.config_dir)
-        placing = EventPlacing(parts.configuration)
-        self.admission = Admission(
+        placing = EventMatcher(parts.configuration)
+        self.admission = IngestQueue(
             parts.store, placing.placed, self._taken, waiting_max=settings.fleet_events_waiting_max
         )
         self.operations = EventOperations(
@@ -44,10 +44,10 @@ class EventIntake:
             settings.config_dir,
             body_bytes_max=settings.fleet_events_body_bytes_max,
         )
-        self.healing = EventHealing(
+        self.healing = EventResync(
             parts.clock, parts.store, PolledSources(self.file.current, settings.config_dir), self.admission
         )
-        self.keeping = EventKeeping(
+        self.keeping = EventRetention(
             parts.store,
             kept=settings.fleet_events_kept_days * DAY_S * SECOND,
             events_max=settings.fleet_events_max,

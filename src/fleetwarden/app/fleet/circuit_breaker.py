@@ -11,7 +11,7 @@ from fleetwarden.app import serializers
 from fleetwarden.app.actions.freezes import REASON_MAX
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.settings import Settings, evidence_age_s
-from fleetwarden.controllers.observation.circuit_breaker import cleared, known_storms, scope_words
+from fleetwarden.controllers.observation.circuit_breaker import cleared, describe_scope, known_storms
 from fleetwarden.controllers.observation.conditions import Condition
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Fleet
@@ -19,7 +19,7 @@ from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.policy.circuit_breaker import StormLimits, Storms
 from fleetwarden.ports.stores import Store
 
-__all__ = ["StormDesk", "condition_of", "storm_warnings"]
+__all__ = ["CircuitBreakerOperations", "condition_of", "storm_warnings"]
 
 
 def condition_of(settings: Settings, store: Store) -> Condition:
@@ -28,7 +28,7 @@ def condition_of(settings: Settings, store: Store) -> Condition:
     return Condition(store, limits=limits, max_age_s=evidence_age_s(settings))
 
 
-class StormDesk:
+class CircuitBreakerOperations:
     """`fleet`: what is declared now."""
 
     def __init__(self, store: Store, fleet: Callable[[], Fleet]) -> None:
@@ -75,7 +75,7 @@ def storm_view(storms: Storms) -> dict[str, JsonValue]:
 def storm_warnings(storms: Storms) -> list[str]:
     """A line of `status` for each open breaker, with what closes it."""
     return [
-        f"storm since {rfc3339(one.since)}: {one.sick} of {one.total} services of {scope_words(scope)} are sick, so "
+        f"storm since {rfc3339(one.since)}: {one.sick} of {one.total} services of {describe_scope(scope)} are sick, so "
         "what controllers ask is denied; it ends by itself after 5 calm minutes, or: fleetwarden storm clear --reason …"
         for scope, one in sorted(storms.open.items())
     ]

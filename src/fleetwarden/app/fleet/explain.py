@@ -12,24 +12,24 @@ from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.fleet.status import FleetViews
 from fleetwarden.app.ledger.rule_texts import rule_text
-from fleetwarden.controllers.admission.gate import rule_on
-from fleetwarden.controllers.reconciler.backoff import Held, Restraint
+from fleetwarden.controllers.admission.gate import evaluate_policy
+from fleetwarden.controllers.reconciler.backoff import Deferral, ProposalFilter
 from fleetwarden.controllers.reconciler.controller import request_for
-from fleetwarden.controllers.state.desired import as_asked
+from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionDecision, ActionRequest, Kind, Source, Verdict
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.reconciliation.planner import Need, Rest, converge
+from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge
 from fleetwarden.domain.specs.scaling import PolicyType, Rules, ScalingBlock, Select, Step
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["Explaining", "released_by"]
+__all__ = ["Explainer", "unblocked_by"]
 
 
-def released_by(held: Held, service: Service) -> list[str]:
+def unblocked_by(held: Deferral, service: Service) -> list[str]:
     """What would end the wait, each a condition in words that end in a time or a command where there is one."""
     if held.code == "waits_for":
         return [f"what it depends on is ready (fleetwarden explain {name})" for name in service.depends_on]
@@ -41,9 +41,9 @@ def released_by(held: Held, service: Service) -> list[str]:
     ]
 
 
-class Explaining:
+class Explainer:
     def __init__(
-        self, store: Store, configuration: ConfigurationSource, fleet: FleetViews, restraint: Restraint
+        self, store: Store, configuration: ConfigurationSource, fleet: FleetViews, restraint: ProposalFilter
     ) -> None:
         self._restraint = restraint
         self._store = store
@@ -55,7 +55,7 @@ class Explaining:
         require(caller, Role.VIEWER)
         item = self._fleet.service(caller, name)
         files = self._configuration.current()
-        service = self._store.read(lambda tx: as_asked(tx, files)).last_good_fleet.services.get(name)
+        service = self._store.read(lambda tx: effective_configuration(tx, files)).last_good_fleet.services.get(name)
         if service is None:
             raise NotFound(f"no service {name!r} in the registry")
         seen = self._fleet.seen(name, self._store.read(lambda tx: tx.now()))
@@ -90,14 +90,14 @@ class Explaining:
                 "reason": held.reason,
                 "proposed": None,
                 "limits": [],
-                "would_change_if": released_by(held, service),
+                "would_change_if": unblocked_by(held, service),
             }
         # A plane that is not ready has not looked since: what it saw last says nothing about now.
         unready = item["reason_code"] == "not_ready"
-        if unready or ruling is None or not isinstance(need, Need):
-            scaled = item["scaling"] is not None and not isinstance(need, Need)
-            reason = item["reason"] if unready or scaled or isinstance(need, Need) else need.reason
-            if off and not unready and isinstance(need, Rest):
+        if unready or ruling is None or not isinstance(need, PlannedAction):
+            scaled = item["scaling"] is not None and not isinstance(need, PlannedAction)
+            reason = item["reason"] if unready or scaled or isinstance(need, PlannedAction) else need.reason
+            if off and not unready and isinstance(need, NoAction):
                 reason = f"{need.reason}; the reconciler is off, so it is looked at and nothing more"
             return {
                 **answer,
@@ -123,11 +123,11 @@ class Explaining:
             "would_change_if": [*off, *_would_change(ruling, item, name, need.kind.value)],
         }
 
-    def _held(self, tx: Tx, service: Service, seen: ObservedService | None, need: object) -> Held | None:
+    def _held(self, tx: Tx, service: Service, seen: ObservedService | None, need: object) -> Deferral | None:
         """Whether a pass would leave the need alone for now."""
-        if not isinstance(need, Need) or seen is None:
+        if not isinstance(need, PlannedAction) or seen is None:
             return None
-        fleet = as_asked(tx, self._configuration.current()).last_good_fleet.services
+        fleet = effective_configuration(tx, self._configuration.current()).last_good_fleet.services
         around = {name: self._fleet.seen(name, tx.now()) for name in service.depends_on}
         known = {name: one for name, one in around.items() if one is not None}
         request = self._request(need, service, seen)
@@ -139,7 +139,7 @@ class Explaining:
             return None
         return {**_decision(one), "rule_text": self._store.read(lambda tx: rule_text(tx, one))}
 
-    def _request(self, need: Need, service: Service, seen: ObservedService) -> ActionRequest:
+    def _request(self, need: PlannedAction, service: Service, seen: ObservedService) -> ActionRequest:
         return request_for(
             need,
             service,
@@ -154,10 +154,10 @@ class Explaining:
         self, tx: Tx, service: Service, seen: ObservedService | None, need: object, freeze_file: str
     ) -> tuple[Ruling | None, ActionDecision | None, ActionDecision | None]:
         last = tx.decisions.latest_by_target([service.name]).get(service.name)
-        if not isinstance(need, Need) or seen is None:
+        if not isinstance(need, PlannedAction) or seen is None:
             return None, last, None
         request = self._request(need, service, seen)
-        ruling = rule_on(tx, self._configuration.current(), freeze_file, request)
+        ruling = evaluate_policy(tx, self._configuration.current(), freeze_file, request)
         return ruling, last, tx.decisions.latest(need.kind, service.name, Source.RECONCILER)
 
 

@@ -6,9 +6,9 @@ It changes nothing and keeps nothing.  Of a service on another host nothing can 
 from __future__ import annotations
 
 from fleetwarden.app.auth.identity import Caller, Role, require
-from fleetwarden.app.cluster import Neighbours
+from fleetwarden.app.cluster import ClusterPeers
 from fleetwarden.app.serializers import Item
-from fleetwarden.controllers.observation.capture import Capturing
+from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -19,7 +19,9 @@ __all__ = ["ReplicaLogs"]
 class ReplicaLogs:
     """Reads output by service.  `shared`: knows which services are of this host, None where all are."""
 
-    def __init__(self, configuration: ConfigurationSource, capturing: Capturing, shared: Neighbours | None) -> None:
+    def __init__(
+        self, configuration: ConfigurationSource, capturing: CaptureCollector, shared: ClusterPeers | None
+    ) -> None:
         self._configuration = configuration
         self._capturing = capturing
         self._shared = shared

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
-from fleetwarden.controllers.runtime.wakeups import Wakes
-from fleetwarden.controllers.state.desired import answer_changes
+from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.controllers.state.desired import resolve_drift
 from fleetwarden.controllers.state.overrides import note_override
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
@@ -22,7 +22,7 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["Wishes", "change_view", "notes", "override_view"]
+__all__ = ["OverrideOperations", "change_view", "notes", "override_view"]
 
 FOR_MAX_S = 366 * 86_400
 REASON_MAX = 500  # it stands wherever the override does
@@ -64,10 +64,10 @@ def change_view(one: ForeignChange) -> serializers.Item:
     }
 
 
-class Wishes:
+class OverrideOperations:
     """Writes and ends wishes."""
 
-    def __init__(self, store: Store, configuration: ConfigurationSource, wakes: Wakes) -> None:
+    def __init__(self, store: Store, configuration: ConfigurationSource, wakes: Wakeups) -> None:
         self._store = store
         self._configuration = configuration
         self._wakes = wakes
@@ -102,7 +102,7 @@ class Wishes:
                     service=name, replicas=replicas, state=wanted, reason=reason, by=caller.person, until=until
                 )
             )
-            ended = answer_changes(tx, made)
+            ended = resolve_drift(tx, made)
             note_override(tx, service, made)
             told = "" if until is None else f" until {rfc3339(until)}"
             self._note(

@@ -9,26 +9,26 @@ from __future__ import annotations
 from typing import Any
 
 from fleetwarden.app.auth.identity import Caller, Role, require
-from fleetwarden.controllers.admission.gate import Admission, Answer
+from fleetwarden.controllers.admission.gate import Admission, AdmissionResult
 from fleetwarden.controllers.reconciler.controller import Plan, Reconciler
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 
-__all__ = ["Planning"]
+__all__ = ["PlanOperations"]
 
 _WOULD = {
-    Answer.PREPARED: "act",
-    Answer.ALLOWED: "act",
-    Answer.QUEUED: "ask",
-    Answer.WAITING: "wait",
-    Answer.DENIED: "deny",
-    Answer.REPEATED: "deny",
-    Answer.BUSY: "wait",
-    Answer.STALE: "wait",
-    Answer.DEFERRED: "later",
+    AdmissionResult.PREPARED: "act",
+    AdmissionResult.ALLOWED: "act",
+    AdmissionResult.QUEUED: "ask",
+    AdmissionResult.WAITING: "wait",
+    AdmissionResult.DENIED: "deny",
+    AdmissionResult.REPEATED: "deny",
+    AdmissionResult.BUSY: "wait",
+    AdmissionResult.STALE: "wait",
+    AdmissionResult.DEFERRED: "later",
 }
 
 
-class Planning:
+class PlanOperations:
     """`on`: whether this plane's reconciler runs by itself."""
 
     def __init__(self, reconciler: Reconciler, *, on: bool) -> None:

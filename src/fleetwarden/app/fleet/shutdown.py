@@ -11,31 +11,31 @@ from collections.abc import Callable
 import msgspec
 
 from fleetwarden.app.auth.identity import Caller, Role, require
-from fleetwarden.controllers.admission.gate import Admission, Answer, Gate
-from fleetwarden.controllers.observation.collector import Sightings
+from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
+from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import Reconciler, request_for
 from fleetwarden.domain.actions import Kind, Source
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.reconciliation.planner import Need
+from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock, IdSource
 
-__all__ = ["Stopping"]
+__all__ = ["FleetShutdown"]
 
 
 PAUSE_S = 60.0  # longer than between two questions of `down --services`; then the fleet is kept as declared again
 
 
-class Stopping:
+class FleetShutdown:
     def __init__(
         self,
         clock: Clock,
         ids: IdSource,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: Sightings,
+        sightings: ObservationCollector,
         gate: Gate,
         reconciler: Reconciler,
         here: Callable[[Service], bool] = lambda _: True,
@@ -89,7 +89,7 @@ class Stopping:
             if seen is None or seen.existing == 0 or service.mode is not Mode.LIVE or "process" not in acting:
                 continue
             running.append(service.name)
-            need = Need(kind=Kind.STOP, params={}, direction="down", reason=reason)
+            need = PlannedAction(kind=Kind.STOP, params={}, direction="down", reason=reason)
             request = request_for(
                 need,
                 service,
@@ -101,7 +101,11 @@ class Stopping:
             )
             requests.append(msgspec.structs.replace(request, reason=reason))
         answers = self._gate.admit(requests, fence=None)
-        blocked = [one for one in answers if one.answer not in (Answer.PREPARED, Answer.BUSY, Answer.STALE)]
+        blocked = [
+            one
+            for one in answers
+            if one.answer not in (AdmissionResult.PREPARED, AdmissionResult.BUSY, AdmissionResult.STALE)
+        ]
         if blocked:  # somebody has to answer first: keep the fleet as declared meanwhile
             self._until, self._reconciler.paused = 0.0, False
         return {

@@ -15,12 +15,12 @@ from fleetwarden.app.fleet import overrides as fleet_overrides
 from fleetwarden.app.fleet.circuit_breaker import storm_warnings
 from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
 from fleetwarden.controllers.observation.circuit_breaker import known_storms
-from fleetwarden.controllers.observation.collector import Sightings
-from fleetwarden.controllers.observation.health import Supervision
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.reconciler.controller import CADENCE as LEADING
-from fleetwarden.controllers.reconciler.controller import Reconciler, Standing
+from fleetwarden.controllers.reconciler.controller import Reconciler, ReconcileStatus
 from fleetwarden.controllers.runtime.scheduler import TickState
-from fleetwarden.controllers.state.desired import as_asked
+from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Kind
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import Mode, ObservedService, Service, ServiceStatus
@@ -28,7 +28,7 @@ from fleetwarden.domain.health import HealthStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import freezes
-from fleetwarden.domain.reconciliation.planner import Rest, converge
+from fleetwarden.domain.reconciliation.planner import NoAction, converge
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
@@ -102,8 +102,8 @@ class FleetViews:
         clock: Clock,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: Sightings,
-        supervision: Supervision,
+        sightings: ObservationCollector,
+        supervision: DependencyHealthMonitor,
         reconciler: Reconciler,
         ticks: Mapping[str, TickState],
         facts: PlaneFacts,
@@ -145,7 +145,7 @@ class FleetViews:
         file = self._configuration.freeze_file()  # no file is looked for inside a transaction
 
         def read(tx: Tx) -> tuple[dict[str, Service], _Rows]:
-            services = dict(sorted(as_asked(tx, files).last_good_fleet.services.items()))
+            services = dict(sorted(effective_configuration(tx, files).last_good_fleet.services.items()))
             return services, _Rows(tx, list(services), file)
 
         return self._store.read(read)
@@ -200,20 +200,22 @@ class FleetViews:
         item["notes"] += _also_waiting(service, [one for one in asked if one is not waiting])
         return item
 
-    def _standing(self, service: Service, seen: ObservedService | None) -> Standing | None:
+    def _standing(self, service: Service, seen: ObservedService | None) -> ReconcileStatus | None:
         """Where it stood at the end of the last pass; while another plane leads, what can be told from what is seen."""
         host = "" if service.process is None else service.process.host
         looks = self._ticks.get(HOST_OBSERVER)
         if seen is None and host not in ("", self.facts.host) and looks is not None and looks.last_ended is not None:
             told = f"no plane of host {host} is heard of now: nothing is done without evidence"
-            return Standing(code="host_silent", reason=told)
+            return ReconcileStatus(code="host_silent", reason=told)
         tick = self._ticks.get(LEADING)
         if tick is None or tick.leader or tick.last_ended is None:
             return self._reconciler.standings().get(service.name)
         now = converge(service, seen)
-        if isinstance(now, Rest):
-            return Standing(code=now.code, reason=now.reason)
-        return Standing(code="leader_decides", reason=f"{now.reason}: the plane that leads decides", kind=now.kind)
+        if isinstance(now, NoAction):
+            return ReconcileStatus(code=now.code, reason=now.reason)
+        return ReconcileStatus(
+            code="leader_decides", reason=f"{now.reason}: the plane that leads decides", kind=now.kind
+        )
 
     def seen(self, name: str, now: Micros) -> ObservedService | None:
         """What was last seen of a service, unless that is too old to say anything about now."""
@@ -347,7 +349,7 @@ def _counts(decision: ActionDecision | None, execution: ActionExecution | None) 
     return counts if decision.request.kind == Kind.SCALE and None not in counts else None
 
 
-def _foremost(asked: Sequence[ActionApproval], standing: Standing | None) -> ActionApproval | None:
+def _foremost(asked: Sequence[ActionApproval], standing: ReconcileStatus | None) -> ActionApproval | None:
     """The newest request for what the service needs now; without one, the newest of all."""
     needed = [one for one in asked if standing is not None and one.request.kind == standing.kind]
     return max(needed or asked, key=lambda one: one.seq, default=None)
@@ -395,7 +397,7 @@ def _observed(seen: ObservedService | None) -> serializers.Item | None:
     }
 
 
-def _reason(standing: Standing | None, reconciler_on: bool) -> str:
+def _reason(standing: ReconcileStatus | None, reconciler_on: bool) -> str:
     if standing is not None:
         return standing.reason
     return "no pass has looked at it yet" if reconciler_on else "the reconciler is off"

@@ -8,7 +8,7 @@ from __future__ import annotations
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.fleet.status import FleetViews
 from fleetwarden.app.serializers import Item
-from fleetwarden.controllers.state.versions import rolled_back, why_not_again
+from fleetwarden.controllers.state.versions import redeploy_refusal, rolled_back
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import rfc3339, show_id
@@ -41,7 +41,7 @@ class VersionViews:
         )
         seen = self._fleet.seen(name, now)
         older = None if seen is None else versions.older_definition(service, seen)
-        held = "" if last is None else why_not_again(last, service.version)
+        held = "" if last is None else redeploy_refusal(last, service.version)
         return {
             "service": name,
             "declared": service.version or None,

@@ -12,10 +12,10 @@ from collections.abc import Sequence
 
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.ledger.rule_texts import kept_text
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue, plain
 from fleetwarden.domain.ledger import FORMAT
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.ledger import CheckpointLog, KeptText, LedgerItem
 from fleetwarden.ports.stores import Store, Tx
 

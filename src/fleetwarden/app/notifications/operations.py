@@ -10,14 +10,14 @@ from fleetwarden.app.config.check import notify_warnings
 from fleetwarden.domain.errors import FleetError, NotFound
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.notifications.grouping import Delivery
-from fleetwarden.domain.redaction import scrubbed
+from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.notices import Channel, Message, TargetCount
 from fleetwarden.ports.stores import Store
 
-__all__ = ["Messages", "message_view"]
+__all__ = ["NotificationOperations", "message_view"]
 
 
-class Messages:
+class NotificationOperations:
     """What can be asked about messages.  `sender`: how the plane calls itself."""
 
     def __init__(self, store: Store, file: NotifyFile, channel: Channel, sender: str) -> None:
@@ -65,9 +65,9 @@ class Messages:
         try:
             self._channel.send(found, Message(severity="info", title="[info] test message", body=text))
         except FleetError as error:
-            return {"target": target, "delivered": False, "error": scrubbed(str(error))}
+            return {"target": target, "delivered": False, "error": redact(str(error))}
         except Exception as error:  # noqa: BLE001 - a plug-in's own; its words may hold a secret and go to a person
-            return {"target": target, "delivered": False, "error": scrubbed(f"{type(error).__name__}: {error}")}
+            return {"target": target, "delivered": False, "error": redact(f"{type(error).__name__}: {error}")}
         return {"target": target, "delivered": True, "error": None}
 
 

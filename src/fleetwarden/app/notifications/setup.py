@@ -13,13 +13,13 @@ from fleetwarden.adapters.deadlines import DeadlineChannel, DeadlineNotifier
 from fleetwarden.adapters.files.notify import NotifyFile
 from fleetwarden.adapters.notifications.apprise_channel import AppriseChannel
 from fleetwarden.app.context import Parts
-from fleetwarden.app.notifications.operations import Messages
+from fleetwarden.app.notifications.operations import NotificationOperations
 from fleetwarden.app.plugins import discovery
 from fleetwarden.controllers.notifications import blocked_repairs
 from fleetwarden.controllers.notifications.blocked_repairs import BlockedRepairs
-from fleetwarden.controllers.notifications.delivery import Delivering
-from fleetwarden.controllers.notifications.relay import CADENCE, Messenger
-from fleetwarden.controllers.notifications.routing import Spreading
+from fleetwarden.controllers.notifications.delivery import NotificationSender
+from fleetwarden.controllers.notifications.relay import CADENCE, NotificationRelay
+from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import LeaseFence
@@ -27,13 +27,13 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.notifications.parser import TARGETS_MAX
 from fleetwarden.ports.notices import Channel
 
-__all__ = ["MESSAGES", "Telling"]
+__all__ = ["MESSAGES", "Notifications"]
 
 MESSAGES = "messages"
 EVERY_S = 5.0
 
 
-class Telling:
+class Notifications:
     """What tells people for one plane.  Under a clock that is moved by hand everything runs on the caller's thread."""
 
     def __init__(self, parts: Parts) -> None:
@@ -44,9 +44,9 @@ class Telling:
         plain: Channel = AppriseChannel(parts.settings.config_dir, discovery.notifier)
         self.channel: Channel = plain if by_hand else DeadlineChannel(parts.clock, plain)
         notifier = parts.notifier if by_hand else DeadlineNotifier(parts.clock, parts.notifier)
-        self.messenger = Messenger(parts.store, notifier)
-        self.spreading = Spreading(parts.store, self.file, self._group_of)
-        self.delivering = Delivering(
+        self.messenger = NotificationRelay(parts.store, notifier)
+        self.spreading = NotificationRouter(parts.store, self.file, self._group_of)
+        self.delivering = NotificationSender(
             parts.store, self.file, self.channel, self._dispatch, sender=parts.settings.fleet_host
         )
         self.blocked = BlockedRepairs(
@@ -57,7 +57,7 @@ class Telling:
             lease=lambda: parts.loop.lease(RECONCILER),
             after=int(parts.settings.blocked_page_s * SECOND),
         )
-        self.views = Messages(parts.store, self.file, self.channel, parts.settings.fleet_host)
+        self.views = NotificationOperations(parts.store, self.file, self.channel, parts.settings.fleet_host)
 
     def subscriptions(self) -> Sequence[Subscription]:
         """What runs."""

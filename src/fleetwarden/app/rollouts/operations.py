@@ -10,14 +10,14 @@ from collections.abc import Callable
 from fleetwarden.app import serializers
 from fleetwarden.app.actions.freezes import REASON_MAX
 from fleetwarden.app.auth.identity import Caller, Role, require
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, seconds, show_id
 from fleetwarden.domain.rollouts.watch import DeployWatch, Probe, Quarantine
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["Quarantining", "quarantine_view", "watch_view"]
+__all__ = ["QuarantineOperations", "quarantine_view", "watch_view"]
 
 
 def watch_view(one: DeployWatch) -> serializers.Item:
@@ -80,10 +80,10 @@ def quarantine_view(one: Quarantine) -> serializers.Item:
     }
 
 
-class Quarantining:
+class QuarantineOperations:
     """Clears quarantines.  `fleet`: what is declared now."""
 
-    def __init__(self, store: Store, fleet: Callable[[], Fleet], wakes: Wakes) -> None:
+    def __init__(self, store: Store, fleet: Callable[[], Fleet], wakes: Wakeups) -> None:
         self._store = store
         self._fleet = fleet
         self._wakes = wakes

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fleetwarden.app.autoscaling.setup import patience_of
+from fleetwarden.app.autoscaling.setup import approval_validity_of
 from fleetwarden.app.context import Parts
-from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk
+from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.rollouts import watcher
 from fleetwarden.controllers.rollouts.rollback import WatchFollowUp
-from fleetwarden.controllers.rollouts.watcher import DeployWatches, Terms
+from fleetwarden.controllers.rollouts.watcher import DeployWatches, WatchDefaults
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import LeaseFence
 
-__all__ = ["Watching"]
+__all__ = ["Rollouts"]
 
 STEP_S = 1.0  # how often due steps are looked for
 
 
-class Watching:
+class Rollouts:
     """The watches of one plane."""
 
     def __init__(self, parts: Parts) -> None:
@@ -29,13 +29,13 @@ class Watching:
             parts.configuration,
             parts.sightings,
             parts.gate,
-            IntentDesk(
+            IntentWriter(
                 parts.store,
                 parts.configuration,
                 parts.wakes,
                 parts.gate.texts,
                 skew_s=settings.ledger_skew_s,
-                patience=patience_of(settings),
+                patience=approval_validity_of(settings),
             ),
             acting=parts.acting,
             refusal=parts.refusal,
@@ -48,7 +48,7 @@ class Watching:
             self.follow_up.step,
             holder=parts.holder,
             lease_s=settings.fleet_lease_ttl_s * 4,
-            terms=Terms(window_s=settings.deploy_watch_window, poll_s=settings.deploy_watch_poll),
+            terms=WatchDefaults(window_s=settings.deploy_watch_window, poll_s=settings.deploy_watch_poll),
         )
 
     def subscriptions(self) -> Sequence[Subscription]:

@@ -33,11 +33,11 @@ from fleetwarden.app.settings.env_file import parse_env
 from fleetwarden.app.settings.secret_files import FILE_SUFFIX, StoreAddress, read_secret
 from fleetwarden.app.settings.sections import (
     ApprovalSettings,
+    CircuitBreakerSettings,
     EventSettings,
-    OutsideSettings,
+    ExternalSettings,
+    NotificationSettings,
     ScalingSettings,
-    StormSettings,
-    TellingSettings,
 )
 from fleetwarden.app.settings.validators import ACTUATORS, WEAK_TOKEN_CHARACTERS
 from fleetwarden.domain.errors import Misconfigured, Problem
@@ -65,7 +65,9 @@ Host = Annotated[str, AfterValidator(validators.host)]
 WebUrl = Annotated[str, AfterValidator(validators.web_url)]
 
 
-class Settings(ApprovalSettings, EventSettings, OutsideSettings, StormSettings, ScalingSettings, TellingSettings):
+class Settings(
+    ApprovalSettings, EventSettings, ExternalSettings, CircuitBreakerSettings, ScalingSettings, NotificationSettings
+):
     """All settings of one plane or one command, valid and frozen.  Paths are absolute.
 
     The name in the environment is each field's alias.

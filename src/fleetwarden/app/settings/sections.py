@@ -10,11 +10,11 @@ from fleetwarden.app.settings import validators
 
 __all__ = [
     "ApprovalSettings",
+    "CircuitBreakerSettings",
     "EventSettings",
-    "OutsideSettings",
+    "ExternalSettings",
+    "NotificationSettings",
     "ScalingSettings",
-    "StormSettings",
-    "TellingSettings",
 ]
 
 Finite = Annotated[float, Field(allow_inf_nan=False)]
@@ -71,7 +71,7 @@ class EventSettings(BaseModel):
     )
 
 
-class OutsideSettings(BaseModel):
+class ExternalSettings(BaseModel):
     """Times are in seconds."""
 
     fleet_outside_start_s: Finite = Field(
@@ -169,7 +169,7 @@ class ScalingSettings(BaseModel):
     )
 
 
-class StormSettings(BaseModel):
+class CircuitBreakerSettings(BaseModel):
     """From how much sickness on nothing is repaired automatically: the larger of both counts."""
 
     fleet_storm_min: int = Field(
@@ -184,7 +184,7 @@ class StormSettings(BaseModel):
     )
 
 
-class TellingSettings(BaseModel):
+class NotificationSettings(BaseModel):
     """Times are in seconds."""
 
     blocked_page_s: Finite = Field(

@@ -14,9 +14,9 @@ from pathlib import Path
 from fleetwarden.adapters.files.checkpoints import KEY_FILE
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app.settings import Settings
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.factory import sqlite_path
 from fleetwarden.store.sqlite.lock import Ownership, lock_holder

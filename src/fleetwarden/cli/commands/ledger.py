@@ -18,7 +18,7 @@ from fleetwarden.cli.terminal import clean
 from fleetwarden.domain.errors import Conflict, Misconfigured
 
 if TYPE_CHECKING:
-    from fleetwarden.cli.backend import Authority
+    from fleetwarden.cli.backend import Backend
 
 __all__ = ["ledger"]
 
@@ -31,7 +31,7 @@ KeyOption = Annotated[
 ]
 
 
-def _items(call: Call, authority: Authority) -> Iterator[dict[str, Any]]:
+def _items(call: Call, authority: Backend) -> Iterator[dict[str, Any]]:
     cursor, count = None, 0
     while True:
         page = authority.ledger_page(cursor)

@@ -21,7 +21,7 @@ from fleetwarden.domain.policy.circuit_breaker import Storms
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.ports.stores import DecisionDraft, Freeze, Tx
 
-__all__ = ["Standing"]
+__all__ = ["PolicyContext"]
 
 NOT_NUMBERED = 0  # a decision of this transaction: whom it counts for is known before its number is
 FREEZES_TOLD = 3  # named in a denial; `freeze status` names all
@@ -29,7 +29,7 @@ _PEOPLE = frozenset({Source.OPERATOR, Source.API})
 _USES = frozenset({Verdict.ALLOW, Verdict.ALLOW_NOTIFY})
 
 
-class Standing:
+class PolicyContext:
     """Implements `domain.policy.budgets.BudgetLedger` for its transaction.  `targets`: whom it will be asked about."""
 
     def __init__(self, tx: Tx, freeze_file: str, targets: Sequence[str] = ()) -> None:
@@ -126,6 +126,6 @@ class Standing:
 
 
 def _frozen_by(one: Freeze) -> str:
-    what = "" if one.scope == "all" else f" ({freezes.words(one.scope, one.value)})"
+    what = "" if one.scope == "all" else f" ({freezes.describe_freeze(one.scope, one.value)})"
     until = "" if one.until is None else f", until {rfc3339(one.until)}"
     return f"frozen by {one.owner}{what}" + (f": {one.reason}" if one.reason else "") + until

@@ -13,12 +13,12 @@ import msgspec
 import structlog
 
 from fleetwarden.controllers.admission.gate import held_until
-from fleetwarden.controllers.state.desired import as_asked
-from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome, Record
+from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.policy.external import carried_out_elsewhere
+from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.overrides import (
     SOLE_WRITER,
     Baseline,
@@ -32,11 +32,12 @@ from fleetwarden.domain.reconciliation.overrides import (
     left_by,
 )
 from fleetwarden.domain.reconciliation.ownership import not_ours
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.desired import ForeignDraft
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["ForeignWatch", "end_due", "remember_left", "touched"]
+__all__ = ["DriftDetector", "drift_reason", "expire_overrides", "record_baseline"]
 
 log = structlog.get_logger(__name__)
 ACTOR = "reconciler"
@@ -52,7 +53,7 @@ class _Finding(Record):
     resumed: bool = False  # it runs again, and we did not start it
 
 
-class ForeignWatch:
+class DriftDetector:
     """Finds, holds and ends.  `hold_s`: how long a count that somebody else set is not put back."""
 
     def __init__(self, store: Store, *, hold_s: float) -> None:
@@ -65,7 +66,7 @@ class ForeignWatch:
         def run(tx: Tx) -> int:
             tx.lock_admission(exclusive=True)
             tx.leases.check(fence)
-            return end_due(tx)
+            return expire_overrides(tx)
 
         overdue = self._store.read(lambda tx: bool(tx.service_overrides.due() or tx.foreign.due()))
         return self._store.transact("end_wishes", run) if overdue else 0
@@ -88,13 +89,13 @@ class ForeignWatch:
     def foreseen(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> Configuration:
         """What would be asked for after a pass with this look.  For a rehearsal: it writes like a pass."""
         tx.lock_admission(exclusive=True)
-        end_due(tx)
+        expire_overrides(tx)
         self.judge(tx, configuration, seen)
-        return as_asked(tx, configuration)
+        return effective_configuration(tx, configuration)
 
     def judge(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> int:
         """Find and write down, in the caller's transaction; returns as `run`."""
-        found = self._find(tx, as_asked(tx, configuration), seen)
+        found = self._find(tx, effective_configuration(tx, configuration), seen)
         for one in found:
             tx.baselines.put(one.baseline)
             if one.resumed:
@@ -236,7 +237,7 @@ def _tell(tx: Tx, change: ForeignChange) -> None:
     log.warning("foreign change", service=name, field=change.field.value, before=change.before, after=change.after)
 
 
-def end_due(tx: Tx) -> int:
+def expire_overrides(tx: Tx) -> int:
     """End overrides and holds whose end has come; part of the caller's transaction."""
     ended = 0
     for override in tx.service_overrides.due():
@@ -267,7 +268,7 @@ def _notice_end(tx: Tx, topic: str, subject: str, summary: str, detail: Mapping[
         tx.journal.write(topic=each, actor=ACTOR, subject=subject, severity="warning", summary=summary, detail=detail)
 
 
-def touched(tx: Tx, service: Service, observed: ObservedService) -> str | None:
+def drift_reason(tx: Tx, service: Service, observed: ObservedService) -> str | None:
     """Why a controller's action must not begin on this look: somebody else changed the service since we left it, and
     no pass has judged that yet.  None if nobody did."""
     before = tx.baselines.of(service.name)
@@ -280,14 +281,14 @@ def touched(tx: Tx, service: Service, observed: ObservedService) -> str | None:
     return f"somebody else changed {service.name} a moment ago: {told}"
 
 
-def remember_left(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, *, settled_by: str) -> None:
+def record_baseline(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, *, settled_by: str) -> None:
     """Keep what an action of ours left, so that what differs later is somebody else's.  Part of commit 2.
 
     Where the outcome does not say, the next look tells.
     """
     request = record.request
     begun = to is OutboxState.SUCCEEDED or (to is OutboxState.FAILED and outcome.code != "not_called")
-    if not begun or request.substrate in SOLE_WRITER or request.dry_run or carried_out_elsewhere(request):
+    if not begun or request.substrate in SOLE_WRITER or request.dry_run or executed_externally(request):
         return
     if to is OutboxState.SUCCEEDED and not settled_by:
         before = tx.baselines.of(request.target)

@@ -13,16 +13,17 @@ from collections.abc import Sequence
 
 import msgspec
 
-from fleetwarden.controllers.admission.gate import draft_of, file_approval, rule_on
-from fleetwarden.controllers.state.config_snapshots import KeptTexts
-from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Record, Source, Verdict
+from fleetwarden.controllers.admission.gate import draft_of, evaluate_policy, request_approval
+from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
+from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Verdict
 from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["Escalated", "escalate_to_people", "file_gap"]
+__all__ = ["Escalated", "escalate_failure_gap", "escalate_for_approval"]
 
 CODE = "escalated"
 
@@ -35,10 +36,10 @@ class Escalated(Record):
     fresh: bool = False
 
 
-def escalate_to_people(
+def escalate_for_approval(
     tx: Tx,
     configuration: Configuration,
-    texts: KeptTexts,
+    texts: ConfigSnapshots,
     freeze_file: str,
     request: ActionRequest,
     reason: str,
@@ -51,7 +52,7 @@ def escalate_to_people(
     for known in tx.approvals.open_of(request.target, request.kind):
         if known.status in (ApprovalState.PENDING, ApprovalState.GRANTED):
             return Escalated(approval=known.id, reason=f"{known.id} stands for it already")
-    ruling = rule_on(tx, configuration, freeze_file, request)
+    ruling = evaluate_policy(tx, configuration, freeze_file, request)
     if ruling.verdict is Verdict.DENY and ruling.code in ("structure", "tier"):
         _tell(tx, request, f"{reason}; nobody can be asked: {ruling.reason}")
         return Escalated(approval="", reason=ruling.reason)
@@ -61,7 +62,7 @@ def escalate_to_people(
         ruling, verdict=Verdict.QUEUE_APPROVAL, code=CODE, reason=f"escalated: {reason}", queued_by=queued
     )
     decision = tx.decisions.append(draft_of(request, asked))
-    approval = file_approval(tx, configuration, decision, asked.reason, queued, ruling.approvers)
+    approval = request_approval(tx, configuration, decision, asked.reason, queued, ruling.approvers)
     return Escalated(approval=approval.id, reason=reason, fresh=True)
 
 
@@ -76,10 +77,10 @@ def _tell(tx: Tx, request: ActionRequest, said: str) -> None:
     )
 
 
-def file_gap(
+def escalate_failure_gap(
     tx: Tx,
     configuration: Configuration,
-    texts: KeptTexts,
+    texts: ConfigSnapshots,
     freeze_file: str,
     event: StoredEvent,
     outages: Sequence[StoredEvent],
@@ -100,4 +101,4 @@ def file_gap(
         key=f"failure_gap:{event.id}",
         evidence=Evidence(reason=reason, facts={"events": names}),
     )
-    return escalate_to_people(tx, configuration, texts, freeze_file, request, reason).approval
+    return escalate_for_approval(tx, configuration, texts, freeze_file, request, reason).approval

@@ -15,13 +15,13 @@ from functools import partial
 import msgspec
 
 from fleetwarden.controllers.admission import implied_scale
-from fleetwarden.controllers.admission.context import Standing
+from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.observation.group_health import shortfall
-from fleetwarden.controllers.runtime.preview import rehearsed
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.preview import preview_transaction
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state import quarantine
 from fleetwarden.controllers.state.capacity import unit_refusal
-from fleetwarden.controllers.state.config_snapshots import KeptTexts
+from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.controllers.state.intents import approval_withdrawn
 from fleetwarden.domain.actions import (
     ACTUATED_KINDS,
@@ -31,7 +31,6 @@ from fleetwarden.domain.actions import (
     Kind,
     LeaseFence,
     OutboxRecord,
-    Record,
     Source,
     Verdict,
     stands_for_intent,
@@ -41,8 +40,9 @@ from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, secon
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, needed_for
-from fleetwarden.domain.policy.external import carried_out_elsewhere
+from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.ownership import not_ours
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import ApprovalDraft, DecisionDraft, OutboxDraft, Store, Tx
@@ -51,13 +51,13 @@ __all__ = [
     "REBUILD_SPAN",
     "REPEAT_AFTER",
     "Admission",
-    "Answer",
+    "AdmissionResult",
     "Gate",
     "busy_with",
     "draft_of",
-    "file_approval",
+    "evaluate_policy",
     "held_until",
-    "rule_on",
+    "request_approval",
 ]
 
 REPEAT_AFTER: Micros = 3600 * SECOND  # an unchanged denial is written down again after this long, not on every pass
@@ -65,7 +65,7 @@ BROKEN_GLASS = frozenset({"window"})  # besides freezes; what a rule forbids, li
 REBUILD_SPAN: Micros = 86_400 * SECOND  # how far back a lost execution row could still hold an action up
 
 
-class Answer(StrEnum):
+class AdmissionResult(StrEnum):
     """What became of a request at the gate."""
 
     PREPARED = "prepared"  # authorised: an outbox row waits for the executor
@@ -83,7 +83,7 @@ class Admission(Record):
     """The gate's answer to one request, with what it wrote."""
 
     request: ActionRequest
-    answer: Answer
+    answer: AdmissionResult
     reason: str
     decision: ActionDecision | None = None
     approval: ActionApproval | None = None
@@ -101,7 +101,7 @@ class Gate:
         self,
         store: Store,
         configuration: ConfigurationSource,
-        wakes: Wakes,
+        wakes: Wakeups,
         *,
         prepared_ttl_s: float,
         claim: Callable[[Tx, ActionRequest], str | None] | None = None,
@@ -110,7 +110,7 @@ class Gate:
         self._configuration = configuration
         self._wakes = wakes
         self._ttl = int(prepared_ttl_s * SECOND)
-        self.texts = KeptTexts()
+        self.texts = ConfigSnapshots()
         self._claim = claim
 
     def admit(
@@ -136,7 +136,7 @@ class Gate:
 
         What the answers name (decisions, records, approvals) does not exist.  Raises StoreUnavailable.
         """
-        return rehearsed(self._store, self._admission(requests, None, most)) if requests else []
+        return preview_transaction(self._store, self._admission(requests, None, most)) if requests else []
 
     def _admission(
         self,
@@ -156,43 +156,43 @@ class Gate:
                 still(tx)
             tx.executions.rebuild((one.target for one in requests), tx.now() - REBUILD_SPAN)
             self.texts.keep(tx, configuration)
-            standing = Standing(tx, freeze_file)
+            standing = PolicyContext(tx, freeze_file)
             spent, answers = 0, []
             for request in requests:
                 if most is not None and spent >= most:
                     answers.append(
-                        Admission(request=request, answer=Answer.DEFERRED, reason="this pass has done enough")
+                        Admission(request=request, answer=AdmissionResult.DEFERRED, reason="this pass has done enough")
                     )
                     continue
                 one = self._admit_one(tx, configuration, freeze_file, request, standing)
-                spent += one.answer in (Answer.PREPARED, Answer.QUEUED)
+                spent += one.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED)
                 answers.append(one)
             return answers
 
         return run
 
     def _admit_one(
-        self, tx: Tx, configuration: Configuration, freeze_file: str, request: ActionRequest, standing: Standing
+        self, tx: Tx, configuration: Configuration, freeze_file: str, request: ActionRequest, standing: PolicyContext
     ) -> Admission:
         before = tx.decisions.by_key(request.key)
         if before is not None:
             return self._redelivered(tx, before, request)
         if (busy := busy_reason(tx, request)) is not None:
-            return Admission(request=request, answer=Answer.BUSY, reason=busy)
+            return Admission(request=request, answer=AdmissionResult.BUSY, reason=busy)
         if (stale := stale_reason(tx, request)) is not None:
-            return Admission(request=request, answer=Answer.STALE, reason=stale)
+            return Admission(request=request, answer=AdmissionResult.STALE, reason=stale)
         if (done := simulated_already(tx, configuration, request)) is not None:
-            return Admission(request=request, answer=Answer.REPEATED, reason=done)
-        rule = partial(rule_on, tx, configuration, freeze_file, standing=standing)
+            return Admission(request=request, answer=AdmissionResult.REPEATED, reason=done)
+        rule = partial(evaluate_policy, tx, configuration, freeze_file, standing=standing)
         ruling = implied_scale.ruling_of(tx, request, configuration.last_good_fleet.services.get(request.target), rule)
         waiting = _asked(tx, request)
         if ruling.verdict is Verdict.DENY:
             return self._deny(tx, request, ruling)
         if ruling.verdict is Verdict.QUEUE_APPROVAL and waiting and not _replaces(request, waiting[-1]):
             reason = f"waiting for approval {waiting[-1].id}"
-            return Admission(request=request, answer=Answer.WAITING, reason=reason, approval=waiting[-1])
+            return Admission(request=request, answer=AdmissionResult.WAITING, reason=reason, approval=waiting[-1])
         if self._claim is not None and (moved := self._claim(tx, request)) is not None:
-            return Admission(request=request, answer=Answer.STALE, reason=moved)
+            return Admission(request=request, answer=AdmissionResult.STALE, reason=moved)
         draft = draft_of(request, ruling)
         decision = tx.decisions.append(draft)
         standing.note(draft)
@@ -203,7 +203,7 @@ class Gate:
             if not _claimed(tx, old):
                 withdraw(tx, old, f"no longer needed: {decision.id} allows it without a person", None)
         if request.kind not in ACTUATED_KINDS:
-            return Admission(request=request, answer=Answer.ALLOWED, reason=ruling.reason, decision=decision)
+            return Admission(request=request, answer=AdmissionResult.ALLOWED, reason=ruling.reason, decision=decision)
         return self.prepare(tx, decision, None)
 
     def _redelivered(self, tx: Tx, before: ActionDecision, request: ActionRequest) -> Admission:
@@ -212,11 +212,11 @@ class Gate:
             raise OutboxConflict(f"key {request.key} was used for another request ({before.id})")
         record = tx.outbox.by_key(request.key)
         approval = None if before.approval_seq is None else tx.approvals.get(before.approval_seq)
-        answer = {Verdict.DENY: Answer.DENIED, Verdict.QUEUE_APPROVAL: Answer.QUEUED}.get(
-            before.verdict, Answer.ALLOWED
+        answer = {Verdict.DENY: AdmissionResult.DENIED, Verdict.QUEUE_APPROVAL: AdmissionResult.QUEUED}.get(
+            before.verdict, AdmissionResult.ALLOWED
         )
         if record is not None:
-            answer = Answer.PREPARED
+            answer = AdmissionResult.PREPARED
         return Admission(
             request=request, answer=answer, reason=before.reason, decision=before, approval=approval, record=record
         )
@@ -230,10 +230,10 @@ class Gate:
             == (ruling.verdict, ruling.code, ruling.rule, ruling.rule_source, ruling.policy_digest, request.digest())
             and tx.now() - last.at < REPEAT_AFTER
         ):
-            return Admission(request=request, answer=Answer.REPEATED, reason=ruling.reason, decision=last)
+            return Admission(request=request, answer=AdmissionResult.REPEATED, reason=ruling.reason, decision=last)
         decision = tx.decisions.append(draft_of(request, ruling))
         _tell_of_broken_glass(tx, decision)
-        return Admission(request=request, answer=Answer.DENIED, reason=ruling.reason, decision=decision)
+        return Admission(request=request, answer=AdmissionResult.DENIED, reason=ruling.reason, decision=decision)
 
     def _queue(
         self,
@@ -246,11 +246,15 @@ class Gate:
         for old in waiting:  # the pending row must go first: there is one per kind and target
             withdraw(tx, old, f"replaced by another request ({decision.id})", None)
         waives = tuple(sorted(ruling.queued_by))
-        approval = file_approval(tx, configuration, decision, ruling.reason, waives, ruling.approvers)
+        approval = request_approval(tx, configuration, decision, ruling.reason, waives, ruling.approvers)
         for old in waiting:
             tx.approvals.replaced(old.seq, approval.seq)
         return Admission(
-            request=decision.request, answer=Answer.QUEUED, reason=ruling.reason, decision=decision, approval=approval
+            request=decision.request,
+            answer=AdmissionResult.QUEUED,
+            reason=ruling.reason,
+            decision=decision,
+            approval=approval,
         )
 
     def prepare(self, tx: Tx, decision: ActionDecision, approval: ActionApproval | None) -> Admission:
@@ -270,7 +274,7 @@ class Gate:
         tx.after_commit(self._wakes.waker("action_executor"))
         return Admission(
             request=decision.request,
-            answer=Answer.PREPARED,
+            answer=AdmissionResult.PREPARED,
             reason=decision.reason,
             decision=decision,
             approval=approval,
@@ -278,7 +282,7 @@ class Gate:
         )
 
 
-def rule_on(
+def evaluate_policy(
     tx: Tx,
     configuration: Configuration,
     freeze_file: str,
@@ -286,7 +290,7 @@ def rule_on(
     *,
     waives: frozenset[str] = frozenset(),
     exclude_decision: int | None = None,
-    standing: Standing | None = None,
+    standing: PolicyContext | None = None,
 ) -> policies.Ruling:
     """The policy's answer now, with budgets, overrides and freezes read in this transaction, and what the target's
     quota, pool and maintenance window leave of it.  `standing`: for many requests of one transaction."""
@@ -295,7 +299,7 @@ def rule_on(
         return policies.refuse(configuration.policy, "structure", why, rule="one writer of a count")
     if why := quarantine.refused(tx, request, declared):
         return policies.refuse(configuration.policy, "structure", why, rule="quarantine")
-    standing = standing or Standing(tx, freeze_file)
+    standing = standing or PolicyContext(tx, freeze_file)
     situation = standing.situation(request)
     if marked := versions.irreversible(request, configuration.fleet.services.get(request.target)):
         situation = msgspec.structs.replace(situation, irreversible=marked)
@@ -388,7 +392,7 @@ def withdraw(tx: Tx, approval: ActionApproval, note: str, by: int | None) -> Act
     )
 
 
-def file_approval(
+def request_approval(
     tx: Tx,
     configuration: Configuration,
     decision: ActionDecision,
@@ -432,7 +436,7 @@ def _asked(tx: Tx, request: ActionRequest) -> Sequence[ActionApproval]:
 
 
 def _claimed(tx: Tx, approval: ActionApproval) -> bool:
-    return carried_out_elsewhere(approval.request) and tx.outbox.by_approval(approval.seq) is not None
+    return executed_externally(approval.request) and tx.outbox.by_approval(approval.seq) is not None
 
 
 def _replaces(request: ActionRequest, pending: ActionApproval) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
-from fleetwarden.controllers.admission.gate import rule_on
+from fleetwarden.controllers.admission.gate import evaluate_policy
 from fleetwarden.controllers.state.versions import HISTORY_MAX
 from fleetwarden.domain.actions import ActionRequest, Kind, Verdict
 from fleetwarden.domain.errors import Refused
@@ -37,7 +37,7 @@ def refuse_bypass(
         hint = f"declare the version, or roll back to one that ran: fleetwarden versions {service.name}"
     if other is None:
         return
-    own, theirs = (rule_on(tx, files, freeze_file, one) for one in (request, other))
+    own, theirs = (evaluate_policy(tx, files, freeze_file, one) for one in (request, other))
     if _stricter(theirs, own):
         raise Refused(
             f"nothing was proposed: {what}, so the rules of {other.kind} apply: {theirs.reason}",

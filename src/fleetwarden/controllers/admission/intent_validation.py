@@ -10,24 +10,25 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import StrEnum
 
-from fleetwarden.controllers.admission.context import Standing
-from fleetwarden.controllers.admission.gate import rule_on
+from fleetwarden.controllers.admission.context import PolicyContext
+from fleetwarden.controllers.admission.gate import evaluate_policy
 from fleetwarden.controllers.state.capacity import unit_refusal
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.controllers.state.intents import reject, supersede
-from fleetwarden.domain.actions import ActionRequest, Record, Verdict
-from fleetwarden.domain.autoscaling.approval_validity import Patience, closed
+from fleetwarden.domain.actions import ActionRequest, Verdict
+from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity, closed
 from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown
 from fleetwarden.domain.contract.capacity import Room
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, seconds
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState
 from fleetwarden.domain.reconciliation.planner import still_needed
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["IntentFate", "IntentLimits", "Questioned", "end_intent", "question"]
+__all__ = ["IntentLimits", "Validation", "ValidationResult", "end_intent", "validate_intent"]
 
 
 class IntentLimits(Record):
@@ -36,26 +37,26 @@ class IntentLimits(Record):
 
     max_age_s: float = 300.0
     skew_s: float = 5.0
-    patience: Patience = Patience()
+    patience: ApprovalValidity = ApprovalValidity()
 
 
-class IntentFate(StrEnum):
-    GOES = "goes"
-    WAITS = "waits"  # asked again on a later pass
+class ValidationResult(StrEnum):
+    PROCEED = "goes"
+    WAIT = "waits"  # asked again on a later pass
     REJECTED = "rejected"
     SUPERSEDED = "superseded"  # not wanted any more
     GONE = "gone"  # another revision or state than was read
 
 
-class Questioned(Record):
+class Validation(Record):
     """`until`: when it may go, where that is a matter of time."""
 
-    fate: IntentFate
+    fate: ValidationResult
     reason: str = ""
     until: Micros | None = None
 
 
-def question(
+def validate_intent(
     tx: Tx,
     row: IntentRow,
     request: ActionRequest,
@@ -66,8 +67,8 @@ def question(
     freeze_file: str,
     limits: IntentLimits,
     room: Callable[[], Room] | None = None,
-    standing: Standing | None = None,
-) -> Questioned:
+    standing: PolicyContext | None = None,
+) -> Validation:
     """Whether this intent may be carried out now.
 
     `request`: the decided one, with the evidence of the look that `observed` is; `service` is as asked for now.
@@ -79,40 +80,44 @@ def question(
         row.intent.intent_id,
         row.intent.revision,
     ):
-        return Questioned(fate=IntentFate.GONE, reason=f"{row.id} is not the latest revision of {row.intent.service}")
+        return Validation(
+            fate=ValidationResult.GONE, reason=f"{row.id} is not the latest revision of {row.intent.service}"
+        )
     if latest.state is not IntentState.INTENT_ACCEPTED:
-        return Questioned(fate=IntentFate.GONE, reason=f"{row.id} is {latest.state.value}")
+        return Validation(fate=ValidationResult.GONE, reason=f"{row.id} is {latest.state.value}")
     if request.params.get("replicas") != latest.intent.desired_replicas or request.target != latest.intent.service:
-        return Questioned(fate=IntentFate.GONE, reason=f"the request is not what {row.id} asks for")
+        return Validation(fate=ValidationResult.GONE, reason=f"the request is not what {row.id} asks for")
     if configuration.fleet.error:
-        return Questioned(fate=IntentFate.WAITS, reason=f"the registry cannot be read: {configuration.fleet.error}")
+        return Validation(
+            fate=ValidationResult.WAIT, reason=f"the registry cannot be read: {configuration.fleet.error}"
+        )
     if service is None:
-        return Questioned(fate=IntentFate.SUPERSEDED, reason=f"{row.intent.service} is no longer in the registry")
+        return Validation(fate=ValidationResult.SUPERSEDED, reason=f"{row.intent.service} is no longer in the registry")
     if observed is None:
-        return Questioned(fate=IntentFate.WAITS, reason=f"{service.name} cannot be observed now")
+        return Validation(fate=ValidationResult.WAIT, reason=f"{service.name} cannot be observed now")
     if (why := still_needed(request, service, observed) or closed(service)) is not None:
-        return Questioned(fate=IntentFate.SUPERSEDED, reason=why)
+        return Validation(fate=ValidationResult.SUPERSEDED, reason=why)
     if (old := _age(tx, latest, limits)) is not None:
         return old
     if (why := evidence_gone(tx, latest, limits.patience)) is not None:
-        return Questioned(fate=IntentFate.WAITS, reason=why)
+        return Validation(fate=ValidationResult.WAIT, reason=why)
     return _limits(tx, latest, request, service, observed, configuration, freeze_file, limits, room, standing)
 
 
-def end_intent(tx: Tx, row: IntentRow, found: Questioned) -> None:
+def end_intent(tx: Tx, row: IntentRow, found: Validation) -> None:
     """Carry out a final answer: the intent, its authorisation and its approval end together."""
-    if found.fate is IntentFate.REJECTED:
+    if found.fate is ValidationResult.REJECTED:
         reject(tx, row, found.reason)
-    elif found.fate is IntentFate.SUPERSEDED:
+    elif found.fate is ValidationResult.SUPERSEDED:
         supersede(tx, row, found.reason)
 
 
-def _age(tx: Tx, row: IntentRow, limits: IntentLimits) -> Questioned | None:
+def _age(tx: Tx, row: IntentRow, limits: IntentLimits) -> Validation | None:
     age = tx.now() - (row.accepted_at or row.moved_at)
     if age < int(limits.max_age_s * SECOND):
         return None
     reason = f"accepted {seconds(age):.0f} s ago and not carried out: its signals say nothing about now"
-    return Questioned(fate=IntentFate.REJECTED, reason=reason)
+    return Validation(fate=ValidationResult.REJECTED, reason=reason)
 
 
 def _limits(
@@ -125,29 +130,29 @@ def _limits(
     freeze_file: str,
     limits: IntentLimits,
     room: Callable[[], Room] | None,
-    standing: Standing | None,
-) -> Questioned:
+    standing: PolicyContext | None,
+) -> Validation:
     """Cooldown, contract, policy: in this order, because the first two need no policy to be read."""
     assert service.scaling is not None
     pause = service.scaling.cooldown_s(up=request.direction == "up")
     last = tx.cooldowns.last_scales([service.name]).get(service.name)
     found = cooldown(last, tx.now(), pause, skew_s=limits.skew_s)
     if found.state is not CooldownState.OVER:
-        return Questioned(fate=IntentFate.WAITS, reason=found.reason, until=found.until)
+        return Validation(fate=ValidationResult.WAIT, reason=found.reason, until=found.until)
     refused = unit_refusal(tx, configuration.fleet, request, current=observed.total, room=room)
     if refused is not None:
-        fate = IntentFate.REJECTED if refused.lasting else IntentFate.WAITS
-        return Questioned(fate=fate, reason=refused.reason, until=refused.queues_until)
+        fate = ValidationResult.REJECTED if refused.lasting else ValidationResult.WAIT
+        return Validation(fate=fate, reason=refused.reason, until=refused.queues_until)
     approval = None if row.approval_seq is None else tx.approvals.get(row.approval_seq)
     if approval is not None and approval.status is not ApprovalState.GRANTED:
-        return Questioned(fate=IntentFate.REJECTED, reason=f"approval {approval.id} is {approval.status.value}")
+        return Validation(fate=ValidationResult.REJECTED, reason=f"approval {approval.id} is {approval.status.value}")
     waives = frozenset(approval.waives) if approval is not None else frozenset[str]()
-    ruling = rule_on(
+    ruling = evaluate_policy(
         tx, configuration, freeze_file, request, waives=waives, exclude_decision=row.decision_seq, standing=standing
     )
     if ruling.verdict in (Verdict.ALLOW, Verdict.ALLOW_NOTIFY):
-        return Questioned(fate=IntentFate.GOES, reason=ruling.reason)
+        return Validation(fate=ValidationResult.PROCEED, reason=ruling.reason)
     forbidden = ruling.verdict is Verdict.DENY and ruling.code in ("structure", "tier")
     unasked = ruling.verdict is Verdict.QUEUE_APPROVAL and "tier" in ruling.queued_by
-    fate = IntentFate.REJECTED if forbidden or unasked else IntentFate.WAITS
-    return Questioned(fate=fate, reason=f"refused at the last check: {ruling.reason}")
+    fate = ValidationResult.REJECTED if forbidden or unasked else ValidationResult.WAIT
+    return Validation(fate=fate, reason=f"refused at the last check: {ruling.reason}")

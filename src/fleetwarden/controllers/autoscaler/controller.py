@@ -15,22 +15,22 @@ from threading import Lock
 import msgspec
 import structlog
 
-from fleetwarden.controllers.autoscaler.inputs import OF_THE_SOURCE, Declared, Sight, see
-from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk, Put, PutAnswer
-from fleetwarden.controllers.autoscaler.missing_replicas import MissingWatch
-from fleetwarden.controllers.autoscaler.proposals import Mover, Movers
+from fleetwarden.controllers.autoscaler.inputs import OF_THE_SOURCE, Declared, TickInputs, collect_inputs
+from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter, WriteResult, WriteStatus
+from fleetwarden.controllers.autoscaler.missing_replicas import MissingReplicaDetector
+from fleetwarden.controllers.autoscaler.proposals import ProposalBuilder, ScaleCandidate
 from fleetwarden.controllers.autoscaler.report import AutoscaleEvaluation, AutoscaleVerdict, ServiceEvaluation
-from fleetwarden.controllers.autoscaler.shadow import Shadowing
-from fleetwarden.controllers.autoscaler.status import Rows, Told
-from fleetwarden.controllers.observation.collector import Look, Sightings
-from fleetwarden.controllers.observation.health import Supervision
+from fleetwarden.controllers.autoscaler.shadow import ShadowRecorder
+from fleetwarden.controllers.autoscaler.status import StatusWriter, TickSnapshot
+from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
+from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.reports import keep_report
-from fleetwarden.controllers.state.desired import as_asked
-from fleetwarden.controllers.state.intent_approvals import OpenQuestions
+from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.intent_approvals import PendingScaleApprovals
 from fleetwarden.controllers.state.versions import rollouts_under_way
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts, Words, compile_blocks
-from fleetwarden.domain.autoscaling.tracking.state import BLIND_US, Memory
+from fleetwarden.domain.autoscaling.tracking.state import BLIND_US, TrackingState
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Fleet, Service
@@ -60,9 +60,9 @@ class Autoscaler:
         self,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: Sightings,
-        supervision: Supervision,
-        desk: IntentDesk,
+        sightings: ObservationCollector,
+        supervision: DependencyHealthMonitor,
+        desk: IntentWriter,
         provider: ScalingSignalProvider,
         *,
         declared: Declared,
@@ -80,15 +80,15 @@ class Autoscaler:
         self._declared = declared
         self._actions_max = actions_max
         self._max_age_s = max_age_s
-        self._movers = Movers(store, acting, declared=declared, skew_s=skew_s)
-        self._rows = Rows(store)
-        self._questions = OpenQuestions(store, desk.patience)
-        self.shadowing, self._missing = Shadowing(store), MissingWatch(store)
+        self._movers = ProposalBuilder(store, acting, declared=declared, skew_s=skew_s)
+        self._rows = StatusWriter(store)
+        self._questions = PendingScaleApprovals(store, desk.patience)
+        self.shadowing, self._missing = ShadowRecorder(store), MissingReplicaDetector(store)
         self._lock = Lock()
         self._fleet: Fleet | None = None
         self._table: BlockTable = compile_blocks([])
         self._pairs: tuple[Pair, ...] = ()
-        self._memory: Memory = new_memory(self._table)
+        self._memory: TrackingState = new_memory(self._table)
         self._unbegun: set[int] = set()  # rows whose window has not begun
         self._token = 0  # of the lease under which what is remembered was counted
         self._after = ""  # fairness: the next tick begins behind the last service that was served
@@ -116,7 +116,7 @@ class Autoscaler:
             told = "this plane is stopping" if self.paused else why
             return self._not_ready(envelopes.whole.generated_at, told, plain(envelopes.whole), fence)
         files = self._configuration.current()
-        asked, rollouts = self._store.read(lambda tx: (as_asked(tx, files), rollouts_under_way(tx)))
+        asked, rollouts = self._store.read(lambda tx: (effective_configuration(tx, files), rollouts_under_way(tx)))
         self._taken_over(fence)
         self._compile(files.fleet)
         self._desk.tend(fence, max_age_s=self._max_age_s)  # also where nothing follows load any more
@@ -127,7 +127,7 @@ class Autoscaler:
         seen = {name: one for name, one in look.seen.items() if not trouble(envelopes.of(services[name].substrate))}
         self._consume(look.at)
         answers = self._signals(look.at)
-        sight = see(
+        sight = collect_inputs(
             self._table,
             self._pairs,
             services,
@@ -157,7 +157,7 @@ class Autoscaler:
             self._missing.forget()
         self._token = fence.token
 
-    def _begin_windows(self, sight: Sight, now: Micros) -> None:
+    def _begin_windows(self, sight: TickInputs, now: Micros) -> None:
         """A stabilization window of which nothing is remembered begins with the count that is there, as HPA's does:
         after a restart it can hold a count longer, and never let it go earlier.  So does one after an outage, in which
         ticks were not ready or failed."""
@@ -236,8 +236,13 @@ class Autoscaler:
         }
 
     def _put(
-        self, services: Mapping[str, Service], look: Look, sight: Sight, verdicts: Verdicts, fence: LeaseFence
-    ) -> tuple[dict[str, Mover], dict[str, Put], set[str]]:
+        self,
+        services: Mapping[str, Service],
+        look: Observation,
+        sight: TickInputs,
+        verdicts: Verdicts,
+        fence: LeaseFence,
+    ) -> tuple[dict[str, ScaleCandidate], dict[str, WriteResult], set[str]]:
         """Intents for what wants to move, in fair order, as far as this tick's budget goes; and who has to wait.
 
         Cooldowns and revisions are read as far as this comes: a fleet that moves as a whole costs no more than it may.
@@ -245,8 +250,8 @@ class Autoscaler:
         table, names = self._table, self._table.names
         rows = self._movers.ours(table, services, sight, verdicts)
         rows.sort(key=lambda row: (names[row] <= self._after, names[row]))
-        movers: dict[str, Mover] = {}
-        puts: dict[str, Put] = {}
+        movers: dict[str, ScaleCandidate] = {}
+        puts: dict[str, WriteResult] = {}
         left, number = self._actions_max, 0
         most = max(CHUNK * CHUNKS_MAX, left)  # a raised budget is used up
         while left > 0 and number < len(rows) and len(puts) < most:
@@ -257,29 +262,29 @@ class Autoscaler:
             wishes = self._movers.wishes(list(found.values()), look)
             for put in self._desk.put(wishes, fence=fence, most=left):
                 puts[put.service] = put
-                if put.answer is not PutAnswer.DEFERRED:  # whatever the answer was, it has had its turn
+                if put.answer is not WriteStatus.DEFERRED:  # whatever the answer was, it has had its turn
                     self._after = put.service
-                left -= put.answer in (PutAnswer.ACCEPTED, PutAnswer.PROPOSED)
+                left -= put.answer in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED)
         waiting = {*movers, *(names[row] for row in rows[number:])} - puts.keys()
         return movers, puts, waiting
 
     def _report(
         self,
-        look: Look,
-        sight: Sight,
+        look: Observation,
+        sight: TickInputs,
         verdicts: Verdicts,
-        movers: Mapping[str, Mover],
-        puts: Mapping[str, Put],
+        movers: Mapping[str, ScaleCandidate],
+        puts: Mapping[str, WriteResult],
         waiting: Collection[str],
         fence: LeaseFence,
     ) -> AutoscaleEvaluation:
-        told = Told(self._table, sight, verdicts, puts, self._movers.cooling, waiting, look.at)
+        told = TickSnapshot(self._table, sight, verdicts, puts, self._movers.cooling, waiting, look.at)
         with self._lock:
             self._why = ""
         self._rows.note(told, verdicts, fence)
         reasons = self._rows.counted(told, verdicts)
         self.counts.update(reasons)
-        acted = (PutAnswer.ACCEPTED, PutAnswer.PROPOSED, PutAnswer.DENIED, PutAnswer.STALE)
+        acted = (WriteStatus.ACCEPTED, WriteStatus.PROPOSED, WriteStatus.DENIED, WriteStatus.STALE)
         unasked = int((verdicts.reason == Reason.NOT_ASKED).sum())
         idle = ("prevented", Reason.NO_NEWS.code)
         skipped = sum(number for code, number in reasons.items() if code.startswith("skip_") or code in idle)
@@ -304,7 +309,7 @@ class Autoscaler:
                 for name, put in puts.items()
                 if put.answer in acted
             ),
-            deferred=len(waiting) + sum(one.answer is PutAnswer.DEFERRED for one in puts.values()),
+            deferred=len(waiting) + sum(one.answer is WriteStatus.DEFERRED for one in puts.values()),
         )
 
     def _not_ready(

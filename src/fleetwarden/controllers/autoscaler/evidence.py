@@ -16,14 +16,14 @@ from fleetwarden.domain.signals.pages import SignalDecisionEvidence, SignalSumma
 from fleetwarden.domain.signals.query import SignalQuery
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["Evidences", "KeptQueries"]
+__all__ = ["EvidenceBuilder", "QuerySnapshots"]
 
 Declared = Callable[[str, str], Definition | None]
 KEPT_MAX = 4_096  # digests that are remembered; a text that is kept again costs one statement
 _UNREAD = (SampleFault.NOT_ASKED, SampleFault.SOURCE_FAILED, SampleFault.TIMED_OUT)
 
 
-class Evidences:
+class EvidenceBuilder:
     """Makes the evidence of one tick.  `at`: the moment to which its signals were read."""
 
     def __init__(self, declared: Declared, at: Micros) -> None:
@@ -93,7 +93,7 @@ def _counted(words: Sequence[str]) -> Mapping[str, int]:
     return {one: words.count(one) for one in words}
 
 
-class KeptQueries:
+class QuerySnapshots:
     """Keeps the texts of queries that decisions name by digest, each once.  Safe to call from several threads."""
 
     def __init__(self) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Words
-from fleetwarden.domain.autoscaling.tracking.state import Ints, Memory
+from fleetwarden.domain.autoscaling.tracking.state import Ints, TrackingState
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.reconciliation.planner import in_service
@@ -33,7 +33,7 @@ from fleetwarden.domain.signals.validation import (
     use_of,
 )
 
-__all__ = ["OF_THE_SOURCE", "Declared", "Sight", "see"]
+__all__ = ["OF_THE_SOURCE", "Declared", "TickInputs", "collect_inputs"]
 
 Declared = Callable[[str, str], Definition | None]  # what a signal of a service is declared as
 _STATUS = {
@@ -46,7 +46,7 @@ _OPEN = 255
 OF_THE_SOURCE = (SampleFault.SOURCE_FAILED, SampleFault.TIMED_OUT, SampleFault.WARNINGS, SampleFault.TOO_MANY_SERIES)
 
 
-class Sight:
+class TickInputs:
     """The columns, and what is told of them: by pair the reading that was judged and when the newest one that was ever
     used was measured, by row why it is not evaluated.  `thin`: by pair, why a sample that is believed shrinks
     nothing."""
@@ -78,7 +78,7 @@ class Sight:
         return {name: int(at) for name, at in zip(names, self.used[pairs], strict=True) if at}
 
 
-def see(
+def collect_inputs(
     table: BlockTable,
     pairs: Sequence[Pair],
     services: Mapping[str, Service],
@@ -86,9 +86,9 @@ def see(
     answers: Mapping[Pair, Reading],
     declared: Declared,
     rollouts: Mapping[str, str],
-    memory: Memory,
+    memory: TrackingState,
     now: Micros,
-) -> Sight:
+) -> TickInputs:
     """Fill the columns.  `rollouts`: by service, the rollout that is under way; samples used are noted in `memory`."""
     columns = Seen.blank(table)
     standing: dict[int, str] = {}
@@ -139,7 +139,7 @@ def see(
         elif reading.fault in OF_THE_SOURCE:
             failed.add(int(table.pair_row[number]))
     _hold(table, columns, failed)
-    return Sight(columns, readings, standing, memory.last_used.copy(), thin)
+    return TickInputs(columns, readings, standing, memory.last_used.copy(), thin)
 
 
 def _hold(table: BlockTable, columns: Seen, failed: set[int]) -> None:
@@ -150,7 +150,7 @@ def _hold(table: BlockTable, columns: Seen, failed: set[int]) -> None:
             columns.reason[row] = Reason.SKIP_METRICS
 
 
-def _unit(table: BlockTable, memory: Memory, number: int, sample: Sample, current: int) -> tuple[Reading, str]:
+def _unit(table: BlockTable, memory: TrackingState, number: int, sample: Sample, current: int) -> tuple[Reading, str]:
     """The sample, or none if its unit cannot be right; and why it may not be."""
     target = float(table.pair_target[number])
     each = sample.value if sample.aggregation is Aggregation.PER_REPLICA else sample.value / max(current, 1)
@@ -218,7 +218,7 @@ def _observe(
             columns.youngest_us[row] = 0
 
 
-def _fewer(table: BlockTable, memory: Memory, row: int, seen: ObservedService | None, now: Micros) -> None:
+def _fewer(table: BlockTable, memory: TrackingState, row: int, seen: ObservedService | None, now: Micros) -> None:
     """Remember how many replicas there are; fewer than before explain fewer series."""
     if seen is None:
         return

@@ -12,20 +12,13 @@ from enum import StrEnum
 
 import msgspec
 
-from fleetwarden.controllers.admission.context import Standing
-from fleetwarden.controllers.admission.gate import REPEAT_AFTER, draft_of, file_approval, rule_on
-from fleetwarden.controllers.state.capacity import Roomy, unit_refusal
-from fleetwarden.controllers.state.intent_approvals import asks_too_soon
+from fleetwarden.controllers.admission.context import PolicyContext
+from fleetwarden.controllers.admission.gate import REPEAT_AFTER, draft_of, evaluate_policy, request_approval
+from fleetwarden.controllers.state.capacity import CapacityCache, unit_refusal
+from fleetwarden.controllers.state.intent_approvals import rate_limited_until
 from fleetwarden.controllers.state.intents import supersede, under_way
-from fleetwarden.domain.actions import (
-    ActionApproval,
-    ActionDecision,
-    ActionRequest,
-    LeaseFence,
-    Record,
-    Verdict,
-)
-from fleetwarden.domain.autoscaling.approval_validity import Patience
+from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionRequest, LeaseFence, Verdict
+from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity
 from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.contract.capacity import UnitRefusal
@@ -34,14 +27,15 @@ from fleetwarden.domain.fleet import DesiredState, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, seconds
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS, IntentState, OutboxState
 from fleetwarden.domain.policy.engine import Ruling
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.intents import IntentRow, NextRevision
 from fleetwarden.ports.stores import DecisionDraft, Tx
 
-__all__ = ["Put", "PutAnswer", "Putting", "Wanted"]
+__all__ = ["IntentBatch", "ScaleProposal", "WriteResult", "WriteStatus"]
 
 
-class PutAnswer(StrEnum):
+class WriteStatus(StrEnum):
     """What became of one wish."""
 
     ACCEPTED = "accepted"
@@ -59,7 +53,7 @@ class PutAnswer(StrEnum):
     DEFERRED = "deferred"  # this pass has done enough
 
 
-class Wanted(Record):
+class ScaleProposal(Record):
     """One wish.  `request` is complete but for its key, which is the intent's identity.  `query_text`: of the signals'
     queries, which its evidence names by digest; "": it rests on none."""
 
@@ -74,11 +68,11 @@ class Wanted(Record):
     query_text: str = ""
 
 
-class Put(Record, gc=False):
+class WriteResult(Record, gc=False):
     """The desk's answer to one wish, with what it wrote."""
 
     service: str
-    answer: PutAnswer
+    answer: WriteStatus
     reason: str
     row: IntentRow | None = None
     decision: ActionDecision | None = None
@@ -90,12 +84,12 @@ class _Plain(Record, gc=False):
     """An accepted wish that nothing else hangs on: its decision and its revision are written with others."""
 
     place: int
-    wish: Wanted
+    wish: ScaleProposal
     draft: DecisionDraft
     latest: IntentRow | None
 
 
-class Putting:
+class IntentBatch:
     """One transaction's wishes.
 
     Those that are simply accepted wait, counted in every budget, and are written together: before anything else is
@@ -108,41 +102,41 @@ class Putting:
         configuration: Configuration,
         freeze_file: str,
         fence: LeaseFence,
-        wishes: Sequence[Wanted],
+        wishes: Sequence[ScaleProposal],
         *,
         skew_s: float,
-        patience: Patience,
+        patience: ApprovalValidity,
     ) -> None:
         names = [one.service.name for one in wishes]
         self._tx = tx
         self._configuration = configuration
         self._freeze_file = freeze_file
-        self._standing = Standing(tx, freeze_file, names)
+        self._standing = PolicyContext(tx, freeze_file, names)
         self._fence = fence
         self._skew_s = skew_s
         self._patience = patience
-        self._room = Roomy(tx, configuration.fleet)
+        self._room = CapacityCache(tx, configuration.fleet)
         self._latest = tx.intents.latest_of(names)
         self._last_scales = tx.cooldowns.last_scales(names)
         self._records = tx.outbox.open_of_each(names)
         self._approvals: dict[tuple[str, str], ActionApproval] = {
             (one.request.kind, one.request.target): one for one in tx.approvals.in_state(*OPEN_APPROVALS)
         }
-        self._answers: list[Put] = []
+        self._answers: list[WriteResult] = []
         self._plain: dict[str, _Plain] = {}  # not written yet, by service
 
-    def put(self, wish: Wanted) -> PutAnswer:
+    def put(self, wish: ScaleProposal) -> WriteStatus:
         """Decide one wish, in the list's transaction."""
         if wish.service.name in self._plain:
             self._write()
         self._answers.append(self._weigh(wish))
         return self._answers[-1].answer
 
-    def defer(self, wish: Wanted, reason: str) -> None:
+    def defer(self, wish: ScaleProposal, reason: str) -> None:
         """Answer one wish without deciding it."""
-        self._answers.append(_answer(wish, PutAnswer.DEFERRED, reason))
+        self._answers.append(_answer(wish, WriteStatus.DEFERRED, reason))
 
-    def answers(self) -> list[Put]:
+    def answers(self) -> list[WriteResult]:
         """What came of every wish, in order, with what was written."""
         self._write()
         return self._answers
@@ -161,15 +155,15 @@ class Putting:
             ]
         )
         for one, decision, row in zip(waiting, decisions, rows, strict=True):
-            self._answers[one.place] = Put(
+            self._answers[one.place] = WriteResult(
                 service=one.wish.service.name,
-                answer=PutAnswer.ACCEPTED,
+                answer=WriteStatus.ACCEPTED,
                 reason=decision.reason,
                 row=row,
                 decision=decision,
             )
 
-    def _weigh(self, wish: Wanted) -> Put:
+    def _weigh(self, wish: ScaleProposal) -> WriteResult:
         latest = self._latest.get(wish.service.name)
         held = (
             self._declared_otherwise(wish)
@@ -186,42 +180,42 @@ class Putting:
         )
         refused = unit_refusal(self._tx, self._configuration.fleet, request, current=wish.observed, room=self._room)
         if refused is not None and refused.queues_until is None:
-            return Put(service=wish.service.name, answer=PutAnswer.UNIT, reason=refused.reason)
+            return WriteResult(service=wish.service.name, answer=WriteStatus.UNIT, reason=refused.reason)
         return self._decide(wish, request, latest, refused)
 
-    def _declared_otherwise(self, wish: Wanted) -> Put | None:
+    def _declared_otherwise(self, wish: ScaleProposal) -> WriteResult | None:
         now = self._configuration.fleet.services.get(wish.service.name)
         if self._configuration.fleet.error or now is None or now.scaling is None:
-            return _answer(wish, PutAnswer.STALE, "its declaration cannot be read, or is gone, a moment later")
+            return _answer(wish, WriteStatus.STALE, "its declaration cannot be read, or is gone, a moment later")
         if now.count_wish is not None or now.desired is DesiredState.STOPPED:
             why = "it is to be stopped" if now.count_wish is None else f"its count is held by {now.count_wish.words}"
-            return _answer(wish, PutAnswer.SUSPENDED, why)
+            return _answer(wish, WriteStatus.SUSPENDED, why)
         if now != wish.service:
-            return _answer(wish, PutAnswer.STALE, "it was declared anew a moment ago")
+            return _answer(wish, WriteStatus.STALE, "it was declared anew a moment ago")
         return None
 
-    def _other_revision(self, wish: Wanted, latest: IntentRow | None) -> Put | None:
+    def _other_revision(self, wish: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
         newest = 0 if latest is None else latest.intent.revision
         if newest == wish.expected_revision:
             return None
         return _answer(
-            wish, PutAnswer.STALE, f"revision {wish.expected_revision} is not the latest any more: {newest} is"
+            wish, WriteStatus.STALE, f"revision {wish.expected_revision} is not the latest any more: {newest} is"
         )
 
-    def _said_already(self, wish: Wanted, latest: IntentRow | None) -> Put | None:
+    def _said_already(self, wish: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
         """The same count again makes no new revision; another one has to wait where a person has just been asked."""
         if latest is None:
             return None
         same = latest.intent.desired_replicas == wish.desired
         if same and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED):
-            return _answer(wish, PutAnswer.SAME, f"{latest.id} asks for {wish.desired} already", row=latest)
+            return _answer(wish, WriteStatus.SAME, f"{latest.id} asks for {wish.desired} already", row=latest)
         if same and latest.state is IntentState.SIMULATED and wish.request.dry_run:
-            return _answer(wish, PutAnswer.SAME, f"{latest.id} was simulated already", row=latest)
+            return _answer(wish, WriteStatus.SAME, f"{latest.id} was simulated already", row=latest)
         wait = int(wish.cooldown_s * SECOND)
         since = self._tx.now() - latest.moved_at
         if latest.state is IntentState.REJECTED and since < wait:
             reason = f"{latest.id} was rejected {seconds(since):.0f} s ago ({latest.note})"
-            return _answer(wish, PutAnswer.COOLDOWN, reason, row=latest, until=latest.moved_at + wait)
+            return _answer(wish, WriteStatus.COOLDOWN, reason, row=latest, until=latest.moved_at + wait)
         if latest.state is not IntentState.PROPOSED or latest.approval_seq is None:
             return None
         wait = max(wait, int(self._patience.floor_s * SECOND))
@@ -229,11 +223,14 @@ class Putting:
             return None
         asked = self._tx.approvals.get(latest.approval_seq)
         return _answer(
-            wish, PutAnswer.WAITING, f"waiting for approval {asked.id} of {latest.intent.desired_replicas}", row=latest
+            wish,
+            WriteStatus.WAITING,
+            f"waiting for approval {asked.id} of {latest.intent.desired_replicas}",
+            row=latest,
         )
 
     @staticmethod
-    def _overtaken(wish: Wanted, latest: IntentRow) -> bool:
+    def _overtaken(wish: ScaleProposal, latest: IntentRow) -> bool:
         """Whether what a person was asked about makes no sense any more: the other way, or out of bounds by now."""
         before = latest.intent.desired_replicas - latest.intent.observed_replicas
         if before * (wish.desired - wish.observed) < 0:
@@ -242,46 +239,46 @@ class Putting:
         assert block is not None
         return not block.min <= latest.intent.desired_replicas <= block.max
 
-    def _busy(self, wish: Wanted, latest: IntentRow | None) -> Put | None:
+    def _busy(self, wish: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
         record = self._records.get(wish.service.name)
         ours = record is not None and latest is not None and latest.action_seq == record.seq
         if record is not None and not (ours and record.state is OutboxState.PREPARED):
-            return _answer(wish, PutAnswer.BUSY, f"{record.id} ({record.request.kind}) of it is under way")
+            return _answer(wish, WriteStatus.BUSY, f"{record.id} ({record.request.kind}) of it is under way")
         if latest is not None and under_way(self._tx, latest):
-            return _answer(wish, PutAnswer.BUSY, f"the outcome of {latest.id} is unknown")
+            return _answer(wish, WriteStatus.BUSY, f"the outcome of {latest.id} is unknown")
         return None
 
-    def _cooling(self, wish: Wanted) -> Put | None:
+    def _cooling(self, wish: ScaleProposal) -> WriteResult | None:
         name = wish.service.name
         found = cooldown(self._last_scales.get(name), self._tx.now(), wish.cooldown_s, skew_s=self._skew_s)
         if found.state is CooldownState.OVER:
             return None
         running = found.state is CooldownState.RUNNING
-        answer = PutAnswer.COOLDOWN if running else PutAnswer.UNKNOWN_COOLDOWN
+        answer = WriteStatus.COOLDOWN if running else WriteStatus.UNKNOWN_COOLDOWN
         return _answer(wish, answer, found.reason, until=found.until)
 
     def _decide(
-        self, wish: Wanted, request: ActionRequest, latest: IntentRow | None, refused: UnitRefusal | None
-    ) -> Put:
+        self, wish: ScaleProposal, request: ActionRequest, latest: IntentRow | None, refused: UnitRefusal | None
+    ) -> WriteResult:
         tx = self._tx
-        ruling = rule_on(tx, self._configuration, self._freeze_file, request, standing=self._standing)
+        ruling = evaluate_policy(tx, self._configuration, self._freeze_file, request, standing=self._standing)
         if ruling.verdict is Verdict.DENY:
             return self._deny(wish, request, ruling)
         open_one = self._approvals.get((request.kind, request.target))
         asks = ruling.verdict is Verdict.QUEUE_APPROVAL
         if asks and open_one is not None and (latest is None or latest.approval_seq != open_one.seq):
             who = open_one.request.requested_by
-            return _answer(wish, PutAnswer.WAITING, f"{who} has asked for another count: approval {open_one.id}")
+            return _answer(wish, WriteStatus.WAITING, f"{who} has asked for another count: approval {open_one.id}")
         if asks and (until := self._too_soon(wish, latest)) is not None:
             reason = "people were asked about it anew a moment ago: the next question waits"
-            return _answer(wish, PutAnswer.WAITING, reason, row=latest, until=until)
+            return _answer(wish, WriteStatus.WAITING, reason, row=latest, until=until)
         draft = draft_of(request, ruling)
         replaces = latest is not None and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
         if not (asks or replaces or refused is not None):
             self._standing.note(draft)
             name, place = wish.service.name, len(self._answers)
             self._plain[name] = _Plain(place=place, wish=wish, draft=draft, latest=latest)
-            return _answer(wish, PutAnswer.ACCEPTED, ruling.reason)
+            return _answer(wish, WriteStatus.ACCEPTED, ruling.reason)
         self._write()
         decision = tx.decisions.append(draft)
         self._standing.note(draft)
@@ -290,7 +287,7 @@ class Putting:
         approval = None
         if asks:
             waives = tuple(sorted(ruling.queued_by))
-            approval = file_approval(tx, self._configuration, decision, ruling.reason, waives, ruling.approvers)
+            approval = request_approval(tx, self._configuration, decision, ruling.reason, waives, ruling.approvers)
             if open_one is not None:
                 tx.approvals.replaced(open_one.seq, approval.seq)
             self._approvals[request.kind, request.target] = approval
@@ -302,9 +299,9 @@ class Putting:
             approval_seq=None if approval is None else approval.seq,
             latest=latest,
         )
-        return Put(
+        return WriteResult(
             service=wish.service.name,
-            answer=PutAnswer.PROPOSED if waits else PutAnswer.ACCEPTED,
+            answer=WriteStatus.PROPOSED if waits else WriteStatus.ACCEPTED,
             reason=ruling.reason if refused is None or asks else refused.reason,
             row=row,
             decision=decision,
@@ -312,16 +309,16 @@ class Putting:
             until=None if refused is None else refused.queues_until,
         )
 
-    def _too_soon(self, wish: Wanted, latest: IntentRow | None) -> Micros | None:
+    def _too_soon(self, wish: ScaleProposal, latest: IntentRow | None) -> Micros | None:
         """Until when no person is asked; a question that has left the bounds is replaced at once all the same."""
         block = wish.service.scaling
         assert block is not None
         open_one = latest is not None and latest.state is IntentState.PROPOSED
         if latest is not None and open_one and not block.min <= latest.intent.desired_replicas <= block.max:
             return None
-        return asks_too_soon(self._tx, wish.service.name, self._patience)
+        return rate_limited_until(self._tx, wish.service.name, self._patience)
 
-    def _deny(self, wish: Wanted, request: ActionRequest, ruling: Ruling) -> Put:
+    def _deny(self, wish: ScaleProposal, request: ActionRequest, ruling: Ruling) -> WriteResult:
         last = self._tx.decisions.latest(request.kind, request.target, request.source)
         if (
             last is not None
@@ -329,12 +326,12 @@ class Putting:
             == (ruling.verdict, ruling.code, ruling.rule, ruling.rule_source, ruling.policy_digest, request.digest())
             and self._tx.now() - last.at < REPEAT_AFTER
         ):
-            return _answer(wish, PutAnswer.REPEATED, ruling.reason, decision=last)
+            return _answer(wish, WriteStatus.REPEATED, ruling.reason, decision=last)
         self._write()
         decision = self._tx.decisions.append(draft_of(request, ruling))
-        return _answer(wish, PutAnswer.DENIED, ruling.reason, decision=decision)
+        return _answer(wish, WriteStatus.DENIED, ruling.reason, decision=decision)
 
-    def _intent(self, wish: Wanted, decision: ActionDecision) -> ScaleIntent:
+    def _intent(self, wish: ScaleProposal, decision: ActionDecision) -> ScaleIntent:
         key = decision.request.key
         return ScaleIntent(
             service=wish.service.name,
@@ -355,12 +352,12 @@ class Putting:
 
 
 def _answer(
-    wish: Wanted,
-    answer: PutAnswer,
+    wish: ScaleProposal,
+    answer: WriteStatus,
     reason: str,
     *,
     row: IntentRow | None = None,
     decision: ActionDecision | None = None,
     until: Micros | None = None,
-) -> Put:
-    return Put(service=wish.service.name, answer=answer, reason=reason, row=row, decision=decision, until=until)
+) -> WriteResult:
+    return WriteResult(service=wish.service.name, answer=answer, reason=reason, row=row, decision=decision, until=until)

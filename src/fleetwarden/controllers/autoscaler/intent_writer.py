@@ -10,28 +10,28 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fleetwarden.controllers.admission.gate import REBUILD_SPAN
-from fleetwarden.controllers.autoscaler.evidence import KeptQueries
-from fleetwarden.controllers.autoscaler.intent_batch import Put, PutAnswer, Putting, Wanted
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.autoscaler.evidence import QuerySnapshots
+from fleetwarden.controllers.autoscaler.intent_batch import IntentBatch, ScaleProposal, WriteResult, WriteStatus
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.capacity import unit_refusal
-from fleetwarden.controllers.state.config_snapshots import KeptTexts
-from fleetwarden.controllers.state.desired import as_asked
+from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
+from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.intent_approvals import want_of, withdraw
 from fleetwarden.controllers.state.intents import reject, supersede
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.autoscaling.approval_validity import Patience, closed, unfit
+from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity, closed, unfit
 from fleetwarden.domain.identifiers import SECOND, seconds
 from fleetwarden.domain.lifecycles import IntentState, OutboxState
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["INTENT_MAX_AGE_S", "IntentDesk", "Put", "PutAnswer", "Wanted"]
+__all__ = ["INTENT_MAX_AGE_S", "IntentWriter", "ScaleProposal", "WriteResult", "WriteStatus"]
 
 INTENT_MAX_AGE_S = 300.0  # the setting's default: how long an accepted intent may wait to be carried out
 
 
-class IntentDesk:
+class IntentWriter:
     """Puts intents.  `skew_s`: how far ahead a ledger's time may lie before the cooldown counts as unknown;
     `patience`: how often people are asked anew."""
 
@@ -39,21 +39,21 @@ class IntentDesk:
         self,
         store: Store,
         configuration: ConfigurationSource,
-        wakes: Wakes,
-        texts: KeptTexts,
+        wakes: Wakeups,
+        texts: ConfigSnapshots,
         *,
         skew_s: float = 5.0,
-        patience: Patience | None = None,
+        patience: ApprovalValidity | None = None,
     ) -> None:
         self._store = store
         self._configuration = configuration
         self._wakes = wakes
         self._texts = texts
         self._skew_s = skew_s
-        self.patience = patience or Patience()
-        self._queries = KeptQueries()
+        self.patience = patience or ApprovalValidity()
+        self._queries = QuerySnapshots()
 
-    def put(self, wishes: Sequence[Wanted], *, fence: LeaseFence, most: int | None = None) -> list[Put]:
+    def put(self, wishes: Sequence[ScaleProposal], *, fence: LeaseFence, most: int | None = None) -> list[WriteResult]:
         """Decide these wishes, in order, in one transaction.
 
         At most `most` are accepted or proposed; the rest are DEFERRED without a decision.  Raises Fenced,
@@ -64,13 +64,13 @@ class IntentDesk:
         freeze_file = self._configuration.freeze_file()
         names = [wish.service.name for wish in wishes]
 
-        def run(tx: Tx) -> list[Put]:
+        def run(tx: Tx) -> list[WriteResult]:
             tx.lock_admission(exclusive=True)
-            configuration = as_asked(tx, self._configuration.current(), names)
+            configuration = effective_configuration(tx, self._configuration.current(), names)
             tx.leases.check(fence)
             tx.executions.rebuild(names, tx.now() - REBUILD_SPAN)
             self._texts.keep(tx, configuration)
-            one_by_one = Putting(
+            one_by_one = IntentBatch(
                 tx, configuration, freeze_file, fence, wishes, skew_s=self._skew_s, patience=self.patience
             )
             spent = 0
@@ -78,15 +78,15 @@ class IntentDesk:
                 if most is not None and spent >= most:
                     one_by_one.defer(wish, "this pass has done enough")
                     continue
-                spent += one_by_one.put(wish) in (PutAnswer.ACCEPTED, PutAnswer.PROPOSED)
+                spent += one_by_one.put(wish) in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED)
             answers = one_by_one.answers()
             decided = [
                 wish.query_text
                 for wish, one in zip(wishes, answers, strict=True)
-                if one.decision is not None and one.answer is not PutAnswer.REPEATED
+                if one.decision is not None and one.answer is not WriteStatus.REPEATED
             ]
             self._queries.keep(tx, decided)
-            if any(one.answer is PutAnswer.ACCEPTED for one in answers):
+            if any(one.answer is WriteStatus.ACCEPTED for one in answers):
                 tx.after_commit(self._wakes.waker("fleet_reconciler"))
             return answers
 
@@ -104,7 +104,7 @@ class IntentDesk:
 
         def run(tx: Tx) -> int:
             tx.lock_admission(exclusive=True)
-            configuration = as_asked(tx, self._configuration.current())
+            configuration = effective_configuration(tx, self._configuration.current())
             tx.leases.check(fence)
             return sum(self._tend_one(tx, configuration, row.seq, max_age_s) for row in rows)
 

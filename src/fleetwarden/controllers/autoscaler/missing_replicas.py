@@ -26,7 +26,7 @@ from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.missing_replicas import MissingRow
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["MissingWatch"]
+__all__ = ["MissingReplicaDetector"]
 
 KEPT_AFTER: Micros = 60 * SECOND  # an ordinary change is over by then, and writes nothing
 TOLD_AFTER: Micros = 600 * SECOND
@@ -37,7 +37,7 @@ _WATCHED = (IntentState.EXECUTED, IntentState.OBSERVED)
 Bools = NDArray[np.bool_]
 
 
-class MissingWatch:
+class MissingReplicaDetector:
     """Looks at each tick's columns, under the autoscaler's lease."""
 
     def __init__(self, store: Store) -> None:
@@ -115,7 +115,7 @@ class MissingWatch:
         self, table: BlockTable, columns: Seen, gone: Sequence[str], due: Sequence[int], at: Micros, fence: LeaseFence
     ) -> int:
         shorts = [
-            _Short(
+            _Shortfall(
                 row=MissingRow(service=table.names[row], since=int(self._since[row])),
                 ready=int(columns.ready[row]),
                 existing=int(columns.existing[row]),
@@ -131,7 +131,7 @@ class MissingWatch:
         return told
 
 
-class _Short:
+class _Shortfall:
     """One service with fewer replicas than were asked for."""
 
     __slots__ = ("existing", "ready", "row", "wanted")
@@ -144,7 +144,7 @@ class _Short:
 
 
 def _keep(
-    fence: LeaseFence, gone: Sequence[str], shorts: Sequence[_Short], at: Micros, tx: Tx
+    fence: LeaseFence, gone: Sequence[str], shorts: Sequence[_Shortfall], at: Micros, tx: Tx
 ) -> tuple[list[MissingRow], int]:
     """Write it; returns the rows as they are now, and how many services people were told of."""
     tx.leases.check(fence)
@@ -174,7 +174,7 @@ def _told_already(intent: IntentRow | None, since: Micros) -> bool:
     return deadline is not None and intent.moved_at >= max(deadline, since)
 
 
-def _tell(tx: Tx, one: _Short, at: Micros) -> None:
+def _tell(tx: Tx, one: _Shortfall, at: Micros) -> None:
     minutes = int(seconds(at - one.row.since) // 60)
     tx.journal.write(
         topic="notice",

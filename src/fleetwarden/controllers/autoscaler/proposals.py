@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from fleetwarden.controllers.autoscaler.evidence import Evidences
-from fleetwarden.controllers.autoscaler.inputs import Declared, Sight
-from fleetwarden.controllers.autoscaler.intent_writer import Wanted
-from fleetwarden.controllers.observation.collector import Look
-from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Record, Source
+from fleetwarden.controllers.autoscaler.evidence import EvidenceBuilder
+from fleetwarden.controllers.autoscaler.inputs import Declared, TickInputs
+from fleetwarden.controllers.autoscaler.intent_writer import ScaleProposal
+from fleetwarden.controllers.observation.collector import Observation
+from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source
 from fleetwarden.domain.autoscaling.cooldown import CooldownState, CooldownView, cooldown
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts
@@ -22,15 +22,16 @@ from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest, seconds
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.reconciliation.planner import facts, identity
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import Reading, Sample
 from fleetwarden.ports.stores import Page, Store, Tx
 
-__all__ = ["Mover", "Movers"]
+__all__ = ["ProposalBuilder", "ScaleCandidate"]
 
 PERIOD_MAX: Micros = 1800 * SECOND  # the longest period of `behavior`
 
 
-class Mover(Record):
+class ScaleCandidate(Record):
     """One service that wants another count."""
 
     service: Service
@@ -42,7 +43,7 @@ class Mover(Record):
     targets: tuple[float, ...]
 
 
-class Movers:
+class ProposalBuilder:
     """Finds what moves, and makes wishes of it.  `declared`: what each signal of a service is declared as."""
 
     def __init__(
@@ -59,7 +60,9 @@ class Movers:
         self._skew_s = skew_s
         self.cooling: dict[str, CooldownView] = {}  # of the last tick, for people
 
-    def ours(self, table: BlockTable, services: Mapping[str, Service], sight: Sight, verdicts: Verdicts) -> list[int]:
+    def ours(
+        self, table: BlockTable, services: Mapping[str, Service], sight: TickInputs, verdicts: Verdicts
+    ) -> list[int]:
         """The rows that want another count, of services whose count is ours to write; the others' reasons are set."""
         self.cooling = {}
         chosen = []
@@ -75,18 +78,18 @@ class Movers:
         self,
         table: BlockTable,
         services: Mapping[str, Service],
-        look: Look,
-        sight: Sight,
+        look: Observation,
+        sight: TickInputs,
         verdicts: Verdicts,
         chosen: Sequence[int],
-    ) -> dict[str, Mover]:
+    ) -> dict[str, ScaleCandidate]:
         """Of these rows the services that may have another count by their own rules; the others' reasons are set."""
         if not chosen:
             return {}
         names = [table.names[row] for row in chosen]
         behaved = [table.names[row] for row in chosen if table.with_behavior[row]]
         last, unsettled, changes = self._store.read(lambda tx: _ledger(tx, names, behaved, look.at))
-        found: dict[str, Mover] = {}
+        found: dict[str, ScaleCandidate] = {}
         for row in chosen:
             name, block = table.names[row], table.blocks[row]
             current, desired = int(sight.columns.current[row]), int(verdicts.desired[row])
@@ -107,7 +110,7 @@ class Movers:
             verdicts.desired[row], verdicts.reason[row] = desired, reason
             if desired == current:
                 continue
-            found[name] = Mover(
+            found[name] = ScaleCandidate(
                 service=services[name],
                 row=row,
                 current=current,
@@ -118,11 +121,11 @@ class Movers:
             )
         return found
 
-    def wishes(self, movers: Sequence[Mover], look: Look) -> list[Wanted]:
+    def wishes(self, movers: Sequence[ScaleCandidate], look: Observation) -> list[ScaleProposal]:
         """The wishes of these services, each on the revision that is the latest now."""
         names = [one.service.name for one in movers]
         latest = self._store.read(lambda tx: tx.intents.latest_of(names))
-        evidences = Evidences(self._declared, look.at)
+        evidences = EvidenceBuilder(self._declared, look.at)
         return [
             self._wish(
                 one, look, evidences, 0 if (row := latest.get(one.service.name)) is None else row.intent.revision
@@ -130,7 +133,9 @@ class Movers:
             for one in movers
         ]
 
-    def _wish(self, mover: Mover, look: Look, evidences: Evidences, revision: int) -> Wanted:
+    def _wish(
+        self, mover: ScaleCandidate, look: Observation, evidences: EvidenceBuilder, revision: int
+    ) -> ScaleProposal:
         service, up = mover.service, mover.desired > mover.current
         summary = _summary(mover)
         block = service.scaling
@@ -161,7 +166,7 @@ class Movers:
             evidence=Evidence(observed_at=seen.observed_at, reason=told, facts={**facts(seen), "scaling": scaling}),
         )
         times = [one.observed_at for one in mover.readings if isinstance(one, Sample)] or [look.at]
-        return Wanted(
+        return ScaleProposal(
             service=service,
             expected_revision=revision,
             desired=mover.desired,
@@ -196,12 +201,12 @@ def _ledger(
     return tx.cooldowns.last_scales(names), unknown, changes
 
 
-def _hold(verdicts: Verdicts, sight: Sight, row: int, reason: Reason) -> None:
+def _hold(verdicts: Verdicts, sight: TickInputs, row: int, reason: Reason) -> None:
     verdicts.reason[row] = reason
     verdicts.desired[row] = sight.columns.current[row]
 
 
-def _summary(mover: Mover) -> list[dict[str, JsonValue]]:
+def _summary(mover: ScaleCandidate) -> list[dict[str, JsonValue]]:
     """What the signals said, bounded: values and times, never a query."""
     return [
         {
@@ -218,7 +223,7 @@ def _summary(mover: Mover) -> list[dict[str, JsonValue]]:
     ]
 
 
-def _reason(mover: Mover) -> str:
+def _reason(mover: ScaleCandidate) -> str:
     told = [
         f"{one.signal} {one.value:g} {one.unit} ({one.aggregation.value}, target {target:g})"
         for one, target in zip(mover.readings, mover.targets, strict=True)

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.autoscaling.tracking.columns import Reason
 from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.records import Record
 
-__all__ = ["AutoscaleEvaluation", "AutoscaleVerdict", "ServiceEvaluation", "words_of"]
+__all__ = ["AutoscaleEvaluation", "AutoscaleVerdict", "ServiceEvaluation", "describe_reason"]
 
 
 class AutoscaleVerdict(Record):
@@ -100,7 +100,7 @@ _WORDS: Mapping[Reason, str] = {
 }
 
 
-def words_of(reason: Reason, numbers: Mapping[str, JsonValue], detail: str = "") -> str:
+def describe_reason(reason: Reason, numbers: Mapping[str, JsonValue], detail: str = "") -> str:
     """A sentence for a reason, with its numbers."""
     text = _WORDS.get(reason, "{detail}")
     return text.format(

@@ -25,7 +25,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.ports.shadows import SHADOW_KEPT
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["SEEN_FACT", "Shadowing", "in_shadow", "last_seen", "prune"]
+__all__ = ["SEEN_FACT", "ShadowRecorder", "in_shadow", "last_seen", "prune"]
 
 SEEN_FACT: Final = "shadow.seen"
 MARK_EVERY: Micros = 300 * SECOND
@@ -48,7 +48,7 @@ def last_seen(tx: Tx) -> Micros:
     return known if isinstance(known, int) else 0
 
 
-class Shadowing:
+class ShadowRecorder:
     """Notes one tick after the other, under the autoscaler's lease."""
 
     def __init__(self, store: Store) -> None:

@@ -11,47 +11,47 @@ from collections.abc import Collection, Mapping
 
 import numpy as np
 
-from fleetwarden.controllers.autoscaler.inputs import Sight
-from fleetwarden.controllers.autoscaler.intent_writer import Put, PutAnswer
-from fleetwarden.controllers.autoscaler.report import ServiceEvaluation, words_of
+from fleetwarden.controllers.autoscaler.inputs import TickInputs
+from fleetwarden.controllers.autoscaler.intent_writer import WriteResult, WriteStatus
+from fleetwarden.controllers.autoscaler.report import ServiceEvaluation, describe_reason
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.cooldown import CooldownView
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts
-from fleetwarden.domain.autoscaling.tracking.state import Memory
+from fleetwarden.domain.autoscaling.tracking.state import TrackingState
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339, seconds
 from fleetwarden.domain.signals.model import NoSample, Reading
 from fleetwarden.ports.autoscale_rows import AutoscaleRow
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["Rows", "Told"]
+__all__ = ["StatusWriter", "TickSnapshot"]
 
 _ANSWERS = {
-    PutAnswer.ACCEPTED: "intent_accepted",
-    PutAnswer.PROPOSED: "waiting_for_approval",
-    PutAnswer.SAME: "intent_stands",
-    PutAnswer.WAITING: "waiting_for_approval",
-    PutAnswer.DENIED: "denied",
-    PutAnswer.REPEATED: "denied",
-    PutAnswer.STALE: "stale",
-    PutAnswer.BUSY: "busy",
-    PutAnswer.COOLDOWN: "skip_cooldown",
-    PutAnswer.UNKNOWN_COOLDOWN: "skip_unknown_cooldown",
-    PutAnswer.UNIT: "contract",
-    PutAnswer.SUSPENDED: "skip_override",
-    PutAnswer.DEFERRED: "deferred",
+    WriteStatus.ACCEPTED: "intent_accepted",
+    WriteStatus.PROPOSED: "waiting_for_approval",
+    WriteStatus.SAME: "intent_stands",
+    WriteStatus.WAITING: "waiting_for_approval",
+    WriteStatus.DENIED: "denied",
+    WriteStatus.REPEATED: "denied",
+    WriteStatus.STALE: "stale",
+    WriteStatus.BUSY: "busy",
+    WriteStatus.COOLDOWN: "skip_cooldown",
+    WriteStatus.UNKNOWN_COOLDOWN: "skip_unknown_cooldown",
+    WriteStatus.UNIT: "contract",
+    WriteStatus.SUSPENDED: "skip_override",
+    WriteStatus.DEFERRED: "deferred",
 }
 _STREAKS = {-1: "down", 0: "", 1: "up"}
 
 
-class Told:
+class TickSnapshot:
     """One tick, kept so that any service's evaluation can be told on demand."""
 
     def __init__(
         self,
         table: BlockTable,
-        sight: Sight,
+        sight: TickInputs,
         verdicts: Verdicts,
-        puts: Mapping[str, Put],
+        puts: Mapping[str, WriteResult],
         cooling: Mapping[str, CooldownView],
         wanting: Collection[str],
         at: Micros,
@@ -99,7 +99,7 @@ class Told:
             "needed": needed,
         }
         until = None if put is None else put.until
-        words = words_of(reason, numbers, self._detail(row, name, reason, readings))
+        words = describe_reason(reason, numbers, self._detail(row, name, reason, readings))
         if put is not None:
             words = put.reason
         elif name in self.wanting:
@@ -145,16 +145,16 @@ class Told:
         return self._sight.standing.get(row, "")
 
 
-class Rows:
+class StatusWriter:
     """Writes rows where something changed."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
         self._known: dict[str, tuple[str, int, int, int]] = {}
-        self._stored: Told | None = None  # the last tick, if its rows were written
-        self.told: Told | None = None
+        self._stored: TickSnapshot | None = None  # the last tick, if its rows were written
+        self.told: TickSnapshot | None = None
 
-    def load(self, table: BlockTable, memory: Memory) -> None:
+    def load(self, table: BlockTable, memory: TrackingState) -> None:
         """What another life of the autoscaler left: streaks go on, unless a change was made since, and no sample that
         was counted is counted again."""
         rows, last = self._store.read(
@@ -181,7 +181,7 @@ class Rows:
         for name in gone:
             del self._known[name]
 
-    def note(self, told: Told, verdicts: Verdicts, fence: LeaseFence) -> int:
+    def note(self, told: TickSnapshot, verdicts: Verdicts, fence: LeaseFence) -> int:
         """Keep this tick, and write the rows that differ from what is stored; returns how many.
 
         Raises Fenced, StoreUnavailable; the next tick then writes what this one could not.
@@ -214,7 +214,7 @@ class Rows:
         return len(fresh)
 
     @staticmethod
-    def counted(told: Told, verdicts: Verdicts) -> dict[str, int]:
+    def counted(told: TickSnapshot, verdicts: Verdicts) -> dict[str, int]:
         """Services by code."""
         numbers = np.bincount(verdicts.reason, minlength=len(Reason))
         found: Counter[str] = Counter()
@@ -227,7 +227,7 @@ class Rows:
         return {code: number for code, number in sorted(found.items()) if number > 0}
 
 
-def _differing(before: Told, now: Told) -> list[int]:
+def _differing(before: TickSnapshot, now: TickSnapshot) -> list[int]:
     """Rows whose columns are not as in the tick before, or that the desk answered in either."""
     old, new = before.verdicts, now.verdicts
     differs = (
@@ -240,7 +240,7 @@ def _differing(before: Told, now: Told) -> list[int]:
     return sorted({*map(int, np.flatnonzero(differs)), *answered})
 
 
-def _said_otherwise(before: Told, now: Told, row: int) -> bool:
+def _said_otherwise(before: TickSnapshot, now: TickSnapshot, row: int) -> bool:
     """Whether the word is the same and another reason is behind it, so that what is told of it is another."""
     was = row if before.table is now.table else before.table.index.get(now.table.names[row])
     if was is None:

@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from threading import Lock
 
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.ports.stores import Store
 
-__all__ = ["CADENCE", "NEWS", "Reactive"]
+__all__ = ["CADENCE", "NEWS", "AutoscaleTrigger"]
 
 CADENCE = "fleet_autoscale_reactive"
 AUTOSCALER = "fleet_autoscaler"
@@ -26,13 +26,13 @@ LONG_TICKS_APART = 5  # so that ticks woken by the work queue take a fifth of th
 Mark = tuple[int, Micros]
 
 
-class Reactive:
+class AutoscaleTrigger:
     """Wakes the autoscaler when work was enqueued or claimed, or a sample was pushed, here or to another plane.
 
     `ticks`: how many ticks this plane's autoscaler has run.  Without it, a tick that is woken counts as run.
     """
 
-    def __init__(self, store: Store, wakes: Wakes, *, ticks: Callable[[], int] | None = None) -> None:
+    def __init__(self, store: Store, wakes: Wakeups, *, ticks: Callable[[], int] | None = None) -> None:
         self._store = store
         self._wakes = wakes
         self._ticks = ticks

@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping, Sequence
 import structlog
 
 from fleetwarden.controllers.cluster.placement import PlacedConfiguration
-from fleetwarden.controllers.observation.collector import Look, Sightings
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.ports.stores import Store, Tx
 
@@ -25,7 +25,7 @@ LEADER = "fleet_reconciler"
 
 
 def published_elsewhere(host: str) -> Callable[[Tx, Sequence[Service]], Mapping[str, ObservedService]]:
-    """For `Sightings`: what the plane of each service's own host has published of it, for services of other hosts."""
+    """Observations of services on other hosts, as published by the planes of those hosts."""
 
     def read(tx: Tx, services: Sequence[Service]) -> Mapping[str, ObservedService]:
         owners = {one.name: one.process.host for one in services if one.process is not None}
@@ -47,9 +47,9 @@ class Publisher:
         self,
         store: Store,
         configuration: PlacedConfiguration,
-        sightings: Sightings,
-        wakes: Wakes,
-        looked: Callable[[Sequence[Service], Look], None],
+        sightings: ObservationCollector,
+        wakes: Wakeups,
+        looked: Callable[[Sequence[Service], Observation], None],
         *,
         host: str,
         holder: str,
@@ -79,7 +79,7 @@ class Publisher:
             log.info("a later look is published already", host=self._host)
         return bool(changed)
 
-    def _publish(self, tx: Tx, look: Look, own: Mapping[str, ObservedService]) -> bool | None:
+    def _publish(self, tx: Tx, look: Observation, own: Mapping[str, ObservedService]) -> bool | None:
         for name, one in sorted(own.items()):  # in one order, as two planes of a host may lock the same rows
             if one.existing:
                 self._configuration.runs_here(tx, name)

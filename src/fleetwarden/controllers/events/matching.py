@@ -16,10 +16,10 @@ from fleetwarden.domain.events.model import FleetEvent
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.ports.configuration import ConfigurationSource
 
-__all__ = ["EventPlacing"]
+__all__ = ["EventMatcher"]
 
 
-class EventPlacing:
+class EventMatcher:
     """Matches events to the services of the fleet."""
 
     def __init__(self, configuration: ConfigurationSource) -> None:

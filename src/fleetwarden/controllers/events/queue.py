@@ -20,7 +20,7 @@ from fleetwarden.domain.events.model import FleetEvent
 from fleetwarden.ports.events import Receipt
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["Admission", "Ticket"]
+__all__ = ["IngestQueue", "Ticket"]
 
 log = structlog.get_logger(__name__)
 BATCH_BODIES: Final = 64
@@ -43,7 +43,7 @@ class Ticket:
         self.done.set_running_or_notify_cancel()  # who goes away meanwhile cannot take it back
 
 
-class Admission:
+class IngestQueue:
     """`placed` says which service an event is about; `taken` is called with every commit's new events.
 
     `waiting_max`: events that may wait at once.

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 import structlog
 
-from fleetwarden.controllers.events.queue import Admission
+from fleetwarden.controllers.events.queue import IngestQueue
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import FleetError, NotFound
 from fleetwarden.domain.events.model import AlertState, FleetEvent, Phase, Severity
@@ -24,17 +24,17 @@ from fleetwarden.ports.alert_sources import AlertSources
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
 
-__all__ = ["CADENCE", "EventHealing"]
+__all__ = ["CADENCE", "EventResync"]
 
 log = structlog.get_logger(__name__)
 CADENCE: Final = "event_healing"
 ABSENT_S: Final = 300.0
 
 
-class EventHealing:
+class EventResync:
     """Asks sources, each at its own pace."""
 
-    def __init__(self, clock: Clock, store: Store, sources: AlertSources, admission: Admission) -> None:
+    def __init__(self, clock: Clock, store: Store, sources: AlertSources, admission: IngestQueue) -> None:
         self._clock = clock
         self._store = store
         self._sources = sources

@@ -12,14 +12,14 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["CADENCE", "EventKeeping"]
+__all__ = ["CADENCE", "EventRetention"]
 
 CADENCE: Final = "event_keeping"
 AT_ONCE: Final = 1_000
 PASSES_MAX: Final = 20  # transactions of one pass
 
 
-class EventKeeping:
+class EventRetention:
     """Prunes events.  `kept`: how long; `events_max`: how many."""
 
     def __init__(self, store: Store, *, kept: Micros, events_max: int) -> None:

@@ -16,12 +16,12 @@ import structlog
 
 from fleetwarden.controllers.admission.dependencies import dependencies_of
 from fleetwarden.controllers.admission.intent_validation import IntentLimits
-from fleetwarden.controllers.execution.preflight import CallPlan, Fate, Recheck, commit_one
+from fleetwarden.controllers.execution.preflight import CallPlan, Preflight, PreflightResult, commit_one
 from fleetwarden.controllers.execution.settlement import end_record, outbox_end
-from fleetwarden.controllers.observation.capture import Capturing, keep
-from fleetwarden.controllers.observation.collector import Sightings
-from fleetwarden.controllers.runtime.wakeups import Wakes
-from fleetwarden.controllers.state.desired import as_asked
+from fleetwarden.controllers.observation.capture import CaptureCollector, keep
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.errors import Conflict, Fenced, FleetError, NotCalled, OutcomeUnknown, Retryable
 from fleetwarden.domain.fleet import ObservedService, Service
@@ -67,17 +67,17 @@ class Executor:
         clock: Clock,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: Sightings,
+        sightings: ObservationCollector,
         actuators: Mapping[str, FleetActuator],
         dry_run: FleetActuator,
-        wakes: Wakes,
+        wakes: Wakeups,
         runner: Runner,
         *,
         unready: Callable[[str], str | None],
         holder: str,
         limits: ExecutorLimits,
         host: str = "",
-        capturing: Capturing | None = None,
+        capturing: CaptureCollector | None = None,
     ) -> None:
         self._clock = clock
         self._store = store
@@ -88,7 +88,7 @@ class Executor:
         self._wakes = wakes
         self._runner = runner
         self._unready = unready
-        self._capturing = capturing or Capturing({})
+        self._capturing = capturing or CaptureCollector({})
         self._holder = holder
         self._host = host
         self.only_stops = False  # while this host's services are being stopped: another plane may ask to start them
@@ -166,7 +166,7 @@ class Executor:
         """Nothing that goes wrong with one record may disturb another."""
         waits = True
         try:
-            waits = self.execute(record, fence).fate is Fate.WAITS
+            waits = self.execute(record, fence).fate is PreflightResult.WAITS
         except Fenced as error:
             self._lost_token = max(self._lost_token, fence.token)
             log.warning("lease lost", action=record.id, error=str(error))
@@ -183,9 +183,11 @@ class Executor:
             if was_full:  # others may have been left waiting for this place
                 self._wakes.wake(CADENCE)
 
-    def execute(self, record: OutboxRecord, fence: LeaseFence) -> Recheck:
+    def execute(self, record: OutboxRecord, fence: LeaseFence) -> Preflight:
         """One record, from the last look to commit 2."""
-        asked = self._store.read(lambda tx: as_asked(tx, self._configuration.current(), [record.request.target]))
+        asked = self._store.read(
+            lambda tx: effective_configuration(tx, self._configuration.current(), [record.request.target])
+        )
         service = asked.fleet.services.get(record.request.target)
         actuator = self._actuator(record, service)
         plan = self._plan(record, service, actuator)
@@ -195,7 +197,7 @@ class Executor:
         freeze_file = self._configuration.freeze_file()  # and once more right before the call
         sent = self._clock.monotonic()
 
-        def check(tx: Tx) -> Recheck:
+        def check(tx: Tx) -> Preflight:
             tx.lock_admission(exclusive=True)  # before anything is read: what people asked for counts up to here
             begun = commit_one(
                 tx,
@@ -204,17 +206,17 @@ class Executor:
                 service=service,
                 observed=observed,
                 plan=self._unless_late(plan, sent),
-                configuration=as_asked(tx, self._configuration.current(), [record.request.target]),
+                configuration=effective_configuration(tx, self._configuration.current(), [record.request.target]),
                 freeze_file=freeze_file,
                 limits=self._limits.intents,
                 beside=beside,
             )
-            if begun.fate is Fate.RUNNING:
+            if begun.fate is PreflightResult.RUNNING:
                 keep(tx, record.seq, captured)
             return begun
 
         checked = self._store.transact("commit_1", check)
-        if checked.fate is not Fate.RUNNING:
+        if checked.fate is not PreflightResult.RUNNING:
             log.info("action not begun", action=record.id, fate=checked.fate.value, reason=checked.reason)
             return checked
         assert checked.record is not None

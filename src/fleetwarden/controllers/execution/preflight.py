@@ -14,18 +14,22 @@ from enum import StrEnum
 import msgspec
 
 from fleetwarden.controllers.admission.dependencies import dependency_wait
-from fleetwarden.controllers.admission.drift import touched
-from fleetwarden.controllers.admission.gate import held_until, rule_on, stale_reason
-from fleetwarden.controllers.admission.intent_validation import IntentFate, IntentLimits, end_intent, question
+from fleetwarden.controllers.admission.drift import drift_reason
+from fleetwarden.controllers.admission.gate import evaluate_policy, held_until, stale_reason
+from fleetwarden.controllers.admission.intent_validation import (
+    IntentLimits,
+    ValidationResult,
+    end_intent,
+    validate_intent,
+)
 from fleetwarden.controllers.state.intents import reject
-from fleetwarden.controllers.state.overrides import hold
-from fleetwarden.controllers.state.watch_start import follow_again
+from fleetwarden.controllers.state.overrides import pin_override
+from fleetwarden.controllers.state.watch_start import retry_follow_up
 from fleetwarden.domain.actions import (
     ActionApproval,
     ActionRequest,
     LeaseFence,
     OutboxRecord,
-    Record,
     Source,
     Verdict,
     stands_for_intent,
@@ -35,17 +39,18 @@ from fleetwarden.domain.identifiers import Micros, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.planner import facts, still_needed, undecidable
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["CallPlan", "Fate", "Recheck", "commit_one", "end_approval"]
+__all__ = ["CallPlan", "Preflight", "PreflightResult", "commit_one", "end_approval"]
 
 
 _LIMITS = IntentLimits()
 _NOTHING_BESIDE: Mapping[str, ObservedService] = {}
 
 
-class Fate(StrEnum):
+class PreflightResult(StrEnum):
     RUNNING = "running"  # fenced: the call may begin now
     ENDED = "ended"  # abandoned; `reason` says why
     WAITS = "waits"  # still prepared; asked again on a later pass
@@ -64,8 +69,8 @@ class CallPlan(Record):
     unready: str | None = None  # why nothing may be begun on its substrate now
 
 
-class Recheck(Record):
-    fate: Fate
+class Preflight(Record):
+    fate: PreflightResult
     reason: str = ""
     record: OutboxRecord | None = None
 
@@ -82,7 +87,7 @@ def commit_one(
     freeze_file: str,
     limits: IntentLimits = _LIMITS,
     beside: Mapping[str, ObservedService] = _NOTHING_BESIDE,
-) -> Recheck:
+) -> Preflight:
     """Re-check one prepared record and fence it.  Raises Fenced if the lease is no longer ours.
 
     `service`, `observed` and `plan` belong together and are from right before this transaction, as is
@@ -93,26 +98,26 @@ def commit_one(
     tx.lock_admission(exclusive=True)
     if not _outlives_the_call(tx, fence, plan):
         # Not raised: the new token has to be committed, or a late heartbeat could revive the one that was given up.
-        return Recheck(fate=Fate.WAITS, reason=f"the {fence.cadence} lease had lapsed")
+        return Preflight(fate=PreflightResult.WAITS, reason=f"the {fence.cadence} lease had lapsed")
     record = tx.outbox.get(seq)
     if record.state is not OutboxState.PREPARED:
-        return Recheck(fate=Fate.GONE, reason=f"{record.id} is {record.state.value}", record=record)
+        return Preflight(fate=PreflightResult.GONE, reason=f"{record.id} is {record.state.value}", record=record)
     approval = None if record.approval_seq is None else tx.approvals.get(record.approval_seq)
     if tx.now() > record.expires_at:
         return _end(tx, record, approval, "the authorisation lapsed before it was begun", void=False)
     if (why := _declared_anew(record.request, service, configuration)) is not None:
-        return Recheck(fate=Fate.WAITS, reason=why, record=record)
+        return Preflight(fate=PreflightResult.WAITS, reason=why, record=record)
     if (why := _never(record, approval, service, plan)) is not None:
         return _end_for_good(tx, record, approval, why)
     assert service is not None
     fleet = configuration.fleet.services
     why = _not_now(tx, record, observed, plan) or dependency_wait(tx, record.request, service, fleet, beside)
     if why is not None:
-        return Recheck(fate=Fate.WAITS, reason=why, record=record)
+        return Preflight(fate=PreflightResult.WAITS, reason=why, record=record)
     if stands_for_intent(record.request):
         return _intent_again(tx, record, service, observed, plan, configuration, freeze_file, fence, limits)
     controllers = record.request.source not in (Source.OPERATOR, Source.API)
-    if controllers and observed is not None and (why := touched(tx, service, observed)) is not None:
+    if controllers and observed is not None and (why := drift_reason(tx, service, observed)) is not None:
         return _end(tx, record, approval, why, void=False)
     if (why := still_needed(record.request, service, observed)) is not None:
         return _end(tx, record, approval, why, void=True)
@@ -122,10 +127,10 @@ def commit_one(
         lasting = ruling.verdict is Verdict.DENY and ruling.code in ("structure", "tier")
         return _end(tx, record, approval, f"refused at the last check: {ruling.reason}", void=lasting)
     started = _start(tx, record, request, plan, fence)
-    hold(tx, request, service)
+    pin_override(tx, request, service)
     if ruling.verdict is Verdict.ALLOW_NOTIFY:
         _tell(tx, started)
-    return Recheck(fate=Fate.RUNNING, record=started)
+    return Preflight(fate=PreflightResult.RUNNING, record=started)
 
 
 def _outlives_the_call(tx: Tx, fence: LeaseFence, plan: CallPlan) -> bool:
@@ -157,13 +162,13 @@ def _intent_again(
     freeze_file: str,
     fence: LeaseFence,
     limits: IntentLimits,
-) -> Recheck:
+) -> Preflight:
     """A native scale goes if its intent is still the latest and accepted, and nothing that it rests on has moved."""
     row = tx.intents.by_action(record.seq)
     if row is None:
         return _end(tx, record, None, "no intent stands behind it", void=False)
     request = record.request if observed is None else _with_evidence(record.request, observed)
-    found = question(
+    found = validate_intent(
         tx,
         row,
         request,
@@ -173,17 +178,17 @@ def _intent_again(
         freeze_file=freeze_file,
         limits=limits,
     )
-    if found.fate is IntentFate.GOES:
+    if found.fate is ValidationResult.PROCEED:
         started = _start(tx, record, request, plan, fence)
         if tx.decisions.get(record.decision_seq).verdict is Verdict.ALLOW_NOTIFY:
             _tell(tx, started)
-        return Recheck(fate=Fate.RUNNING, record=started)
-    if found.fate is IntentFate.WAITS:
-        return Recheck(fate=Fate.WAITS, reason=found.reason, record=record)
-    if found.fate is IntentFate.GONE:
+        return Preflight(fate=PreflightResult.RUNNING, record=started)
+    if found.fate is ValidationResult.WAIT:
+        return Preflight(fate=PreflightResult.WAITS, reason=found.reason, record=record)
+    if found.fate is ValidationResult.GONE:
         return _end(tx, record, None, found.reason, void=False)
     end_intent(tx, row, found)
-    return Recheck(fate=Fate.ENDED, reason=found.reason, record=tx.outbox.get(record.seq))
+    return Preflight(fate=PreflightResult.ENDED, reason=found.reason, record=tx.outbox.get(record.seq))
 
 
 def _declared_anew(request: ActionRequest, service: Service | None, configuration: Configuration) -> str | None:
@@ -228,7 +233,7 @@ def _policy_again(
     freeze_file: str,
 ) -> Ruling:
     waives = frozenset(approval.waives) if approval is not None else frozenset[str]()
-    return rule_on(tx, configuration, freeze_file, request, waives=waives, exclude_decision=record.decision_seq)
+    return evaluate_policy(tx, configuration, freeze_file, request, waives=waives, exclude_decision=record.decision_seq)
 
 
 def _tell(tx: Tx, record: OutboxRecord) -> None:
@@ -244,20 +249,20 @@ def _tell(tx: Tx, record: OutboxRecord) -> None:
     )
 
 
-def _end_for_good(tx: Tx, record: OutboxRecord, approval: ActionApproval | None, why: str) -> Recheck:
+def _end_for_good(tx: Tx, record: OutboxRecord, approval: ActionApproval | None, why: str) -> Preflight:
     if (row := tx.intents.by_action(record.seq)) is not None and row.state is IntentState.INTENT_ACCEPTED:
         reject(tx, row, why)
-        return Recheck(fate=Fate.ENDED, reason=why, record=tx.outbox.get(record.seq))
+        return Preflight(fate=PreflightResult.ENDED, reason=why, record=tx.outbox.get(record.seq))
     return _end(tx, record, approval, why, void=True)
 
 
-def _end(tx: Tx, record: OutboxRecord, approval: ActionApproval | None, why: str, *, void: bool) -> Recheck:
+def _end(tx: Tx, record: OutboxRecord, approval: ActionApproval | None, why: str, *, void: bool) -> Preflight:
     ended = tx.outbox.abandon(record.seq, why)
     if not void:
-        follow_again(tx, ended)
+        retry_follow_up(tx, ended)
     if void and approval is not None and approval.status is ApprovalState.GRANTED:
         end_approval(tx, approval, ApprovalState.VOIDED, f"not carried out: {why}")
-    return Recheck(fate=Fate.ENDED, reason=why, record=ended)
+    return Preflight(fate=PreflightResult.ENDED, reason=why, record=ended)
 
 
 def end_approval(tx: Tx, approval: ActionApproval, to: ApprovalState, note: str) -> None:

@@ -15,26 +15,26 @@ from collections.abc import Callable, Collection
 import structlog
 
 from fleetwarden.controllers.execution.settlement import end_record
-from fleetwarden.controllers.observation.collector import Sightings
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.intents import DEADLINE_S
-from fleetwarden.controllers.state.watch_start import follow_again
+from fleetwarden.controllers.state.watch_start import retry_follow_up
 from fleetwarden.domain.actions import LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.errors import Conflict, Fenced, Refused
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.policy.external import carried_out_elsewhere
+from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.recovery import Judgement, after_horizon, judge
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["WAIT_MAX_S", "Patience", "Recovery"]
+__all__ = ["WAIT_MAX_S", "Recovery", "RecoveryBackoff"]
 
 WAIT_FIRST_S = 2.0
 WAIT_MAX_S = 60.0
 
 
-class Patience:
+class RecoveryBackoff:
     """When each record is looked at again.  `declared` names what the last look went by, such as a digest."""
 
     def __init__(self) -> None:
@@ -73,8 +73,8 @@ class Recovery:
         self,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: Sightings,
-        wakes: Wakes,
+        sightings: ObservationCollector,
+        wakes: Wakeups,
         executing: Callable[[], frozenset[int]],
         *,
         watch_window_s: float,
@@ -89,12 +89,12 @@ class Recovery:
         self._watch_window_s = watch_window_s
         self._host = host
         self._converge_s = converge_s
-        self._patience = Patience()
+        self._patience = RecoveryBackoff()
 
     def run(self, fence: LeaseFence) -> int:
         """Mark, then settle what can be settled; returns how many records it settled."""
         found, now = self._store.read(lambda tx: (self._open(tx), tx.now()))
-        pending = [one for one in found if not carried_out_elsewhere(one.request)]  # whose claimant says how it ended
+        pending = [one for one in found if not executed_externally(one.request)]  # whose claimant says how it ended
         self._patience.forget_others([one.seq for one in pending])
         settled = 0
         for record in pending:
@@ -125,7 +125,7 @@ class Recovery:
             now = tx.outbox.get(record.seq)
             if now.state is OutboxState.PREPARED and tx.now() > now.expires_at:
                 lapsed = tx.outbox.abandon(now.seq, f"the authorisation lapsed: no plane of host {now.host} began it")
-                follow_again(tx, lapsed)
+                retry_follow_up(tx, lapsed)
 
         self._store.transact("drop_lapsed", run)
 

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from fleetwarden.controllers.admission.drift import remember_left
+from fleetwarden.controllers.admission.drift import record_baseline
 from fleetwarden.controllers.observation.capture import CAPTURED
 from fleetwarden.controllers.state.capacity import note_allocation
 from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.intents import DEADLINE_S, record_ended
 from fleetwarden.controllers.state.versions import note_version
-from fleetwarden.controllers.state.watch_start import begin_watch, fail_rollout, follow_again, is_watched, on_trial
+from fleetwarden.controllers.state.watch_start import begin_watch, fail_rollout, is_watched, on_trial, retry_follow_up
 from fleetwarden.domain.actions import ExecutionState, OutboxRecord, Outcome
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
@@ -86,14 +86,14 @@ def end_record(
         to is OutboxState.SUCCEEDED and is_watched(request, down_too=watch_scale_down)
     ):
         begin_watch(tx, record, outcome, watch_window_s)
-    remember_left(tx, record, to, outcome, settled_by=settled_by)
+    record_baseline(tx, record, to, outcome, settled_by=settled_by)
     note_version(tx, record, to, outcome)
     note_allocation(tx, record, to)
     record_ended(tx, record, to, deadline_s=converge_s)
     _tell(tx, record, to, outcome, settled_by)
     if to is OutboxState.FAILED and not (outcome.dry_run or request.dry_run):
         escalate(tx, record, outcome)
-        follow_again(tx, ended)
+        retry_follow_up(tx, ended)
     return ended
 
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import msgspec
 
-from fleetwarden.controllers.admission.gate import draft_of, held_until, rule_on
+from fleetwarden.controllers.admission.gate import draft_of, evaluate_policy, held_until
 from fleetwarden.controllers.execution.preflight import end_approval
 from fleetwarden.controllers.execution.settlement import end_record, outbox_end
-from fleetwarden.controllers.state.config_snapshots import KeptTexts
-from fleetwarden.controllers.state.desired import as_asked
+from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
+from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import (
     ActionApproval,
     ActionDecision,
@@ -21,7 +21,6 @@ from fleetwarden.domain.actions import (
     LeaseFence,
     OutboxRecord,
     Outcome,
-    Record,
     Verdict,
 )
 from fleetwarden.domain.errors import Conflict, FleetError, NotFound, Refused
@@ -30,22 +29,23 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import (
     CADENCE,
-    OutsideLimits,
-    OutsideState,
+    ExternalLimits,
+    ExternalState,
     Stage,
-    carried_out_elsewhere,
+    executed_externally,
     stage_of,
 )
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import DecisionDraft, OutboxDraft, Store, Tx
 
-__all__ = ["OutsideAction", "OutsideDesk", "read_outside"]
+__all__ = ["ClaimService", "ExternalAction", "read_external"]
 
 _ALLOWED = frozenset({Verdict.ALLOW, Verdict.ALLOW_NOTIFY})
-_OPEN = frozenset({OutsideState.RUNNING, OutsideState.RECOVERY_PENDING})
+_OPEN = frozenset({ExternalState.RUNNING, ExternalState.RECOVERY_PENDING})
 
 
-class OutsideAction(Record):
+class ExternalAction(Record):
     """One outside action, as it stands: the decision that was first given, what a person said, and its record."""
 
     decision: ActionDecision
@@ -58,10 +58,10 @@ class OutsideAction(Record):
         return self.decision.request
 
 
-def read_outside(tx: Tx, decision_seq: int, limits: OutsideLimits) -> OutsideAction:
+def read_external(tx: Tx, decision_seq: int, limits: ExternalLimits) -> ExternalAction:
     """The outside action of this decision.  Raises NotFound, also for a decision about something else."""
     decision = tx.decisions.get(decision_seq)
-    if not carried_out_elsewhere(decision.request):
+    if not executed_externally(decision.request):
         raise NotFound(f"{decision.id} is about no outside action", hint=f"decisions show {decision.id}")
     approval = None if decision.approval_seq is None else tx.approvals.get(decision.approval_seq)
     if approval is not None and approval.decision_seq != decision_seq:  # the decision of its claim
@@ -70,30 +70,30 @@ def read_outside(tx: Tx, decision_seq: int, limits: OutsideLimits) -> OutsideAct
     if record is None and approval is None:
         record = tx.outbox.by_key(decision.request.key)
     stage = stage_of(decision, approval, record, tx.now(), limits)
-    return OutsideAction(decision=decision, approval=approval, record=record, stage=stage)
+    return ExternalAction(decision=decision, approval=approval, record=record, stage=stage)
 
 
-class OutsideDesk:
+class ClaimService:
     """Claims and results.  `limits`: how long each may take."""
 
     def __init__(
-        self, store: Store, configuration: ConfigurationSource, texts: KeptTexts, *, limits: OutsideLimits
+        self, store: Store, configuration: ConfigurationSource, texts: ConfigSnapshots, *, limits: ExternalLimits
     ) -> None:
         self._store = store
         self._configuration = configuration
         self._texts = texts
         self.limits = limits
 
-    def show(self, decision_seq: int) -> OutsideAction:
+    def show(self, decision_seq: int) -> ExternalAction:
         """The action as it stands; `authorised` means that a claim would be taken now.
 
         Raises NotFound, StoreUnavailable.
         """
         freeze_file = self._configuration.freeze_file()
 
-        def run(tx: Tx) -> OutsideAction:
-            action = read_outside(tx, decision_seq, self.limits)
-            if action.stage.state is not OutsideState.AUTHORISED:
+        def run(tx: Tx) -> ExternalAction:
+            action = read_external(tx, decision_seq, self.limits)
+            if action.stage.state is not ExternalState.AUTHORISED:
                 return action
             why = _busy_with(tx, action.request)
             if why is None:
@@ -101,12 +101,12 @@ class OutsideDesk:
                 why = None if ruling.verdict in _ALLOWED else ruling.reason
             if why is None:
                 return action
-            held = Stage(state=OutsideState.HELD, reason=why, until=action.stage.until)
+            held = Stage(state=ExternalState.HELD, reason=why, until=action.stage.until)
             return msgspec.structs.replace(action, stage=held)
 
         return self._store.read(run)
 
-    def claim(self, decision_seq: int, *, by: str) -> OutsideAction:
+    def claim(self, decision_seq: int, *, by: str) -> ExternalAction:
         """Take the authorisation up, right before acting.
 
         Raises NotFound; Conflict (code `not_authorised`: it waits, ended, or was claimed before; `target_busy`);
@@ -114,19 +114,19 @@ class OutsideDesk:
         """
         freeze_file = self._configuration.freeze_file()
 
-        def run(tx: Tx) -> OutsideAction | FleetError:
+        def run(tx: Tx) -> ExternalAction | FleetError:
             tx.lock_admission(exclusive=True)
-            action = read_outside(tx, decision_seq, self.limits)
+            action = read_external(tx, decision_seq, self.limits)
             if isinstance(refused := self.take_up(tx, action, by=by, freeze_file=freeze_file), FleetError):
                 return refused
-            return read_outside(tx, decision_seq, self.limits)
+            return read_external(tx, decision_seq, self.limits)
 
         claimed = self._store.transact("claim", run)
         if isinstance(claimed, FleetError):  # raised here, so that a grant that it made void stays so
             raise claimed
         return claimed
 
-    def take_up(self, tx: Tx, action: OutsideAction, *, by: str, freeze_file: str) -> OutboxRecord | FleetError:
+    def take_up(self, tx: Tx, action: ExternalAction, *, by: str, freeze_file: str) -> OutboxRecord | FleetError:
         """Fence the action in the caller's transaction, under the exclusive admission lock; or why not.
 
         A grant that policy has overtaken for good is void from here on.
@@ -143,18 +143,18 @@ class OutsideDesk:
             _tell(tx, record, by)
         return record
 
-    def _ruling(self, tx: Tx, action: OutsideAction, freeze_file: str) -> Ruling:
+    def _ruling(self, tx: Tx, action: ExternalAction, freeze_file: str) -> Ruling:
         """What policy says of it now; what a person was asked about is not asked again."""
-        return rule_on(
+        return evaluate_policy(
             tx,
-            as_asked(tx, self._configuration.current()),
+            effective_configuration(tx, self._configuration.current()),
             freeze_file,
             action.request,
             waives=frozenset() if action.approval is None else frozenset(action.approval.waives),
             exclude_decision=action.decision.seq,
         )
 
-    def _begin(self, tx: Tx, action: OutsideAction, ruling: Ruling | None, by: str) -> OutboxRecord:
+    def _begin(self, tx: Tx, action: ExternalAction, ruling: Ruling | None, by: str) -> OutboxRecord:
         """Prepared and running in one transaction: nobody else ever sees it between the two."""
         decision = action.decision
         if action.approval is not None:
@@ -209,16 +209,16 @@ class OutsideDesk:
             )
         )
 
-    def report(self, decision_seq: int, *, by: str, outcome: Outcome) -> OutsideAction:
+    def report(self, decision_seq: int, *, by: str, outcome: Outcome) -> ExternalAction:
         """Write how it ended, once; a grant is closed with it.
 
         What was not claimed before is claimed by this: it was done, so policy is not asked again.  Raises NotFound,
         Conflict (code `already_reported`, `not_authorised`, `target_busy`), Refused (code `claimed_by_another`).
         """
 
-        def run(tx: Tx) -> OutsideAction:
+        def run(tx: Tx) -> ExternalAction:
             tx.lock_admission(exclusive=True)
-            action = read_outside(tx, decision_seq, self.limits)
+            action = read_external(tx, decision_seq, self.limits)
             record = action.record
             if record is None or action.stage.state not in _OPEN:
                 if (refused := _not_authorised(action, reporting=True)) is not None:
@@ -227,7 +227,7 @@ class OutsideDesk:
                     raise busy
                 record = self._begin(tx, action, None, by)
             self.end(tx, record, outcome, by=by)
-            return read_outside(tx, decision_seq, self.limits)
+            return read_external(tx, decision_seq, self.limits)
 
         return self._store.transact("report", run)
 
@@ -254,7 +254,7 @@ class OutsideDesk:
     def sweep(self, fence: LeaseFence | None = None) -> int:
         """Mark claims without a result in time as unknown; returns how many.  Raises Fenced, StoreUnavailable."""
         running, now = self._store.read(lambda tx: (tx.outbox.in_state(OutboxState.RUNNING), tx.now()))
-        late = [one.seq for one in running if carried_out_elsewhere(one.request) and _overdue(one, now)]
+        late = [one.seq for one in running if executed_externally(one.request) and _overdue(one, now)]
         return sum(self._store.transact("mark_late", lambda tx, seq=seq: _mark(tx, seq, fence)) for seq in late)  # type: ignore[misc]
 
 
@@ -275,12 +275,12 @@ def _overdue(record: OutboxRecord, now: int) -> bool:
     return record.horizon_at is not None and now >= record.horizon_at
 
 
-def _not_authorised(action: OutsideAction, *, reporting: bool = False) -> Conflict | None:
+def _not_authorised(action: ExternalAction, *, reporting: bool = False) -> Conflict | None:
     """Why it cannot be taken up in the state that it is in."""
     state, decision = action.stage.state, action.decision
-    if state is OutsideState.AUTHORISED:
+    if state is ExternalState.AUTHORISED:
         return None
-    if action.record is not None and (reporting or state in (OutsideState.SUCCEEDED, OutsideState.FAILED)):
+    if action.record is not None and (reporting or state in (ExternalState.SUCCEEDED, ExternalState.FAILED)):
         ended = f"{decision.id} has ended already ({action.record.id} is {state.value})"
         return Conflict(ended, code="already_reported", hint="a new request needs a new key")
     if action.record is not None:
@@ -315,7 +315,7 @@ def _tell(tx: Tx, record: OutboxRecord, by: str) -> None:
     )
 
 
-def _refused(tx: Tx, action: OutsideAction, ruling: Ruling) -> Refused:
+def _refused(tx: Tx, action: ExternalAction, ruling: Ruling) -> Refused:
     """Policy says no by now.  What waiting cannot cure makes a grant void, so that it can be asked for anew."""
     lasting = ruling.verdict is Verdict.QUEUE_APPROVAL or ruling.code in ("structure", "tier")
     approval = action.approval

@@ -10,16 +10,15 @@ from __future__ import annotations
 
 import msgspec
 
-from fleetwarden.controllers.admission.gate import REPEAT_AFTER, Answer, Gate, rule_on
-from fleetwarden.controllers.external.claims import OutsideDesk, read_outside
-from fleetwarden.controllers.state.desired import as_asked
+from fleetwarden.controllers.admission.gate import REPEAT_AFTER, AdmissionResult, Gate, evaluate_policy
+from fleetwarden.controllers.external.claims import ClaimService, read_external
+from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import (
     ActionApproval,
     ActionDecision,
     ActionRequest,
     OutboxRecord,
     Outcome,
-    Record,
     Source,
     Verdict,
 )
@@ -27,6 +26,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest, rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, OutboxState
 from fleetwarden.domain.policy.engine import Ruling
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
 
@@ -55,7 +55,7 @@ class RolloutGate:
         store: Store,
         configuration: ConfigurationSource,
         gate: Gate,
-        desk: OutsideDesk,
+        desk: ClaimService,
         *,
         pass_us: Micros,
         rejected_us: Micros,
@@ -75,11 +75,14 @@ class RolloutGate:
             return known
         request = msgspec.structs.replace(request, key=known)
         [admission] = self._gate.admit([request], fence=None)
-        if admission.answer not in (Answer.QUEUED, Answer.DENIED):  # used at once, so that nobody else takes it up
+        if admission.answer not in (
+            AdmissionResult.QUEUED,
+            AdmissionResult.DENIED,
+        ):  # used at once, so that nobody else takes it up
             used = self._store.transact("gate", lambda tx: self._known(tx, request, freeze_file))
             if used is not None:
                 return used
-        if admission.answer is Answer.ALLOWED:
+        if admission.answer is AdmissionResult.ALLOWED:
             return GateAnswer(go=False, reason="what was decided a moment ago does not hold any more")
         return GateAnswer(
             go=False, reason=admission.reason, decision=admission.decision, approval=admission.approval, fresh=True
@@ -123,9 +126,9 @@ class RolloutGate:
     def _ruling(
         self, tx: Tx, request: ActionRequest, freeze_file: str, last: ActionDecision, approval: ActionApproval | None
     ) -> Ruling:
-        return rule_on(
+        return evaluate_policy(
             tx,
-            as_asked(tx, self._configuration.current()),
+            effective_configuration(tx, self._configuration.current()),
             freeze_file,
             request,
             waives=frozenset() if approval is None else frozenset(approval.waives),
@@ -170,7 +173,7 @@ class RolloutGate:
 
     def _use(self, tx: Tx, last: ActionDecision, request: ActionRequest, freeze_file: str) -> GateAnswer:
         """What is authorised opens the gate, and is closed by that."""
-        action = read_outside(tx, last.seq, self._desk.limits)
+        action = read_external(tx, last.seq, self._desk.limits)
         by = request.requested_by
         taken = self._desk.take_up(tx, action, by=by, freeze_file=freeze_file)
         if isinstance(taken, FleetError):

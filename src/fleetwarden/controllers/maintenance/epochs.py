@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 from fleetwarden.controllers.execution.settlement import end_record
 from fleetwarden.controllers.state.intents import approval_withdrawn
-from fleetwarden.controllers.state.watch_start import ask_again
+from fleetwarden.controllers.state.watch_start import requeue_rollback
 from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.errors import Conflict, Misconfigured
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, show_id
@@ -99,7 +99,7 @@ def _end_requests(tx: Tx, taken: str) -> None:
         note = f"the store was restored from the backup of {taken}: this may have been answered since; it is asked anew"
         approval_withdrawn(tx, one, note)
         tx.approvals.move(one.seq, came_from=one.status, to=ApprovalState.EXPIRED, note=note)
-        ask_again(tx, one.request)
+        requeue_rollback(tx, one.request)
 
 
 def begin_copied(tx: Tx, origin: Mapping[str, JsonValue], *, by: str) -> Epoch:

@@ -6,10 +6,10 @@ comes, where a person could still act on it, and written down when it has come; 
 
 from __future__ import annotations
 
-from fleetwarden.controllers.approvals import ApprovalDesk
+from fleetwarden.controllers.approvals import ApprovalService
 from fleetwarden.controllers.autoscaler.shadow import prune as prune_shadows
 from fleetwarden.controllers.observation.capture import prune
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.actions import ActionApproval, LeaseFence
 from fleetwarden.domain.errors import Conflict
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
@@ -27,7 +27,7 @@ SHARE = 4  # a warning comes in the last quarter of an approval's time at the ea
 class Expiry:
     """Tells of ends: `run` is one pass under a lease; each end is told once even where several planes run it."""
 
-    def __init__(self, store: Store, configuration: ConfigurationSource, desk: ApprovalDesk, wakes: Wakes) -> None:
+    def __init__(self, store: Store, configuration: ConfigurationSource, desk: ApprovalService, wakes: Wakeups) -> None:
         self._store = store
         self._configuration = configuration
         self._desk = desk
@@ -82,7 +82,8 @@ class Expiry:
                 actor="gate",
                 subject=one.value,
                 severity="warning",
-                summary=f"the freeze of {freezes.words(one.scope, one.value)} by {one.owner} ended by itself at "
+                summary=f"the freeze of {freezes.describe_freeze(one.scope, one.value)} by {one.owner} "
+                "ended by itself at "
                 f"{rfc3339(one.until)}: what is needed is decided anew",
                 detail={"freeze": one.seq},
             )

@@ -14,9 +14,9 @@ from typing import Final
 
 import msgspec
 
-from fleetwarden.controllers.admission.gate import Answer
+from fleetwarden.controllers.admission.gate import AdmissionResult
 from fleetwarden.controllers.reconciler.backoff import BACKING_OFF, REJECTED
-from fleetwarden.controllers.reconciler.controller import Standing
+from fleetwarden.controllers.reconciler.controller import ReconcileStatus
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
@@ -35,10 +35,10 @@ SINGLY_MAX = 5  # more than these at once are one notice
 NAMED_MAX = 20
 _HELD_UP = frozenset(
     {
-        Answer.DENIED.value,
-        Answer.REPEATED.value,
-        Answer.QUEUED.value,
-        Answer.WAITING.value,
+        AdmissionResult.DENIED.value,
+        AdmissionResult.REPEATED.value,
+        AdmissionResult.QUEUED.value,
+        AdmissionResult.WAITING.value,
         BACKING_OFF,
         REJECTED,
         "version_quarantined",
@@ -68,7 +68,7 @@ class BlockedRepairs:
         store: Store,
         configuration: ConfigurationSource,
         *,
-        standings: Callable[[], Mapping[str, Standing]],
+        standings: Callable[[], Mapping[str, ReconcileStatus]],
         seen: Callable[[], Mapping[str, ObservedService]],
         lease: Callable[[], LeaseFence | None],
         after: Micros,
@@ -96,7 +96,7 @@ class BlockedRepairs:
         self,
         tx: Tx,
         services: Mapping[str, Service],
-        standings: Mapping[str, Standing],
+        standings: Mapping[str, ReconcileStatus],
         seen: Mapping[str, ObservedService],
     ) -> _Due:
         now, known = tx.now(), tx.blocked.all()
@@ -116,7 +116,7 @@ class BlockedRepairs:
         over += [row for name, row in known.items() if name not in services]
         return _Due(rows=tuple(rows), told=tuple(told), over=tuple(over))
 
-    def _judged(self, row: BlockedRow | None, name: str, standing: Standing, now: Micros) -> BlockedRow:
+    def _judged(self, row: BlockedRow | None, name: str, standing: ReconcileStatus, now: Micros) -> BlockedRow:
         if row is None:
             row = BlockedRow(service=name, since=min(standing.at or now, now), code=standing.code, reason="")
         late = now - row.since >= self._after if row.told_at is None else now - row.told_at >= AGAIN_AFTER
@@ -132,12 +132,12 @@ def _ours(service: Service) -> bool:
     return service.desired is DesiredState.RUNNING and service.mode is not Mode.OBSERVE
 
 
-def _held_up(standing: Standing, unknown: bool) -> bool:
-    return standing.code in _HELD_UP or (unknown and standing.code == Answer.BUSY.value)
+def _held_up(standing: ReconcileStatus, unknown: bool) -> bool:
+    return standing.code in _HELD_UP or (unknown and standing.code == AdmissionResult.BUSY.value)
 
 
 def _write(
-    fence: LeaseFence, due: _Due, standings: Mapping[str, Standing], services: Mapping[str, Service], tx: Tx
+    fence: LeaseFence, due: _Due, standings: Mapping[str, ReconcileStatus], services: Mapping[str, Service], tx: Tx
 ) -> int:
     tx.leases.check(fence)
     now = tx.now()
@@ -207,11 +207,11 @@ def _notice(
     )
 
 
-def _release(tx: Tx, row: BlockedRow, standing: Standing, group: str) -> str:
+def _release(tx: Tx, row: BlockedRow, standing: ReconcileStatus, group: str) -> str:
     """The command that lets the repair go on, as exactly as can be said."""
     name, code = row.service, row.code
     waiting = [one for one in tx.approvals.open_of(name) if one.status is ApprovalState.PENDING]
-    if code in (Answer.QUEUED.value, Answer.WAITING.value) and waiting:
+    if code in (AdmissionResult.QUEUED.value, AdmissionResult.WAITING.value) and waiting:
         return f"fleetwarden approvals grant {waiting[0].id}"
     if "FREEZE" in standing.reason:
         return "remove the FREEZE file"
@@ -221,14 +221,14 @@ def _release(tx: Tx, row: BlockedRow, standing: Standing, group: str) -> str:
         return "fleetwarden storm clear --reason …"
     if code == "version_quarantined":
         return f"fleetwarden quarantine clear {name} --reason …"
-    if code == Answer.BUSY.value:
+    if code == AdmissionResult.BUSY.value:
         record = tx.outbox.open_of(name)
         return "fleetwarden recover list" if record is None else f"fleetwarden recover settle {record.id} --as …"
     if code == "not_ready":
         return "fleetwarden doctor"
     if "forbidden" in standing.reason:
         return f"fleetwarden policy explain {standing.kind} {name}"
-    if code in (Answer.DENIED.value, Answer.REPEATED.value, BACKING_OFF, REJECTED) and standing.kind:
+    if code in (AdmissionResult.DENIED.value, AdmissionResult.REPEATED.value, BACKING_OFF, REJECTED) and standing.kind:
         return f"fleetwarden action propose {standing.kind} {name} --reason …"
     return f"fleetwarden explain {name}"
 

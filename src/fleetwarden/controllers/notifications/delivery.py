@@ -17,11 +17,11 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import Conflict, FleetError
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.notifications.grouping import ATTEMPTS_MAX, Delivery, DeliveryState, retry_after
-from fleetwarden.domain.redaction import scrubbed
+from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.notices import Channel, Message, NotifySource
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["CLAIM", "KEPT", "Delivering", "message_of"]
+__all__ = ["CLAIM", "KEPT", "NotificationSender", "message_of"]
 
 log = structlog.get_logger(__name__)
 CLAIM: Micros = 60 * SECOND  # longer than any message may take
@@ -33,7 +33,7 @@ ERROR_CHARACTERS_MAX = 500
 SUMMARY_CHARACTERS_MAX = 1000
 
 
-class Delivering:
+class NotificationSender:
     """`dispatch` runs a job beside others; `sender`: how this plane calls itself in a message."""
 
     def __init__(
@@ -114,7 +114,7 @@ class Delivering:
             self._channel.send(target, message_of(claimed, self._sender))
         except Exception as raised:  # noqa: BLE001 - anybody's code may be behind it
             said = str(raised) if isinstance(raised, FleetError) else f"{type(raised).__name__}: {raised}"
-            error = scrubbed(" ".join(said.split()))[:ERROR_CHARACTERS_MAX]
+            error = redact(" ".join(said.split()))[:ERROR_CHARACTERS_MAX]
             log.warning("message not delivered", target=target.name, message=claimed.id, error=error)
         self._store.transact("settle_message", partial(_settle, claimed, error))
         return not error
@@ -178,4 +178,4 @@ def message_of(delivery: Delivery, sender: str) -> Message:
 
 
 def _short(summary: str) -> str:
-    return scrubbed(" ".join(summary.split()))[:SUMMARY_CHARACTERS_MAX]
+    return redact(" ".join(summary.split()))[:SUMMARY_CHARACTERS_MAX]

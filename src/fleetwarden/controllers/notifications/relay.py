@@ -16,7 +16,7 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.ports.stores import FeedMark, JournalEntry, Store, Tx
 from fleetwarden.ports.system import Notice, Notifier
 
-__all__ = ["CADENCE", "CURSOR", "Messenger", "mark_of"]
+__all__ = ["CADENCE", "CURSOR", "NotificationRelay", "mark_of"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "notifier"
@@ -24,7 +24,7 @@ CURSOR = "notified_to"
 BATCH_MAX = 100
 
 
-class Messenger:
+class NotificationRelay:
     """Delivers notices in the order in which they became visible for good."""
 
     def __init__(self, store: Store, notifier: Notifier) -> None:

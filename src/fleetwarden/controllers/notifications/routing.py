@@ -13,19 +13,19 @@ from fleetwarden.controllers.notifications.relay import CURSOR as TOLD_TO
 from fleetwarden.controllers.notifications.relay import mark_of
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.notifications.grouping import CRITICAL, WINDOW, Told, fold
+from fleetwarden.domain.notifications.grouping import CRITICAL, WINDOW, RoutedNotice, fold
 from fleetwarden.domain.notifications.parser import SEVERITIES
 from fleetwarden.ports.notices import NotifySource
 from fleetwarden.ports.stores import JournalEntry, Store, Tx
 
-__all__ = ["SPREAD_TO", "Spreading"]
+__all__ = ["SPREAD_TO", "NotificationRouter"]
 
 SPREAD_TO = "notices_spread_to"
 BATCH_MAX = 500
 BATCHES_MAX = 40  # 20,000 notices in one pass
 
 
-class Spreading:
+class NotificationRouter:
     """`group_of`: the group of a service, "" for what is none or has none."""
 
     def __init__(self, store: Store, source: NotifySource, group_of: Callable[[str], str]) -> None:
@@ -51,7 +51,7 @@ class Spreading:
         if fence is not None:
             tx.leases.check(fence)
         document, entries = self._source.current(), _new(tx, BATCH_MAX)
-        news: dict[str, list[Told]] = {}
+        news: dict[str, list[RoutedNotice]] = {}
         for one in entries:
             told = _told(one)
             for name in document.told(self._group(one), told.severity):
@@ -64,7 +64,7 @@ class Spreading:
         return len(entries)
 
     @staticmethod
-    def _put(tx: Tx, name: str, news: Sequence[Told], now: Micros) -> None:
+    def _put(tx: Tx, name: str, news: Sequence[RoutedNotice], now: Micros) -> None:
         tx.deliveries.put(fold(name, tx.deliveries.recent(name, now - WINDOW), news, now))
         if any(one.severity == CRITICAL for one in news):
             tx.deliveries.hasten(name, now)
@@ -81,9 +81,9 @@ def _new(tx: Tx, limit: int) -> Sequence[JournalEntry]:
     return tx.journal.after(mark_of(known), topic="notice", limit=limit)
 
 
-def _told(entry: JournalEntry) -> Told:
+def _told(entry: JournalEntry) -> RoutedNotice:
     incident = entry.detail.get("incident")
-    return Told(
+    return RoutedNotice(
         entry=entry.seq,
         at=entry.at,
         severity=entry.severity if entry.severity in SEVERITIES else "info",

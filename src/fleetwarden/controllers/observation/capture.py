@@ -15,11 +15,11 @@ from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain
-from fleetwarden.domain.redaction import scrubbed, scrubbed_output
+from fleetwarden.domain.redaction import redact, redact_output
 from fleetwarden.ports.evidence import EvidenceSource, InstanceEvidence
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["CAPTURED", "KEPT_FOR", "Capturing", "keep", "prune"]
+__all__ = ["CAPTURED", "KEPT_FOR", "CaptureCollector", "keep", "prune"]
 
 log = structlog.get_logger(__name__)
 CAPTURED = frozenset({Kind.RESTART, Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK})
@@ -30,7 +30,7 @@ INSTANCES_MAX = 32
 KEPT_FOR: Micros = 30 * 86_400 * SECOND
 
 
-class Capturing:
+class CaptureCollector:
     """Reads evidence by substrate; one without a source has none."""
 
     def __init__(self, sources: Mapping[str, EvidenceSource]) -> None:
@@ -50,10 +50,10 @@ class Capturing:
             return _body(service, found)
         except FleetError as error:
             log.warning("evidence not captured", action=record.id, error=str(error))
-            return {"instances": [], "problem": scrubbed(f"not captured: {error}")}
+            return {"instances": [], "problem": redact(f"not captured: {error}")}
         except Exception as error:  # a source may be anybody's code
             log.exception("evidence not captured", action=record.id)
-            return {"instances": [], "problem": scrubbed(f"not captured: {type(error).__name__}: {error}")}
+            return {"instances": [], "problem": redact(f"not captured: {type(error).__name__}: {error}")}
 
     def last_lines(self, service: Service) -> Mapping[str, JsonValue]:
         """What its replicas wrote last, as it stands: the same bounded and scrubbed lines that an action keeps.
@@ -81,7 +81,7 @@ def _clean(one: InstanceEvidence, bytes_max: int, environment: Mapping[str, str]
     """From the last line backwards, so that only what is kept is looked at."""
     kept: list[str] = []
     left = bytes_max
-    for line in scrubbed_output(one.lines[-LINES_MAX:], environment):
+    for line in redact_output(one.lines[-LINES_MAX:], environment):
         clean = line.encode(errors="replace")
         left -= len(clean) + 1
         if left < 0:
@@ -89,7 +89,7 @@ def _clean(one: InstanceEvidence, bytes_max: int, environment: Mapping[str, str]
         kept.append(clean.decode())
     return {
         **plain(one),
-        "ended": scrubbed(one.ended),
+        "ended": redact(one.ended),
         "lines": kept[::-1],
         "cut": one.cut or len(kept) < len(one.lines),
     }

@@ -12,7 +12,7 @@ from threading import Lock
 
 import msgspec
 
-from fleetwarden.controllers.observation.collector import Look
+from fleetwarden.controllers.observation.collector import Observation
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros
@@ -20,18 +20,18 @@ from fleetwarden.domain.lifecycles import OPEN_RECORDS
 from fleetwarden.domain.policy.circuit_breaker import (
     FLEET,
     Breaker,
-    Memory,
-    Sickness,
+    BreakerHistory,
     StormLimits,
     Storms,
+    UnhealthyCount,
     after_clear,
+    count_unhealthy,
     group_scope,
-    sickness,
     step,
 )
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["FACT", "StormWatch", "cleared", "known_storms", "read_storms", "scope_words", "severity_in"]
+__all__ = ["FACT", "CircuitBreaker", "cleared", "describe_scope", "known_storms", "read_storms", "severity_in"]
 
 FACT = "storms"
 INCIDENT = "storm"  # folds the notices of a storm into one message
@@ -44,16 +44,16 @@ def read_storms(tx: Tx) -> Storms:
     return Storms.read(tx.facts.get(FACT))
 
 
-class StormWatch:
+class CircuitBreaker:
     """`limits`: from how many sick services on it is a storm.  Looks may come from several threads."""
 
     def __init__(self, store: Store, *, limits: StormLimits) -> None:
         self._store = store
         self._limits = limits
-        self._memory = Memory()
+        self._memory = BreakerHistory()
         self._lock = Lock()
 
-    def run(self, fleet: Fleet, look: Look, fence: LeaseFence) -> Storms:
+    def run(self, fleet: Fleet, look: Observation, fence: LeaseFence) -> Storms:
         """Take in a look at some or all of the fleet.  Raises Fenced, StoreUnavailable."""
         services = fleet.services
         with self._lock:
@@ -93,13 +93,15 @@ def known_storms(tx: Tx) -> Storms:
         return _CALM
 
 
-def _found(tx: Tx, services: Mapping[str, Service], fell: Mapping[str, Micros], storms: Storms) -> dict[str, Sickness]:
+def _found(
+    tx: Tx, services: Mapping[str, Service], fell: Mapping[str, Micros], storms: Storms
+) -> dict[str, UnhealthyCount]:
     flying = {
         one.request.target: one.request.kind
         for one in tx.outbox.in_state(*OPEN_RECORDS)
         if not one.request.dry_run and one.request.target in services
     }
-    return sickness(services, fell, flying, storms, tx.now())
+    return count_unhealthy(services, fell, flying, storms, tx.now())
 
 
 def cleared(tx: Tx, services: Mapping[str, Service], *, by: str, reason: str) -> Storms:
@@ -111,7 +113,7 @@ def cleared(tx: Tx, services: Mapping[str, Service], *, by: str, reason: str) ->
     storms = known_storms(tx)
     after = after_clear(storms, _found(tx, services, {}, storms), tx.now())
     tx.facts.put(FACT, after.document())
-    open_now = ", ".join(scope_words(scope) for scope in storms.open) or "none was open"
+    open_now = ", ".join(describe_scope(scope) for scope in storms.open) or "none was open"
     tx.journal.write(
         topic="notice",
         actor=by,
@@ -128,7 +130,7 @@ def severity_in(tx: Tx, severity: str, group: str) -> str:
     return "error" if severity == "critical" and known_storms(tx).for_group(group) is not None else severity
 
 
-def scope_words(scope: str) -> str:
+def describe_scope(scope: str) -> str:
     """A breaker's scope as people say it."""
     return "the fleet" if scope == FLEET else scope.replace(":", " ", 1)
 
@@ -151,7 +153,7 @@ def _tell(tx: Tx, before: Storms, after: Storms) -> None:
             topic="notice",
             actor="storm breaker",
             severity="info",
-            summary=f"the storm is over ({', '.join(map(scope_words, closed))}): controllers repair again",
+            summary=f"the storm is over ({', '.join(map(describe_scope, closed))}): controllers repair again",
             detail={"incident": INCIDENT, "storm": closed, **_group(closed)},
         )
 
@@ -164,4 +166,4 @@ def _group(scopes: Collection[str]) -> dict[str, JsonValue]:
 
 def _words(scope: str, one: Breaker) -> str:
     names = ", ".join(one.names[:NAMES_TOLD]) + (f" and {one.sick - NAMES_TOLD} more" if one.sick > NAMES_TOLD else "")
-    return f"{one.sick} of {one.total} services of {scope_words(scope)} are sick ({names}), from {one.threshold} on"
+    return f"{one.sick} of {one.total} services of {describe_scope(scope)} are sick ({names}), from {one.threshold} on"

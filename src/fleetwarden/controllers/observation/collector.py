@@ -7,8 +7,8 @@ for people (status, explain); no rule reads it.
 An alert counts as evidence as of its last delivery, and only as long as other evidence would.  Any direct observation
 outranks it, whatever it says: an alert that fired twenty minutes ago must not outvote a probe.  Where an observer is
 there and does not answer, events do not take its place.  Alerts are told apart by their fingerprints: one that ended
-does not end another.  Events know no counts and no versions, so what they say is never evidence of those; `Look.told`
-keeps it apart for that reason.
+does not end another.  Events know no counts and no versions, so what they say is never evidence of those;
+`Observation.told` keeps it apart for that reason.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
 
-__all__ = ["SLOW_MIN_S", "SOURCE", "Look", "Sightings", "told_by_events"]
+__all__ = ["SLOW_MIN_S", "SOURCE", "Observation", "ObservationCollector", "observed_from_events"]
 
 SOURCE: Final = "events"
 
 
-def told_by_events(tx: Tx, services: Sequence[Service], since: Micros) -> Mapping[str, ObservedService]:
+def observed_from_events(tx: Tx, services: Sequence[Service], since: Micros) -> Mapping[str, ObservedService]:
     """What alerts that were delivered at or after `since` say of these services; one without any is left out."""
     named = {one.name: one for one in services}
     alerts: dict[str, list[AlertState]] = {}
@@ -69,7 +69,7 @@ log = structlog.get_logger(__name__)
 SLOW_MIN_S = 10.0  # an observer that took no longer is not slow, however short the interval
 
 
-class Look:
+class Observation:
     """One look: when it began (store time), what was seen, which observers failed, why, and with what error, and which
     answered too slowly, in words.
 
@@ -97,7 +97,7 @@ class Look:
         return self.seen.get(name) or self.told.get(name)
 
 
-class Sightings:
+class ObservationCollector:
     """All observers of this plane behind one bulk call.
 
     `max_age_s`: an answer older than this is no evidence, however it came to be so old (a cache, a stuck probe).
@@ -124,7 +124,7 @@ class Sightings:
         self._lock = Lock()
         self._last: dict[str, ObservedService] = {}
 
-    def look(self, services: Sequence[Service]) -> Look:
+    def look(self, services: Sequence[Service]) -> Observation:
         """Observe these services now.  Where several observers answer, the freshest answer counts.
 
         Raises StoreUnavailable if the store's time cannot be read.
@@ -161,7 +161,7 @@ class Sightings:
             for one in services:
                 if (known := seen.get(one.name) or told.get(one.name)) is not None:
                     self._last[one.name] = known
-        return Look(at, seen, failed, errors, told, slow)
+        return Observation(at, seen, failed, errors, told, slow)
 
     def _told_of(self, unseen: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
         """What events say of services that nothing looks at; where an observer is blind, nothing else fills in.
@@ -170,7 +170,7 @@ class Sightings:
         """
         if not unseen:
             return {}
-        return self._store.read(lambda tx: told_by_events(tx, unseen, at - self._max_age))
+        return self._store.read(lambda tx: observed_from_events(tx, unseen, at - self._max_age))
 
     def _monotonic(self) -> float:
         return 0.0 if self._clock is None else self._clock.monotonic()

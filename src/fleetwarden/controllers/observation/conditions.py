@@ -5,8 +5,8 @@ What a pass writes down before it proposes anything, for the gate to read.  It p
 
 from __future__ import annotations
 
-from fleetwarden.controllers.observation.circuit_breaker import StormWatch
-from fleetwarden.controllers.observation.collector import Look
+from fleetwarden.controllers.observation.circuit_breaker import CircuitBreaker
+from fleetwarden.controllers.observation.collector import Observation
 from fleetwarden.controllers.observation.group_health import GroupHealth
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Fleet
@@ -20,10 +20,10 @@ class Condition:
     """`max_age_s`: how old a look may be and still say that a service is healthy."""
 
     def __init__(self, store: Store, *, limits: StormLimits | None = None, max_age_s: float = 240.0) -> None:
-        self._storms = StormWatch(store, limits=limits or StormLimits())
+        self._storms = CircuitBreaker(store, limits=limits or StormLimits())
         self._groups = GroupHealth(store, max_age_s=max_age_s)
 
-    def run(self, fleet: Fleet, look: Look, fence: LeaseFence) -> None:
+    def run(self, fleet: Fleet, look: Observation, fence: LeaseFence) -> None:
         """Take in a look at some or all of the fleet.  Raises Fenced, StoreUnavailable."""
         if fleet.error:
             return

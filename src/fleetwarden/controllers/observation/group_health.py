@@ -11,11 +11,12 @@ from collections.abc import Mapping
 
 import msgspec
 
-from fleetwarden.controllers.observation.collector import Look
-from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Record
+from fleetwarden.controllers.observation.collector import Observation
+from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence
 from fleetwarden.domain.fleet import Fleet, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.lifecycles import OPEN_RECORDS
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["FACT", "GroupHealth", "shortfall"]
@@ -39,7 +40,7 @@ class GroupHealth:
         self._store = store
         self._good_for = int(max_age_s * SECOND)
 
-    def run(self, fleet: Fleet, look: Look, fence: LeaseFence) -> None:
+    def run(self, fleet: Fleet, look: Observation, fence: LeaseFence) -> None:
         """Write down a look at some or all of the fleet.  Raises Fenced, StoreUnavailable.
 
         Without a group that says how many must be healthy, nothing is read or written.

@@ -12,7 +12,7 @@ from threading import Lock
 
 import structlog
 
-from fleetwarden.controllers.observation.collector import Look
+from fleetwarden.controllers.observation.collector import Observation
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.health import DependencyHealth, FleetHealthEvidence, HealthStatus, assess, in_scope
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -20,14 +20,14 @@ from fleetwarden.domain.policy.document import SHIPPED
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Store
 
-__all__ = ["Envelopes", "Supervision"]
+__all__ = ["DependencyHealthMonitor", "HealthSnapshot"]
 
 log = structlog.get_logger(__name__)
 SIGNALS = "signals"
 Envelope = Callable[[], FleetHealthEvidence]
 
 
-class Envelopes:
+class HealthSnapshot:
     """The whole fleet's envelope and each substrate's, all of one moment."""
 
     def __init__(self, dependencies: Sequence[DependencyHealth], now: Micros, put: FleetHealthEvidence | None) -> None:
@@ -52,7 +52,7 @@ class Envelopes:
         return self._known[substrate]
 
 
-class Supervision:
+class DependencyHealthMonitor:
     """Collects dependency evidence.  `max_age_s`: two intervals of the reconciler.
 
     `envelope`: where a deployment judges the plane's health by itself, it counts instead of what is collected here, for
@@ -69,7 +69,7 @@ class Supervision:
         self._signals: DependencyHealth | None = None
         self._overdue: dict[str, str] = {}
 
-    def looked(self, look: Look, served: Mapping[str, frozenset[str]], *, whole: bool = True) -> None:
+    def looked(self, look: Observation, served: Mapping[str, frozenset[str]], *, whole: bool = True) -> None:
         """Record one look at services; see `observed`."""
         self.observed(look.at, served, look.failed, errors=look.errors, slow=look.slow, whole=whole)
 
@@ -151,7 +151,7 @@ class Supervision:
         """The whole envelope now.  Never raises: an unreadable store is the first thing it says."""
         return self.envelopes().whole
 
-    def envelopes(self) -> Envelopes:
+    def envelopes(self) -> HealthSnapshot:
         """All envelopes of this moment, from one reading of the store's time.  Never raises."""
         now, store = self._store_now()
         with self._lock:
@@ -167,7 +167,7 @@ class Supervision:
                 )
                 for name, why in sorted(self._overdue.items())
             ]
-        return Envelopes(
+        return HealthSnapshot(
             [store, *known, *late, *([] if self._signals is None else [self._signals])],
             now,
             None if self._envelope is None else self._told(self._envelope, now),

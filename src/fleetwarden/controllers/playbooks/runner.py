@@ -14,11 +14,11 @@ from typing import Final
 import msgspec
 import structlog
 
-from fleetwarden.controllers.admission.escalation import file_gap
+from fleetwarden.controllers.admission.escalation import escalate_failure_gap
 from fleetwarden.controllers.admission.gate import Gate
 from fleetwarden.controllers.observation.circuit_breaker import severity_in
-from fleetwarden.controllers.playbooks.steps import Doing, Outcome, PlaybookSteps, Wait
-from fleetwarden.controllers.runtime.worker import Step, still_ours
+from fleetwarden.controllers.playbooks.steps import PlaybookRun, PlaybookSteps, StepOutcome, Wait
+from fleetwarden.controllers.runtime.worker import Step, require_claim
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.events.model import EventClass, StoredEvent
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
@@ -41,7 +41,7 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.events import TRIAGE
 from fleetwarden.ports.stores import Store, Tx, WorkItem
 
-__all__ = ["TRIAGE", "Triage"]
+__all__ = ["TRIAGE", "PlaybookRunner"]
 
 log = structlog.get_logger(__name__)
 STEPS_AT_ONCE = 8  # then the next event has its turn
@@ -50,7 +50,7 @@ OUTAGES_READ = 20
 _NOT_WELL = frozenset({"failed", "escalated"})
 
 
-class Triage:
+class PlaybookRunner:
     """`entries`: this deployment's own playbooks; `written`: those of them that are written in Python, by name."""
 
     def __init__(
@@ -92,7 +92,7 @@ class Triage:
         max_age = self._configuration.current().policy.options.event_max_age_s * SECOND
 
         def run(tx: Tx) -> StoredEvent:
-            still_ours(tx, item)
+            require_claim(tx, item)
             known = tx.events.get(event.seq)
             if known.remediation_log:
                 return known
@@ -139,8 +139,8 @@ class Triage:
         if isinstance(found, End):
             return self._end(item, event, name, found)
         place, step = found
-        doing = Doing(event=event, playbook=name, log=taken, place=place, waited_s=self._since(event))
-        done = self._steps.take(doing, step, lambda tx: still_ours(tx, item))
+        doing = PlaybookRun(event=event, playbook=name, log=taken, place=place, waited_s=self._since(event))
+        done = self._steps.take(doing, step, lambda tx: require_claim(tx, item))
         if isinstance(done, End):
             return self._end(item, event, name, done)
         if isinstance(done, Wait):
@@ -185,12 +185,12 @@ class Triage:
         return asked if isinstance(asked, End) else (len(taken), asked)
 
     def _write(
-        self, item: WorkItem, event: StoredEvent, name: str, place: int, step: PlaybookStep, done: Outcome
+        self, item: WorkItem, event: StoredEvent, name: str, place: int, step: PlaybookStep, done: StepOutcome
     ) -> StoredEvent:
         def run(tx: Tx) -> StoredEvent:
             if done.write is not None:
                 tx.lock_admission(exclusive=True)
-            still_ours(tx, item)
+            require_claim(tx, item)
             more = {} if done.write is None else done.write(tx)
             line: dict[str, JsonValue] = {
                 "playbook": name,
@@ -211,7 +211,7 @@ class Triage:
         def run(tx: Tx) -> StoredEvent:
             if end.status in _NOT_WELL:
                 tx.lock_admission(exclusive=True)
-            still_ours(tx, item)
+            require_claim(tx, item)
             line: dict[str, JsonValue] = {"playbook": name, "kind": "end", "outcome": end.status, "reason": end.reason}
             if end.status in ("too_old", "failed"):
                 self._tell_of(tx, event, end.reason)
@@ -219,7 +219,7 @@ class Triage:
                 known = tx.events.down_events(event.event.service, 0, limit=OUTAGES_READ)
                 failed = failures_in_a_row(known)[:FAILURES_MAX]
                 if len(failed) == FAILURES_MAX:
-                    line["failure_gap"] = file_gap(tx, files, self._gate.texts, file, event, failed)
+                    line["failure_gap"] = escalate_failure_gap(tx, files, self._gate.texts, file, event, failed)
             return tx.events.append_log(event.seq, line, status=end.status)
 
         return self._store.transact("playbook_end", run)

@@ -11,26 +11,27 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from fleetwarden.controllers.admission.dependencies import dependencies_of
-from fleetwarden.controllers.admission.escalation import escalate_to_people
-from fleetwarden.controllers.admission.gate import Admission, Answer, Gate, rule_on
+from fleetwarden.controllers.admission.escalation import escalate_for_approval
+from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate, evaluate_policy
 from fleetwarden.controllers.observation.circuit_breaker import severity_in
-from fleetwarden.controllers.observation.collector import Sightings
-from fleetwarden.controllers.reconciler.backoff import Restraint
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import request_for
-from fleetwarden.controllers.state.desired import as_asked
-from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Record, Source, Verdict
+from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Verdict
 from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, parse_id, rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
 from fleetwarden.domain.playbooks.model import End, PlaybookStep, StepKind
 from fleetwarden.domain.policy.external import LASTING
-from fleetwarden.domain.reconciliation.planner import Need, Rest, converge, facts, identity
+from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge, facts, identity
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["Doing", "Outcome", "PlaybookSteps", "Wait"]
+__all__ = ["PlaybookRun", "PlaybookSteps", "StepOutcome", "Wait"]
 
 LOOK_FOR_S = 60.0  # without an answer, before a service counts as not to be confirmed
 POLL_S = 5.0
@@ -41,7 +42,7 @@ _AT_REST = frozenset({"as_declared", "follows_load", "scaled_to_zero", "count_no
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Outcome:
+class StepOutcome:
     """What a step came to: a word, whether that is well, and what to look up.
 
     `wait_s`: the next step comes after it.  `write`: what belongs into the transaction of the log's own line, so that
@@ -62,7 +63,7 @@ class Wait(Record):
     reason: str
 
 
-class Doing(Record):
+class PlaybookRun(Record):
     """One event under one playbook.  `log`: what that playbook did so far; `waited_s`: how long this step waits."""
 
     event: StoredEvent
@@ -101,9 +102,9 @@ class PlaybookSteps:
         self,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: Sightings,
+        sightings: ObservationCollector,
         gate: Gate,
-        restraint: Restraint,
+        restraint: ProposalFilter,
         refusal: Callable[[ActionRequest, Service], str | None],
         *,
         acting: frozenset[str],
@@ -122,7 +123,7 @@ class PlaybookSteps:
         """What was last seen of it, for a playbook to read; a step looks for itself."""
         return self._sightings.last().get(service)
 
-    def take(self, doing: Doing, step: PlaybookStep, still: Callable[[Tx], object]) -> Outcome | Wait | End:
+    def take(self, doing: PlaybookRun, step: PlaybookStep, still: Callable[[Tx], object]) -> StepOutcome | Wait | End:
         """Do one step.  `still` raises Fenced where somebody else took it over.  Raises StoreUnavailable, Fenced."""
         match step.kind:
             case StepKind.CONFIRM:
@@ -138,21 +139,21 @@ class PlaybookSteps:
             case StepKind.ESCALATE:
                 return self._escalate(doing, step)
             case StepKind.WAIT:
-                return Outcome(word="waited", detail={"wait_s": step.wait_s}, wait_s=step.wait_s)
+                return StepOutcome(word="waited", detail={"wait_s": step.wait_s}, wait_s=step.wait_s)
 
     def well(self, name: str) -> str | None:
         """Why nothing is needed of that service by what is seen now, or None."""
         _, service, seen = self._now(name)
         need = None if service is None else converge(service, seen)
-        return need.reason if isinstance(need, Rest) and need.code in _AT_REST else None
+        return need.reason if isinstance(need, NoAction) and need.code in _AT_REST else None
 
     def _now(self, name: str) -> tuple[Configuration, Service | None, ObservedService | None]:
         files = self._configuration.current()
-        configuration = self._store.read(lambda tx: as_asked(tx, files, [name]))
+        configuration = self._store.read(lambda tx: effective_configuration(tx, files, [name]))
         service = configuration.fleet.services.get(name)
         return configuration, service, None if service is None else self._sightings.look_at(service)
 
-    def _needs(self, doing: Doing) -> tuple[Need, Service, ObservedService] | Outcome | Wait | End:
+    def _needs(self, doing: PlaybookRun) -> tuple[PlannedAction, Service, ObservedService] | StepOutcome | Wait | End:
         """What the service needs by what is seen now; an end where nothing is to be done about it."""
         configuration, service, seen = self._now(doing.service)
         if service is None:
@@ -160,13 +161,13 @@ class PlaybookSteps:
                 return Wait(seconds=POLL_S, reason=f"{doing.service} cannot be read from the registry now")
             return End(status="left_alone", reason=f"{doing.service} is no longer in the registry")
         need = converge(service, seen)
-        if isinstance(need, Rest):
+        if isinstance(need, NoAction):
             if need.code == "starting":
                 return Wait(seconds=POLL_S, reason=f"{doing.service} is {need.reason}")
             if need.code in ("unobserved", "unknown"):
                 if doing.waited_s < LOOK_FOR_S:
                     return Wait(seconds=POLL_S, reason=need.reason)
-                return Outcome(word="not_confirmed", ok=False, detail={"reason": need.reason})
+                return StepOutcome(word="not_confirmed", ok=False, detail={"reason": need.reason})
             if need.code in _AT_REST:
                 return End(status="recovered", reason=f"{doing.service} is well by now: {need.reason}")
             return End(status="left_alone", reason=need.reason)
@@ -175,12 +176,12 @@ class PlaybookSteps:
             return End(status="left_alone", reason=f"it needs {need.kind} ({need.reason}), which is the reconciler's")
         return need, service, seen
 
-    def _confirm(self, doing: Doing) -> Outcome | Wait | End:
+    def _confirm(self, doing: PlaybookRun) -> StepOutcome | Wait | End:
         found = self._needs(doing)
         if not isinstance(found, tuple):
             return found
         need, _, seen = found
-        return Outcome(
+        return StepOutcome(
             word="confirmed",
             detail={
                 "status": seen.status.value,
@@ -190,7 +191,7 @@ class PlaybookSteps:
             },
         )
 
-    def _decide(self, doing: Doing, still: Callable[[Tx], object]) -> Outcome | Wait | End:
+    def _decide(self, doing: PlaybookRun, still: Callable[[Tx], object]) -> StepOutcome | Wait | End:
         key = doing.key("decide")
         if (before := self._store.read(lambda tx: _decided(tx, key))) is not None:
             return before
@@ -202,7 +203,7 @@ class PlaybookSteps:
         need, service, seen = found
         request = request_for(need, service, seen, key=key, source=Source.PLAYBOOK, by=doing.by, acting=self._acting)
         if (why := self._refusal(request, service)) is not None:
-            return Outcome(word="refused", ok=False, detail={"reason": why})
+            return StepOutcome(word="refused", ok=False, detail={"reason": why})
         if (wait := self._held(request, service, seen)) is not None:
             return wait
         [answer] = self._gate.admit([request], fence=None, still=still)
@@ -215,24 +216,24 @@ class PlaybookSteps:
         around = self._sightings.look(needed).seen if needed else {}
 
         def read(tx: Tx) -> Wait | End | None:
-            configuration = as_asked(tx, files)
+            configuration = effective_configuration(tx, files)
             fleet = configuration.last_good_fleet.services
             held = self._restraint.one(tx, request, fleet, {**around, request.target: seen})
             if held is not None and held.code != "waits_for":
                 return End(status="left_alone", reason=held.reason)
             if held is not None:
                 return Wait(seconds=POLL_S, reason=held.reason)
-            ruling = rule_on(tx, configuration, file, request)
+            ruling = evaluate_policy(tx, configuration, file, request)
             if ruling.verdict is Verdict.DENY and ruling.code in LASTING:
                 return Wait(seconds=2 * POLL_S, reason=ruling.reason)
             return None
 
         return self._store.read(read)
 
-    def _act(self, doing: Doing) -> Outcome | Wait | End:
+    def _act(self, doing: PlaybookRun) -> StepOutcome | Wait | End:
         action = doing.found(StepKind.DECIDE, "action")
         if not action:
-            return Outcome(word="nothing_authorised", ok=False)
+            return StepOutcome(word="nothing_authorised", ok=False)
         record = self._store.read(lambda tx: tx.outbox.get(parse_id("X", action)))
         if record.state in OPEN_RECORDS:
             return Wait(seconds=ACT_POLL_S, reason=f"{record.id} is {record.state.value}")
@@ -241,18 +242,18 @@ class PlaybookSteps:
             detail |= {"reason": record.outcome.detail, "code": record.outcome.code}
         if record.state is OutboxState.SIMULATED:
             return End(status="simulated", reason=f"{record.id} is a dry run: nothing was changed")
-        return Outcome(word=record.state.value, ok=record.state is OutboxState.SUCCEEDED, detail=detail)
+        return StepOutcome(word=record.state.value, ok=record.state is OutboxState.SUCCEEDED, detail=detail)
 
-    def _watch(self, doing: Doing) -> Outcome | Wait | End:
+    def _watch(self, doing: PlaybookRun) -> StepOutcome | Wait | End:
         action = doing.found(StepKind.ACT, "action")
         if not action:
-            return Outcome(word="nothing_done", ok=False)
+            return StepOutcome(word="nothing_done", ok=False)
         status = self._store.read(lambda tx: _watched(tx, parse_id("X", action)))
         if status is None:
             return Wait(seconds=WATCH_POLL_S, reason=f"the watch over {action} is not over")
-        return Outcome(word=status, ok=status == "success", detail={"action": action})
+        return StepOutcome(word=status, ok=status == "success", detail={"action": action})
 
-    def _notify(self, doing: Doing, step: PlaybookStep) -> Outcome:
+    def _notify(self, doing: PlaybookRun, step: PlaybookStep) -> StepOutcome:
         """In a storm as an error: the page has gone out."""
         told, event = doing.event.event, doing.event
         service = self._configuration.current().last_good_fleet.services.get(doing.service)
@@ -271,9 +272,9 @@ class PlaybookSteps:
             )
             return {}
 
-        return Outcome(word="told", write=write)
+        return StepOutcome(word="told", write=write)
 
-    def _escalate(self, doing: Doing, step: PlaybookStep) -> Outcome | End:
+    def _escalate(self, doing: PlaybookRun, step: PlaybookStep) -> StepOutcome | End:
         configuration, service, seen = self._now(doing.service)
         if service is None:
             return End(status="left_alone", reason=f"{doing.service} is no longer in the registry")
@@ -282,7 +283,7 @@ class PlaybookSteps:
         request = ActionRequest(
             kind=step.action,
             target=service.name,
-            params=need.params if isinstance(need, Need) and need.kind == step.action else {},
+            params=need.params if isinstance(need, PlannedAction) and need.kind == step.action else {},
             source=Source.PLAYBOOK,
             requested_by=doing.by,
             reason=f"{doing.event.id} ({doing.event.event.summary or doing.event.event.status}): {reason}",
@@ -300,13 +301,13 @@ class PlaybookSteps:
         file = self._configuration.freeze_file()
 
         def write(tx: Tx) -> Mapping[str, JsonValue]:
-            done = escalate_to_people(tx, configuration, self._gate.texts, file, request, reason)
+            done = escalate_for_approval(tx, configuration, self._gate.texts, file, request, reason)
             return {"approval": done.approval, "reason": done.reason}
 
-        return Outcome(word="put before a person", write=write)
+        return StepOutcome(word="put before a person", write=write)
 
 
-def _why(doing: Doing) -> str:
+def _why(doing: PlaybookRun) -> str:
     """What failed, for the person who is asked."""
     failed = next((one for one in reversed(doing.log) if one.get("ok") is False), None)
     if failed is None:
@@ -317,34 +318,36 @@ def _why(doing: Doing) -> str:
     )
 
 
-def _decided(tx: Tx, key: str) -> Outcome | None:
+def _decided(tx: Tx, key: str) -> StepOutcome | None:
     """What was decided under this key before a crash, if it was."""
     decision = tx.decisions.by_key(key)
     if decision is None:
         return None
     if decision.verdict is Verdict.DENY:
-        return Outcome(word="denied", ok=False, detail={"decision": decision.id, "reason": decision.reason})
+        return StepOutcome(word="denied", ok=False, detail={"decision": decision.id, "reason": decision.reason})
     record = tx.outbox.by_key(key)
     if record is None:
-        return Outcome(word="waits_for_person", ok=False, detail={"decision": decision.id, "reason": decision.reason})
-    return Outcome(word="authorised", detail={"decision": decision.id, "action": record.id})
+        return StepOutcome(
+            word="waits_for_person", ok=False, detail={"decision": decision.id, "reason": decision.reason}
+        )
+    return StepOutcome(word="authorised", detail={"decision": decision.id, "action": record.id})
 
 
-def _answered(answer: Admission) -> Outcome | Wait:
+def _answered(answer: Admission) -> StepOutcome | Wait:
     detail: dict[str, JsonValue] = {"reason": answer.reason}
     if answer.decision is not None:
         detail["decision"] = answer.decision.id
     if answer.approval is not None:
         detail["approval"] = answer.approval.id
     match answer.answer:
-        case Answer.PREPARED | Answer.ALLOWED:
+        case AdmissionResult.PREPARED | AdmissionResult.ALLOWED:
             action = {} if answer.record is None else {"action": answer.record.id}
-            return Outcome(word="authorised", detail={**detail, **action})
-        case Answer.QUEUED | Answer.WAITING:
-            return Outcome(word="waits_for_person", ok=False, detail=detail)
-        case Answer.DENIED | Answer.REPEATED:
-            return Outcome(word="denied", ok=False, detail=detail)
-        case Answer.BUSY | Answer.STALE | Answer.DEFERRED:
+            return StepOutcome(word="authorised", detail={**detail, **action})
+        case AdmissionResult.QUEUED | AdmissionResult.WAITING:
+            return StepOutcome(word="waits_for_person", ok=False, detail=detail)
+        case AdmissionResult.DENIED | AdmissionResult.REPEATED:
+            return StepOutcome(word="denied", ok=False, detail=detail)
+        case AdmissionResult.BUSY | AdmissionResult.STALE | AdmissionResult.DEFERRED:
             return Wait(seconds=POLL_S, reason=answer.reason)
 
 

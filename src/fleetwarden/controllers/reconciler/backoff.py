@@ -9,21 +9,22 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from fleetwarden.domain.actions import ActionApproval, ActionRequest, OutboxRecord, Record
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, OutboxRecord
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS
 from fleetwarden.domain.reconciliation.backoff import SPAN, Streak, held_reason, next_try_at, streak_of
 from fleetwarden.domain.reconciliation.dependencies import holds_up, repairs
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["BACKING_OFF", "REJECTED", "Held", "Restraint"]
+__all__ = ["BACKING_OFF", "REJECTED", "Deferral", "ProposalFilter"]
 
 BACKING_OFF = "backing_off"
 REJECTED = "rejected"
 
 
-class Held(Record):
+class Deferral(Record):
     """Why a request is not made now.  `code`: waits_for | rejected | backing_off.
 
     `until`: when it is made again at the latest, where that is a matter of time.
@@ -35,7 +36,7 @@ class Held(Record):
     until: Micros | None = None
 
 
-class Restraint:
+class ProposalFilter:
     """`interval_s`: the reconciler's, with which a back-off starts.  `rejected_hold_s` (≥ 0): how long a request that
     a person rejected is not asked again; 0 asks at once."""
 
@@ -49,13 +50,13 @@ class Restraint:
         requests: Sequence[ActionRequest],
         fleet: Mapping[str, Service],
         seen: Mapping[str, ObservedService],
-    ) -> tuple[list[ActionRequest], dict[str, Held]]:
+    ) -> tuple[list[ActionRequest], dict[str, Deferral]]:
         """The requests that may be made, in their order, and why the others may not.  Raises StoreUnavailable."""
         if not requests:
             return [], {}
         known = self._store.read(lambda tx: self._read(tx, [one.target for one in requests]))
         kept: list[ActionRequest] = []
-        held: dict[str, Held] = {}
+        held: dict[str, Deferral] = {}
         for request in requests:
             why = self._why(request, fleet, seen, known)
             if why is None:
@@ -66,7 +67,7 @@ class Restraint:
 
     def one(
         self, tx: Tx, request: ActionRequest, fleet: Mapping[str, Service], seen: Mapping[str, ObservedService]
-    ) -> Held | None:
+    ) -> Deferral | None:
         """The same of one request, for people who ask."""
         return self._why(request, fleet, seen, self._read(tx, [request.target]))
 
@@ -89,14 +90,14 @@ class Restraint:
         fleet: Mapping[str, Service],
         seen: Mapping[str, ObservedService],
         known: _Known,
-    ) -> Held | None:
+    ) -> Deferral | None:
         service = fleet.get(request.target)
         waits = None if service is None else holds_up(service, request, fleet, seen, known.repaired)
         if waits is not None:
-            return Held(code="waits_for", reason=waits, kind=request.kind)
+            return Deferral(code="waits_for", reason=waits, kind=request.kind)
         return self._rejected(request, known) or self._failing(request, known)
 
-    def _rejected(self, request: ActionRequest, known: _Known) -> Held | None:
+    def _rejected(self, request: ActionRequest, known: _Known) -> Deferral | None:
         """A person said no: the same is not asked of people again at once."""
         refused = known.rejected.get(request.digest())
         if refused is None or refused.ended_at is None:
@@ -106,14 +107,14 @@ class Restraint:
             return None
         by = ", ".join(vote.by for vote in refused.votes if vote.decision != "approved")
         reason = f"{refused.id} was rejected{f' by {by}' if by else ''}: not asked again before {rfc3339(at)}"
-        return Held(code=REJECTED, reason=reason, kind=request.kind, until=at)
+        return Deferral(code=REJECTED, reason=reason, kind=request.kind, until=at)
 
-    def _failing(self, request: ActionRequest, known: _Known) -> Held | None:
+    def _failing(self, request: ActionRequest, known: _Known) -> Deferral | None:
         row = streak_of(request, known.streaks.get(request.target, ()))
         at = None if row is None else next_try_at(row, self._interval_s)
         if row is None or at is None or known.now >= at:
             return None
-        return Held(code=BACKING_OFF, reason=held_reason(row, self._interval_s), kind=request.kind, until=at)
+        return Deferral(code=BACKING_OFF, reason=held_reason(row, self._interval_s), kind=request.kind, until=at)
 
 
 class _Known(Record):

@@ -15,29 +15,38 @@ from typing import NamedTuple
 import msgspec
 import structlog
 
-from fleetwarden.controllers.admission.drift import ForeignWatch
-from fleetwarden.controllers.admission.gate import Admission, Answer, Gate
-from fleetwarden.controllers.approvals import ApprovalDesk
-from fleetwarden.controllers.observation.collector import Look, Sightings
+from fleetwarden.controllers.admission.drift import DriftDetector
+from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
+from fleetwarden.controllers.approvals import ApprovalService
+from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.observation.conditions import Condition
-from fleetwarden.controllers.observation.health import Envelopes, Supervision
-from fleetwarden.controllers.reconciler.backoff import BACKING_OFF, Held, Restraint
-from fleetwarden.controllers.reconciler.intent_dispatch import Authorised, IntentAuthorising
-from fleetwarden.controllers.reconciler.intent_verification import ConvergenceWatch
-from fleetwarden.controllers.runtime.preview import rehearsed
+from fleetwarden.controllers.observation.health import DependencyHealthMonitor, HealthSnapshot
+from fleetwarden.controllers.reconciler.backoff import BACKING_OFF, Deferral, ProposalFilter
+from fleetwarden.controllers.reconciler.intent_dispatch import DispatchResult, IntentDispatcher
+from fleetwarden.controllers.reconciler.intent_verification import IntentVerifier
+from fleetwarden.controllers.runtime.preview import preview_transaction
 from fleetwarden.controllers.runtime.reports import keep_report
-from fleetwarden.controllers.state.desired import as_asked
-from fleetwarden.domain.actions import ActionApproval, ActionRequest, Evidence, Kind, LeaseFence, Record, Source
+from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Evidence, Kind, LeaseFence, Source
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.health import trouble
 from fleetwarden.domain.identifiers import JsonValue, Micros, plain
 from fleetwarden.domain.lifecycles import ApprovalState
-from fleetwarden.domain.reconciliation.planner import Need, Rest, beside, converge, facts, identity, other_repairs
+from fleetwarden.domain.reconciliation.planner import (
+    NoAction,
+    PlannedAction,
+    beside,
+    converge,
+    facts,
+    identity,
+    other_repairs,
+)
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
 
-__all__ = ["CADENCE", "Plan", "ReconcileReport", "Reconciler", "Standing", "request_for"]
+__all__ = ["CADENCE", "Plan", "ReconcileReport", "ReconcileStatus", "Reconciler", "request_for"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "fleet_reconciler"
@@ -49,7 +58,7 @@ INTENT_CODES = {
 }
 
 
-class Standing(Record, gc=False):
+class ReconcileStatus(Record, gc=False):
     """Where one service stood at the end of the last pass: a code, a sentence, and what was asked for it."""
 
     code: str
@@ -93,7 +102,7 @@ class Plan(Record):
     at: Micros
     paused: bool
     error: str  # why the registry cannot be read, or ""
-    standings: Mapping[str, Standing]
+    standings: Mapping[str, ReconcileStatus]
     answers: tuple[Admission, ...]
     granted: tuple[ActionApproval, ...]  # what people said yes to and is not carried out yet
 
@@ -107,17 +116,17 @@ class Reconciler:
         ids: IdSource,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: Sightings,
-        supervision: Supervision,
+        sightings: ObservationCollector,
+        supervision: DependencyHealthMonitor,
         gate: Gate,
-        desk: ApprovalDesk,
-        restraint: Restraint,
+        desk: ApprovalService,
+        restraint: ProposalFilter,
         refusal: Callable[[ActionRequest, Service], str | None],
         *,
         acting: frozenset[str],
         actions_max: int,
         foreign_hold_s: float = 1800.0,
-        intents: IntentAuthorising | None = None,
+        intents: IntentDispatcher | None = None,
         condition: Condition | None = None,
     ) -> None:
         self._ids = ids
@@ -131,19 +140,19 @@ class Reconciler:
         self._refusal = refusal
         self._acting = acting
         self._actions_max = actions_max
-        self._foreign = ForeignWatch(store, hold_s=foreign_hold_s)
-        self._intents = intents or IntentAuthorising(store, configuration, gate)
-        self._converging = ConvergenceWatch(store)
+        self._foreign = DriftDetector(store, hold_s=foreign_hold_s)
+        self._intents = intents or IntentDispatcher(store, configuration, gate)
+        self._converging = IntentVerifier(store)
         self._condition = condition or Condition(store)
         self._after = ""  # fairness: the next pass begins behind the last service that was served
         self._status = ""
         self._fence: LeaseFence | None = None  # of the pass that runs
         self._lock = Lock()
-        self._standings: dict[str, Standing] = {}
+        self._standings: dict[str, ReconcileStatus] = {}
         self.paused = False
         self.last: ReconcileReport | None = None
 
-    def standings(self) -> Mapping[str, Standing]:
+    def standings(self) -> Mapping[str, ReconcileStatus]:
         """Where each service stood at the end of the last pass, for people to read."""
         with self._lock:
             return dict(self._standings)
@@ -154,7 +163,7 @@ class Reconciler:
         expired = self._desk.expire_due(fence)
         self._foreign.expire(fence)
         files = self._configuration.current()
-        configuration = self._store.read(lambda tx: as_asked(tx, files))
+        configuration = self._store.read(lambda tx: effective_configuration(tx, files))
         services = [] if configuration.fleet.error else list(configuration.fleet.services.values())
         look = self._sightings.look(services)
         self._condition.run(configuration.fleet, look, fence)
@@ -165,7 +174,7 @@ class Reconciler:
         if self.paused or _none_ready(services, unready, envelopes):
             return self._not_ready(look.at, envelopes, expired, configuration)
         if self._foreign.run(files, look.seen, fence):
-            configuration = self._store.read(lambda tx: as_asked(tx, files))
+            configuration = self._store.read(lambda tx: effective_configuration(tx, files))
             services = list(configuration.fleet.services.values())
         known = {one.name: one.substrate for one in services}
         self._converging.run(look.seen, fence)
@@ -193,7 +202,7 @@ class Reconciler:
         files = self._configuration.current()
         services = [] if files.fleet.error else list(files.fleet.services.values())
         look = self._sightings.look(services)
-        configuration = rehearsed(self._store, lambda tx: self._foreign.foreseen(tx, files, look.seen))
+        configuration = preview_transaction(self._store, lambda tx: self._foreign.foreseen(tx, files, look.seen))
         services = [] if files.fleet.error else list(configuration.fleet.services.values())
         granted = self._store.read(lambda tx: tx.approvals.in_state(ApprovalState.GRANTED))
         most = max(0, self._actions_max - len(granted))
@@ -215,7 +224,7 @@ class Reconciler:
         them now.  Raises Fenced, StoreUnavailable.
         """
         files = self._configuration.current()
-        configuration = self._store.read(lambda tx: as_asked(tx, files))
+        configuration = self._store.read(lambda tx: effective_configuration(tx, files))
         fleet = {} if configuration.fleet.error else configuration.fleet.services
         chosen = [fleet[name] for name in sorted(names) if name in fleet]
         if self.paused or not chosen:
@@ -227,7 +236,7 @@ class Reconciler:
         unready = _unready(chosen, envelopes)
         self._condition.run(configuration.fleet, look, fence)
         if self._foreign.run(files, look.seen, fence):
-            configuration = self._store.read(lambda tx: as_asked(tx, files))
+            configuration = self._store.read(lambda tx: effective_configuration(tx, files))
             chosen = [configuration.fleet.services[one.name] for one in chosen]
         done = self._propose(chosen, look, unready, fence, most=self._actions_max)
         with self._lock:
@@ -241,7 +250,7 @@ class Reconciler:
     def _propose(
         self,
         services: Sequence[Service],
-        look: Look,
+        look: Observation,
         unready: Mapping[str, str],
         fence: LeaseFence | None,
         *,
@@ -256,7 +265,9 @@ class Reconciler:
         fleet = {**configuration.fleet.services, **{one.name: one for one in services}}
         asked, held = self._restraint.sift(needs, fleet, look.seen)
         for name, why in held.items():
-            standings[name] = Standing(code=why.code, reason=why.reason, kind=why.kind, at=look.at, until=why.until)
+            standings[name] = ReconcileStatus(
+                code=why.code, reason=why.reason, kind=why.kind, at=look.at, until=why.until
+            )
         asked += self._around(needs, held, fleet, look)
         if fence is None:
             answers = self._gate.rehearse(asked, most=most)
@@ -265,18 +276,20 @@ class Reconciler:
         told: set[str] = set()
         for one in answers:
             name = one.request.target
-            if one.answer is Answer.BUSY and name in told:
+            if one.answer is AdmissionResult.BUSY and name in told:
                 continue  # the second request of a service whose first one goes ahead
             told.add(name)
-            standings[name] = Standing(code=one.answer.value, reason=one.reason, kind=one.request.kind, at=look.at)
-            if fence is not None and one.answer in (Answer.PREPARED, Answer.QUEUED):
+            standings[name] = ReconcileStatus(
+                code=one.answer.value, reason=one.reason, kind=one.request.kind, at=look.at
+            )
+            if fence is not None and one.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED):
                 self._after = name
-        done = sum(one.answer in (Answer.PREPARED, Answer.QUEUED) for one in answers)
+        done = sum(one.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED) for one in answers)
         ready = {one.name: one for one in services if one.substrate not in unready and one.mode is not Mode.OBSERVE}
         scaled = self._intents.run(ready, look.seen, fence, most=max(0, most - done))
         for each in scaled:
             if each.service not in told:
-                standings[each.service] = Standing(
+                standings[each.service] = ReconcileStatus(
                     code=INTENT_CODES.get(each.fate, each.fate),
                     reason=f"{each.row.id} ({each.row.intent.desired_replicas} replicas): {each.reason}",
                     kind=Kind.SCALE,
@@ -286,32 +299,36 @@ class Reconciler:
         return _Done(standings, answers, len(held), scaled)
 
     def _needs(
-        self, services: Sequence[Service], look: Look, unready: Mapping[str, str]
-    ) -> tuple[list[ActionRequest], dict[str, Standing]]:
+        self, services: Sequence[Service], look: Observation, unready: Mapping[str, str]
+    ) -> tuple[list[ActionRequest], dict[str, ReconcileStatus]]:
         """What each service needs, in fair order, and why the others need nothing."""
         needs: list[ActionRequest] = []
-        standings: dict[str, Standing] = {}
+        standings: dict[str, ReconcileStatus] = {}
         ordered = sorted(services, key=lambda one: (one.name <= self._after, one.name))
         for service in ordered:
             if (blind := unready.get(service.substrate)) is not None:
-                standings[service.name] = Standing(code="not_ready", reason=blind, at=look.at)
+                standings[service.name] = ReconcileStatus(code="not_ready", reason=blind, at=look.at)
                 continue
             observed = look.of(service.name)
             now = converge(service, observed)
-            if isinstance(now, Rest):
-                standings[service.name] = Standing(code=now.code, reason=now.reason, at=look.at)
+            if isinstance(now, NoAction):
+                standings[service.name] = ReconcileStatus(code=now.code, reason=now.reason, at=look.at)
                 continue
             assert observed is not None
             request = self._request(now, service, observed)
             if (why := self._refusal(request, service)) is not None:
-                standings[service.name] = Standing(code="refused", reason=why, kind=now.kind, at=look.at)
+                standings[service.name] = ReconcileStatus(code="refused", reason=why, kind=now.kind, at=look.at)
                 continue
             needs.append(request)
             needs += self._beside(now, service, observed)
         return needs, standings
 
     def _around(
-        self, needs: Sequence[ActionRequest], held: Mapping[str, Held], fleet: Mapping[str, Service], look: Look
+        self,
+        needs: Sequence[ActionRequest],
+        held: Mapping[str, Deferral],
+        fleet: Mapping[str, Service],
+        look: Observation,
     ) -> list[ActionRequest]:
         """Where one instance is left alone after a row of failures: the next one of its service that may be tried."""
         stuck = [
@@ -329,7 +346,7 @@ class Reconciler:
             first.setdefault(request.target, request)
         return list(first.values())
 
-    def _beside(self, need: Need, service: Service, observed: ObservedService) -> list[ActionRequest]:
+    def _beside(self, need: PlannedAction, service: Service, observed: ObservedService) -> list[ActionRequest]:
         """A second request for where the first one may not be met; see `convergence.beside`."""
         other = beside(need, service, observed)
         if other is None:
@@ -337,7 +354,7 @@ class Reconciler:
         request = self._request(other, service, observed)
         return [] if self._refusal(request, service) is not None else [request]
 
-    def _request(self, need: Need, service: Service, observed: ObservedService) -> ActionRequest:
+    def _request(self, need: PlannedAction, service: Service, observed: ObservedService) -> ActionRequest:
         return request_for(
             need,
             service,
@@ -349,12 +366,12 @@ class Reconciler:
         )
 
     def _not_ready(
-        self, at: Micros, envelopes: Envelopes, expired: int, configuration: Configuration
+        self, at: Micros, envelopes: HealthSnapshot, expired: int, configuration: Configuration
     ) -> ReconcileReport:
         why = "this plane is stopping" if self.paused else ""
         with self._lock:
             self._standings = {
-                name: Standing(code="not_ready", reason=why or trouble(envelopes.of(one.substrate)), at=at)
+                name: ReconcileStatus(code="not_ready", reason=why or trouble(envelopes.of(one.substrate)), at=at)
                 for name, one in configuration.last_good_fleet.services.items()
             }
         report = ReconcileReport(
@@ -375,9 +392,9 @@ class Reconciler:
         expired: int,
         configuration: Configuration,
         unready: Mapping[str, str],
-        envelopes: Envelopes,
+        envelopes: HealthSnapshot,
     ) -> ReconcileReport:
-        def of(*wanted: Answer) -> list[Admission]:
+        def of(*wanted: AdmissionResult) -> list[Admission]:
             return [one for one in done.answers if one.answer in wanted]
 
         return ReconcileReport(
@@ -387,14 +404,19 @@ class Reconciler:
             proposed=len(done.answers),
             prepared=tuple(
                 record.id
-                for record in (*(one.record for one in of(Answer.PREPARED)), *(one.record for one in done.scaled))
+                for record in (
+                    *(one.record for one in of(AdmissionResult.PREPARED)),
+                    *(one.record for one in done.scaled),
+                )
                 if record is not None
             ),
-            queued=tuple(one.approval.id for one in of(Answer.QUEUED) if one.approval is not None),
-            denied=tuple(f"{one.request.target}: {one.reason}" for one in of(Answer.DENIED)),
-            waiting=len(of(Answer.WAITING, Answer.BUSY, Answer.STALE, Answer.REPEATED)),
+            queued=tuple(one.approval.id for one in of(AdmissionResult.QUEUED) if one.approval is not None),
+            denied=tuple(f"{one.request.target}: {one.reason}" for one in of(AdmissionResult.DENIED)),
+            waiting=len(
+                of(AdmissionResult.WAITING, AdmissionResult.BUSY, AdmissionResult.STALE, AdmissionResult.REPEATED)
+            ),
             held=done.held,
-            deferred=len(of(Answer.DEFERRED)),
+            deferred=len(of(AdmissionResult.DEFERRED)),
             drained=drained,
             expired=expired,
             problems=_problems(configuration),
@@ -423,19 +445,19 @@ class Reconciler:
 class _Done(NamedTuple):
     """What a pass came to: where each service stands, the gate's answers, and how many needs were held."""
 
-    standings: dict[str, Standing]
+    standings: dict[str, ReconcileStatus]
     answers: Sequence[Admission]
     held: int
-    scaled: Sequence[Authorised] = ()
+    scaled: Sequence[DispatchResult] = ()
 
 
-def _unready(services: Sequence[Service], envelopes: Envelopes) -> dict[str, str]:
+def _unready(services: Sequence[Service], envelopes: HealthSnapshot) -> dict[str, str]:
     """The substrates on which nothing may be done now, and why."""
     told = {one: trouble(envelopes.of(one)) for one in {service.substrate for service in services}}
     return {substrate: why for substrate, why in told.items() if why}
 
 
-def _none_ready(services: Sequence[Service], unready: Mapping[str, str], envelopes: Envelopes) -> bool:
+def _none_ready(services: Sequence[Service], unready: Mapping[str, str], envelopes: HealthSnapshot) -> bool:
     if not services:
         return bool(trouble(envelopes.whole))
     return all(one.substrate in unready for one in services)
@@ -447,7 +469,7 @@ def _problems(configuration: Configuration) -> tuple[str, ...]:
 
 
 def request_for(
-    need: Need,
+    need: PlannedAction,
     service: Service,
     observed: ObservedService,
     *,

@@ -11,27 +11,33 @@ from functools import partial
 
 import msgspec
 
-from fleetwarden.controllers.admission.context import Standing
+from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.gate import Gate, busy_reason, busy_with, stale_reason
-from fleetwarden.controllers.admission.intent_validation import IntentFate, IntentLimits, end_intent, question
-from fleetwarden.controllers.runtime.preview import rehearsed
-from fleetwarden.controllers.state.capacity import Roomy
-from fleetwarden.controllers.state.desired import as_asked
-from fleetwarden.domain.actions import ActionDecision, ActionRequest, Evidence, LeaseFence, OutboxRecord, Record
+from fleetwarden.controllers.admission.intent_validation import (
+    IntentLimits,
+    ValidationResult,
+    end_intent,
+    validate_intent,
+)
+from fleetwarden.controllers.runtime.preview import preview_transaction
+from fleetwarden.controllers.state.capacity import CapacityCache
+from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.domain.actions import ActionDecision, ActionRequest, Evidence, LeaseFence, OutboxRecord
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, IntentState
 from fleetwarden.domain.reconciliation.planner import facts
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["Authorised", "IntentAuthorising"]
+__all__ = ["DispatchResult", "IntentDispatcher"]
 
 LIST_MAX = 200  # intents in one transaction: commit 1 waits behind it, and its start window is short
 
 
-class Authorised(Record):
+class DispatchResult(Record):
     """What became of one accepted intent in a pass.  `record` None: it waits, or has ended."""
 
     service: str
@@ -42,7 +48,7 @@ class Authorised(Record):
     until: Micros | None = None
 
 
-class IntentAuthorising:
+class IntentDispatcher:
     """Authorises accepted intents."""
 
     def __init__(
@@ -60,7 +66,7 @@ class IntentAuthorising:
         fence: LeaseFence | None,
         *,
         most: int,
-    ) -> list[Authorised]:
+    ) -> list[DispatchResult]:
         """Authorise at most `most` of the accepted intents of these services; without a fence it is only rehearsed.
 
         Raises Fenced, StoreUnavailable.
@@ -70,16 +76,18 @@ class IntentAuthorising:
             return busy
         freeze_file = self._configuration.freeze_file()
 
-        def run(some: Sequence[IntentRow], left: int, tx: Tx) -> list[Authorised]:
+        def run(some: Sequence[IntentRow], left: int, tx: Tx) -> list[DispatchResult]:
             tx.lock_admission(exclusive=True)
             if fence is not None:
                 tx.leases.check(fence)
-            configuration = as_asked(tx, self._configuration.current(), [one.intent.service for one in some])
+            configuration = effective_configuration(
+                tx, self._configuration.current(), [one.intent.service for one in some]
+            )
             return self._all(tx, configuration, freeze_file, some, seen, left)
 
         if fence is None:
-            return busy + rehearsed(self._store, partial(run, chosen, most))
-        done: list[Authorised] = []
+            return busy + preview_transaction(self._store, partial(run, chosen, most))
+        done: list[DispatchResult] = []
         while most > 0 and (some := chosen[len(done) : len(done) + LIST_MAX]):
             answers = self._store.transact("authorise_intents", partial(run, some, most))
             most -= sum(one.record is not None for one in answers)
@@ -94,9 +102,9 @@ class IntentAuthorising:
         chosen: Sequence[IntentRow],
         seen: Mapping[str, ObservedService],
         most: int,
-    ) -> list[Authorised]:
-        done: list[Authorised] = []
-        room, standing, authorised = Roomy(tx, configuration.fleet), Standing(tx, freeze_file), 0
+    ) -> list[DispatchResult]:
+        done: list[DispatchResult] = []
+        room, standing, authorised = CapacityCache(tx, configuration.fleet), PolicyContext(tx, freeze_file), 0
         for row in chosen:
             if authorised >= most:
                 done.append(_deferred(row))
@@ -107,9 +115,9 @@ class IntentAuthorising:
             observed = seen.get(name)
             request = _seen_now(decision.request, observed)
             if (why := busy_reason(tx, request) or stale_reason(tx, request)) is not None:
-                done.append(_answer(row, IntentFate.WAITS, why))
+                done.append(_answer(row, ValidationResult.WAIT, why))
                 continue
-            found = question(
+            found = validate_intent(
                 tx,
                 row,
                 request,
@@ -121,7 +129,7 @@ class IntentAuthorising:
                 room=room,
                 standing=standing,
             )
-            if found.fate is not IntentFate.GOES:
+            if found.fate is not ValidationResult.PROCEED:
                 end_intent(tx, row, found)
                 done.append(_answer(row, found.fate, found.reason, until=found.until))
                 continue
@@ -131,16 +139,16 @@ class IntentAuthorising:
                 standing.forget_uses()
         return done
 
-    def _authorise(self, tx: Tx, row: IntentRow, decision: ActionDecision, request: ActionRequest) -> Authorised:
+    def _authorise(self, tx: Tx, row: IntentRow, decision: ActionDecision, request: ActionRequest) -> DispatchResult:
         approval = None if row.approval_seq is None else tx.approvals.get(row.approval_seq)
         fresh = msgspec.structs.replace(decision, request=request)
         admitted = self._gate.prepare(tx, fresh, approval)
         assert admitted.record is not None
         tx.intents.link(row, action_seq=admitted.record.seq)
-        return _answer(row, IntentFate.GOES, decision.reason, record=admitted.record)
+        return _answer(row, ValidationResult.PROCEED, decision.reason, record=admitted.record)
 
 
-def _accepted(tx: Tx, services: Mapping[str, Service]) -> tuple[list[Authorised], list[IntentRow]]:
+def _accepted(tx: Tx, services: Mapping[str, Service]) -> tuple[list[DispatchResult], list[IntentRow]]:
     """The accepted intents of these services: answers for those whose target is busy, and the others.
 
     Every finished action wakes a pass.  It must not take the admission lock from the executor only to find that the
@@ -149,19 +157,19 @@ def _accepted(tx: Tx, services: Mapping[str, Service]) -> tuple[list[Authorised]
     rows = [one for one in tx.intents.in_state(IntentState.INTENT_ACCEPTED) if one.intent.service in services]
     busy = {one.request.target: busy_with(one) for one in tx.outbox.in_state(*OPEN_RECORDS)} if rows else {}
     return (
-        [_answer(one, IntentFate.WAITS, busy[one.intent.service]) for one in rows if one.intent.service in busy],
+        [_answer(one, ValidationResult.WAIT, busy[one.intent.service]) for one in rows if one.intent.service in busy],
         [one for one in rows if one.intent.service not in busy],
     )
 
 
-def _deferred(row: IntentRow) -> Authorised:
+def _deferred(row: IntentRow) -> DispatchResult:
     return _answer(row, "deferred", "this pass has done enough")
 
 
 def _answer(
     row: IntentRow, fate: str, reason: str, *, record: OutboxRecord | None = None, until: Micros | None = None
-) -> Authorised:
-    return Authorised(service=row.intent.service, fate=fate, reason=reason, row=row, record=record, until=until)
+) -> DispatchResult:
+    return DispatchResult(service=row.intent.service, fate=fate, reason=reason, row=row, record=record, until=until)
 
 
 def _seen_now(request: ActionRequest, observed: ObservedService | None) -> ActionRequest:

@@ -19,12 +19,12 @@ from fleetwarden.domain.lifecycles import IntentState
 from fleetwarden.ports.intents import Convergence, IntentRow
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["ConvergenceWatch"]
+__all__ = ["IntentVerifier"]
 
 _WATCHED = (IntentState.EXECUTED, IntentState.OBSERVED)
 
 
-class ConvergenceWatch:
+class IntentVerifier:
     """Moves executed intents by what a pass has seen."""
 
     def __init__(self, store: Store) -> None:

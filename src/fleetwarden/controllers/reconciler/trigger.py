@@ -14,11 +14,11 @@ from threading import Lock
 
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.reconciler.controller import Reconciler
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.ports.system import Clock
 
-__all__ = ["CADENCE", "Push"]
+__all__ = ["CADENCE", "ReconcileTrigger"]
 
 CADENCE = "push"
 NAMES_MAX = 1_000  # beyond this the whole fleet is looked at instead
@@ -32,11 +32,11 @@ def _pause(count: int) -> float:
     return 0.0 if count <= FREE else min(2.0 ** min(count - FREE - 1, 10), PAUSE_MAX_S)
 
 
-class Push:
+class ReconcileTrigger:
     """`lease`: the reconciler's lease if this plane holds or gets it, else None; a targeted pass runs under it."""
 
     def __init__(
-        self, clock: Clock, reconciler: Reconciler, wakes: Wakes, lease: Callable[[], LeaseFence | None]
+        self, clock: Clock, reconciler: Reconciler, wakes: Wakeups, lease: Callable[[], LeaseFence | None]
     ) -> None:
         self._clock = clock
         self._reconciler = reconciler

@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fleetwarden.controllers.admission.gate import Admission, Answer, Gate, rule_on
-from fleetwarden.controllers.autoscaler.intent_batch import Put, PutAnswer, Wanted
-from fleetwarden.controllers.autoscaler.intent_writer import IntentDesk
-from fleetwarden.controllers.observation.collector import Sightings
+from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate, evaluate_policy
+from fleetwarden.controllers.autoscaler.intent_batch import ScaleProposal, WriteResult, WriteStatus
+from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
+from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
-from fleetwarden.controllers.state.desired import as_asked
+from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import known_versions
-from fleetwarden.controllers.state.watch_finish import Followed, watched_words
+from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_watch
 from fleetwarden.controllers.state.watch_start import ATTEMPTS_MAX, key_of_attempt
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source, Verdict
 from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummaryRef
@@ -24,7 +24,7 @@ from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, seconds
 from fleetwarden.domain.policy.external import LASTING
-from fleetwarden.domain.reconciliation.planner import Need
+from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.rollback import Target, rollback_target
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
@@ -51,9 +51,9 @@ class WatchFollowUp:
         self,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: Sightings,
+        sightings: ObservationCollector,
         gate: Gate,
-        desk: IntentDesk,
+        desk: IntentWriter,
         *,
         acting: frozenset[str],
         refusal: Refusal,
@@ -68,7 +68,7 @@ class WatchFollowUp:
 
     def step(self, watch: DeployWatch, fence: LeaseFence) -> Step:
         """Do what this failed watch leads to, or say when to try again.  Raises StoreUnavailable, Fenced."""
-        files = self._store.read(lambda tx: as_asked(tx, self._configuration.current()))
+        files = self._store.read(lambda tx: effective_configuration(tx, self._configuration.current()))
         if files.fleet.error:
             return Step.later(AGAIN_S, f"the registry cannot be read: {files.fleet.error}")
         service = files.fleet.services.get(watch.service)
@@ -101,7 +101,7 @@ class WatchFollowUp:
         if key is None:
             return self._escalated(watch, f"nothing came of {ATTEMPTS_MAX} rollbacks to {target.version}")
         reason = f"version {watch.version} failed watch {watch.id} ({watch.reason[:300]}); {target.reason}"
-        need = Need(kind=Kind.ROLLBACK, params={"version": target.version}, reason=reason)
+        need = PlannedAction(kind=Kind.ROLLBACK, params={"version": target.version}, reason=reason)
         request = request_for(
             need,
             service,
@@ -123,15 +123,15 @@ class WatchFollowUp:
     def _held(self, request: ActionRequest) -> str | None:
         """What holds it for now, and ends: denied once, it would never be asked for again."""
         files, file = self._configuration.current(), self._configuration.freeze_file()
-        ruling = self._store.read(lambda tx: rule_on(tx, as_asked(tx, files), file, request))
+        ruling = self._store.read(lambda tx: evaluate_policy(tx, effective_configuration(tx, files), file, request))
         return ruling.reason if ruling.verdict is Verdict.DENY and ruling.code in LASTING else None
 
     def _answered(self, watch: DeployWatch, target: Target, answer: Admission) -> Step:
         what = f"rollback of {watch.service} to {target.version}"
-        if answer.answer in (Answer.BUSY, Answer.STALE, Answer.DEFERRED):
-            wait_s = BUSY_S if answer.answer is Answer.BUSY else AGAIN_S
+        if answer.answer in (AdmissionResult.BUSY, AdmissionResult.STALE, AdmissionResult.DEFERRED):
+            wait_s = BUSY_S if answer.answer is AdmissionResult.BUSY else AGAIN_S
             return self._later(watch, wait_s, f"{what} waits: {answer.reason}")
-        if answer.answer in (Answer.DENIED, Answer.REPEATED):
+        if answer.answer in (AdmissionResult.DENIED, AdmissionResult.REPEATED):
             return self._escalated(watch, f"{what} was not allowed: {answer.reason}")
         if answer.approval is not None:
             return self._told(watch, "warning", f"{what} waits for approval {answer.approval.id}")
@@ -156,7 +156,7 @@ class WatchFollowUp:
         revision = 0 if latest is None else latest.intent.revision
         up = count > seen.total
         told = f"{seen.total} → {count} replicas: watch {watch.id} failed ({watch.reason[:300]})"
-        need = Need(kind=Kind.SCALE, params={"replicas": count}, reason=told, direction="up" if up else "down")
+        need = PlannedAction(kind=Kind.SCALE, params={"replicas": count}, reason=told, direction="up" if up else "down")
         request = request_for(
             need, service, seen, key="", source=Source.DEPLOY_WATCH, by=Source.DEPLOY_WATCH, acting=self._acting
         )
@@ -169,7 +169,7 @@ class WatchFollowUp:
             window_end=max(since, watch.ended_at or since),
             signals=0,
         )
-        wish = Wanted(
+        wish = ScaleProposal(
             service=service,
             expected_revision=revision,
             desired=count,
@@ -182,13 +182,13 @@ class WatchFollowUp:
         [put] = self._desk.put([wish], fence=fence)
         return self._put(watch, count, put)
 
-    def _put(self, watch: DeployWatch, count: int, put: Put) -> Step:
+    def _put(self, watch: DeployWatch, count: int, put: WriteResult) -> Step:
         what = f"{watch.service} back to {count} replicas"
-        if put.answer in (PutAnswer.ACCEPTED, PutAnswer.PROPOSED, PutAnswer.SAME):
+        if put.answer in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED, WriteStatus.SAME):
             waits = f", waits for approval {put.approval.id}" if put.approval is not None else ""
             row = "" if put.row is None else f" ({put.row.id})"
             return self._told(watch, "warning", f"{what} is asked for{row}{waits}")
-        if put.answer in (PutAnswer.DENIED, PutAnswer.REPEATED, PutAnswer.UNIT, PutAnswer.SUSPENDED):
+        if put.answer in (WriteStatus.DENIED, WriteStatus.REPEATED, WriteStatus.UNIT, WriteStatus.SUSPENDED):
             return self._escalated(watch, f"{what}: {put.reason}")
         wait = AGAIN_S
         if put.until is not None:
@@ -213,8 +213,8 @@ class WatchFollowUp:
         return self._told(watch, severity, f"nothing is done about it: {why}")
 
     def _told(self, watch: DeployWatch, severity: str, what: str, *, action: int = 0) -> Step:
-        told = f"{watched_words(watch)} failed: {what}"
-        return Followed(after_s=None, note=what, severity=severity, told=told, action=action)
+        told = f"{describe_watch(watch)} failed: {what}"
+        return FollowUpResult(after_s=None, note=what, severity=severity, told=told, action=action)
 
 
 def _target(tx: Tx, watch: DeployWatch, service: Service, running: list[str]) -> tuple[DeployWatch | None, Target]:

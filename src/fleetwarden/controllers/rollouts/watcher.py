@@ -13,24 +13,25 @@ from collections.abc import Callable, Mapping, Sequence
 import msgspec
 import structlog
 
-from fleetwarden.controllers.observation.collector import Sightings
-from fleetwarden.controllers.runtime.worker import Step, put_off
-from fleetwarden.controllers.state.desired import as_asked
-from fleetwarden.controllers.state.watch_finish import PENDING, Followed, end_watch, tell
-from fleetwarden.controllers.state.watch_start import WORK_KIND, came_to_nothing
-from fleetwarden.domain.actions import LeaseFence, Record
+from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.runtime.worker import Step, retry_later
+from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.watch_finish import PENDING, FollowUpResult, end_watch, notify_watch
+from fleetwarden.controllers.state.watch_start import WORK_KIND, had_no_effect
+from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.watch import (
     DeployWatch,
     Probe,
     Sight,
-    Verdict,
     WatchStatus,
+    WatchVerdict,
     checked,
-    look,
+    probe_observation,
     verdict,
     with_probe,
 )
@@ -41,7 +42,7 @@ from fleetwarden.ports.signals import ScalingSignalProvider
 from fleetwarden.ports.stores import Store, Tx, WorkItem
 from fleetwarden.ports.watches import Tally
 
-__all__ = ["BATCH_MAX", "CADENCE", "WORK_KIND", "DeployWatches", "Terms"]
+__all__ = ["BATCH_MAX", "CADENCE", "WORK_KIND", "DeployWatches", "WatchDefaults"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "deploy_watch"
@@ -54,7 +55,7 @@ FollowUp = Callable[[DeployWatch, LeaseFence], Step]
 Values = Mapping[str, Mapping[str, Reading]]
 
 
-class Terms(Record):
+class WatchDefaults(Record):
     """What holds where a service's block says nothing, in seconds."""
 
     window_s: float = 300.0
@@ -69,13 +70,13 @@ class DeployWatches:
         self,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: Sightings,
+        sightings: ObservationCollector,
         signals: ScalingSignalProvider | None,
         follow_up: FollowUp,
         *,
         holder: str,
         lease_s: float,
-        terms: Terms | None = None,
+        terms: WatchDefaults | None = None,
     ) -> None:
         self._store = store
         self._configuration = configuration
@@ -84,7 +85,7 @@ class DeployWatches:
         self._follow_up = follow_up
         self._holder = holder
         self._lease_us = int(lease_s * SECOND)
-        self._terms = terms or Terms()
+        self._terms = terms or WatchDefaults()
 
     def run(self, fence: LeaseFence) -> int:
         """Do every step that is due; returns how many.  With nothing due it only reads.  Raises StoreUnavailable."""
@@ -131,7 +132,10 @@ class DeployWatches:
         """One look and one transaction for all of these; returns those whose failure is to be followed up."""
         known = {seq for item in items if (seq := _watch_seq(item)) is not None}
         watches, fleet = self._store.read(
-            lambda tx: (tx.watches.these(sorted(known)), as_asked(tx, self._configuration.current()).last_good_fleet)
+            lambda tx: (
+                tx.watches.these(sorted(known)),
+                effective_configuration(tx, self._configuration.current()).last_good_fleet,
+            )
         )
         running = [one for one in watches.values() if one.status is WatchStatus.RUNNING]
         services = [fleet.services[name] for name in sorted({one.service for one in running} & fleet.services.keys())]
@@ -179,13 +183,13 @@ class DeployWatches:
             return
 
         def run(tx: Tx) -> None:
-            left_to = step.action if isinstance(step, Followed) else 0
-            if left_to and came_to_nothing(tx.outbox.get(left_to)):  # before this could be written down
+            left_to = step.action if isinstance(step, FollowUpResult) else 0
+            if left_to and had_no_effect(tx.outbox.get(left_to)):  # before this could be written down
                 tx.work.again(item.seq, item.token, not_before=tx.now(), error=step.note, count=False)
             elif step.after_s is None:
                 tx.watches.followed(watch.seq, step.note)
-                if isinstance(step, Followed) and step.told:
-                    tell(tx, watch, step.severity, step.told)
+                if isinstance(step, FollowUpResult) and step.told:
+                    notify_watch(tx, watch, step.severity, step.told)
                 tx.work.complete(item.seq, item.token, {"status": watch.status.value, "note": step.note})
             else:
                 due = tx.now() + int(step.after_s * SECOND)
@@ -197,11 +201,11 @@ class DeployWatches:
         """A failed step is tried again later; one that is given up ends its watch honestly."""
 
         def run(tx: Tx) -> None:
-            if put_off(tx, item, error):
+            if retry_later(tx, item, error):
                 return
             watch = tx.watches.these([seq]).get(seq) if (seq := _watch_seq(item)) is not None else None
             if watch is not None and watch.status is WatchStatus.RUNNING:
-                end_watch(tx, watch, Verdict(status=WatchStatus.UNOBSERVED, reason=f"its steps failed: {error}"))
+                end_watch(tx, watch, WatchVerdict(status=WatchStatus.UNOBSERVED, reason=f"its steps failed: {error}"))
 
         self._store.transact("watch_put_off", run)
 
@@ -209,7 +213,9 @@ class DeployWatches:
 class _Batch:
     """One transaction's steps."""
 
-    def __init__(self, tx: Tx, fleet: Fleet, seen: Mapping[str, ObservedService], values: Values, terms: Terms) -> None:
+    def __init__(
+        self, tx: Tx, fleet: Fleet, seen: Mapping[str, ObservedService], values: Values, terms: WatchDefaults
+    ) -> None:
         self._tx = tx
         self._now = tx.now()
         self._fleet = fleet
@@ -248,7 +254,7 @@ class _Batch:
             self._later(item, adopted)
             return None
         checks = service.watch.checks if service is not None and service.watch is not None else ()
-        probe = look(adopted, self._seen.get(watch.service), now)
+        probe = probe_observation(adopted, self._seen.get(watch.service), now)
         if not adopted.version and probe.version and SEVERAL not in probe.version:
             adopted = _of_version(adopted, service, probe.version)
         probe, judged = checked(adopted, probe, checks, self._values.get(watch.service, {}))

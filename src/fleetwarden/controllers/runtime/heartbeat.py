@@ -11,20 +11,21 @@ from collections.abc import Mapping, Sequence
 
 import structlog
 
-from fleetwarden.controllers.runtime.wakeups import Wakes
-from fleetwarden.domain.actions import LeaseFence, Record
+from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.identifiers import SECOND, Micros, seconds
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["Beat", "Heartbeat", "Wanted"]
+__all__ = ["Beat", "Heartbeat", "LeaseRequest"]
 
 log = structlog.get_logger(__name__)
 BEATS_PER_LIFE = 3
 PAUSE_MIN_S = 0.1  # between looks at a lease that lapses right now
 
 
-class Wanted(Record):
+class LeaseRequest(Record):
     """A lease that a controller of this plane runs under: its name, its shard, and the fence if it holds it."""
 
     name: str
@@ -43,13 +44,13 @@ class Beat(Record):
 class Heartbeat:
     """Beats for one plane.  `ttl_s`: how long a lease lives without a beat."""
 
-    def __init__(self, store: Store, wakes: Wakes, *, holder: str, ttl_s: float) -> None:
+    def __init__(self, store: Store, wakes: Wakeups, *, holder: str, ttl_s: float) -> None:
         self._store = store
         self._wakes = wakes
         self._holder = holder
         self._ttl_s = ttl_s
 
-    def beat(self, wanted: Sequence[Wanted]) -> Beat:
+    def beat(self, wanted: Sequence[LeaseRequest]) -> Beat:
         """One beat.  Never raises for a store that cannot be reached: then nothing is extended, and leases lapse."""
         pause = self._ttl_s / BEATS_PER_LIFE
         try:
@@ -69,7 +70,7 @@ class Heartbeat:
         return Beat(extended=tuple(extended), lost=tuple(lost), next_s=pause)
 
     def _run(
-        self, tx: Tx, wanted: Sequence[Wanted]
+        self, tx: Tx, wanted: Sequence[LeaseRequest]
     ) -> tuple[list[LeaseFence], list[str], Mapping[tuple[str, str], Micros], Micros]:
         extended, lost = [], []
         for one in sorted(wanted, key=lambda each: (each.name, each.shard)):  # in one order, as everybody locks them

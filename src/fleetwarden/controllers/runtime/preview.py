@@ -11,25 +11,25 @@ from typing import TypeVar
 
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["rehearsed"]
+__all__ = ["preview_transaction"]
 
 T = TypeVar("T")
 
 
-class _TakenBack(Exception):
+class _RolledBack(Exception):
     """Ends a rehearsal."""
 
 
-def rehearsed(store: Store, fn: Callable[[Tx], T]) -> T:
+def preview_transaction(store: Store, fn: Callable[[Tx], T]) -> T:
     """What `fn` returns in a transaction of which nothing is kept.  Raises as `store.transact`."""
     answers: list[T] = []
 
     def run(tx: Tx) -> None:
         answers.append(fn(tx))
-        raise _TakenBack
+        raise _RolledBack
 
     try:
         store.transact("rehearsal", run)
-    except _TakenBack:
+    except _RolledBack:
         return answers[-1]
     raise AssertionError("a rehearsal was kept")

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fleetwarden.controllers.observation.health import Supervision
+from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.worker import Handler, Step
 from fleetwarden.domain.health import trouble
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -23,7 +23,7 @@ RETRY_S = 5.0
 class Readiness:
     """Asks supervision, for services by their substrate."""
 
-    def __init__(self, supervision: Supervision, configuration: ConfigurationSource) -> None:
+    def __init__(self, supervision: DependencyHealthMonitor, configuration: ConfigurationSource) -> None:
         self._supervision = supervision
         self._configuration = configuration
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from math import ceil
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import plain
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["keep_report"]

@@ -15,9 +15,9 @@ import msgspec
 import structlog
 
 from fleetwarden.controllers.observation.collector import SLOW_MIN_S
-from fleetwarden.controllers.observation.health import Supervision
-from fleetwarden.controllers.runtime.heartbeat import Heartbeat, Wanted
-from fleetwarden.controllers.runtime.wakeups import Wakes
+from fleetwarden.controllers.observation.health import DependencyHealthMonitor
+from fleetwarden.controllers.runtime.heartbeat import Heartbeat, LeaseRequest
+from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import Fenced, FleetError, NotFound
 from fleetwarden.domain.identifiers import SECOND
@@ -66,8 +66,8 @@ class Loop:
         clock: Clock,
         ids: IdSource,
         store: Store,
-        wakes: Wakes,
-        supervision: Supervision,
+        wakes: Wakeups,
+        supervision: DependencyHealthMonitor,
         subscriptions: Sequence[Subscription],
         *,
         holder: str,
@@ -116,7 +116,7 @@ class Loop:
         for name, one in self._subscriptions.items():
             fence = held.get(name)
             if one.leased and not (fence is not None and self._late(name, one)):
-                wanted.append(Wanted(name=name, shard=one.shard, fence=None if fence is None else fence[0]))
+                wanted.append(LeaseRequest(name=name, shard=one.shard, fence=None if fence is None else fence[0]))
         began = self._clock.monotonic()
         beat = heartbeat.beat(wanted)
         for extended in beat.extended:

@@ -11,10 +11,10 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from threading import Event
 
-__all__ = ["Wakes"]
+__all__ = ["Wakeups"]
 
 
-class Wakes:
+class Wakeups:
     """One event per controller name."""
 
     def __init__(self) -> None:

@@ -16,7 +16,7 @@ from fleetwarden.domain.errors import Conflict, Fenced, FleetError, StoreUnavail
 from fleetwarden.domain.identifiers import SECOND, JsonValue
 from fleetwarden.ports.stores import Store, Tx, WorkItem
 
-__all__ = ["Handler", "Step", "Worker", "put_off", "still_ours"]
+__all__ = ["Handler", "Step", "Worker", "require_claim", "retry_later"]
 
 log = structlog.get_logger(__name__)
 BATCH_MAX = 32
@@ -43,7 +43,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
 Handler = Callable[[WorkItem], Step]
 
 
-def still_ours(tx: Tx, item: WorkItem) -> None:
+def require_claim(tx: Tx, item: WorkItem) -> None:
     """Raises Fenced if the step was claimed again meanwhile: then its new holder carries it out."""
     if item.lease_until is not None:
         tx.work.extend(item.seq, item.token, item.lease_until - item.updated_at)
@@ -99,7 +99,7 @@ class Worker:
             tx.work.again(item.seq, item.token, not_before=due, error=step.note, count=False)
 
     def _failed(self, item: WorkItem, error: str) -> None:
-        self._settle(item, lambda tx: put_off(tx, item, error))
+        self._settle(item, lambda tx: retry_later(tx, item, error))
 
     def _settle(self, item: WorkItem, run: Callable[[Tx], object]) -> None:
         try:
@@ -110,7 +110,7 @@ class Worker:
             log.warning("work waits", work=item.seq, error=str(error))
 
 
-def put_off(tx: Tx, item: WorkItem, error: str) -> bool:
+def retry_later(tx: Tx, item: WorkItem, error: str) -> bool:
     """Try a failed step again after a while, or give it up, visibly, where it has failed too often; whether it comes
     again.  Part of the caller's transaction.  Raises Fenced, Conflict."""
     if item.attempts >= item.max_attempts:

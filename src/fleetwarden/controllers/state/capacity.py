@@ -14,12 +14,12 @@ from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["Roomy", "note_allocation", "unit_refusal"]
+__all__ = ["CapacityCache", "note_allocation", "unit_refusal"]
 
 _COUNTS = frozenset({Kind.SCALE, Kind.START})
 
 
-class Roomy:
+class CapacityCache:
     """What is taken, read at most once in a transaction, whoever asks how often."""
 
     def __init__(self, tx: Tx, fleet: Fleet) -> None:
@@ -66,7 +66,7 @@ def unit_refusal(
         follows_load=stands_for_intent(request),
         any_time=request.break_glass or starts,
     )
-    return refusal(fleet.catalogue, fleet.unit_problems, change, room or Roomy(tx, fleet), tx.now())
+    return refusal(fleet.catalogue, fleet.unit_problems, change, room or CapacityCache(tx, fleet), tx.now())
 
 
 def note_allocation(tx: Tx, record: OutboxRecord, to: OutboxState) -> None:

@@ -12,10 +12,10 @@ from threading import Lock
 from fleetwarden.ports.configuration import Configuration, SourceText
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["KeptTexts"]
+__all__ = ["ConfigSnapshots"]
 
 
-class KeptTexts:
+class ConfigSnapshots:
     """Remembers which texts this plane has kept.  Safe to call from several threads."""
 
     def __init__(self) -> None:

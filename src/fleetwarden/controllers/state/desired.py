@@ -11,18 +11,18 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from fleetwarden.controllers.state.quarantine import Marks, marks_of
-from fleetwarden.controllers.state.versions import rolled_back, why_not_again
+from fleetwarden.controllers.state.quarantine import QuarantineState, quarantine_state
+from fleetwarden.controllers.state.versions import redeploy_refusal, rolled_back
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.reconciliation.overrides import ForeignChange, ForeignField, ForeignState, Override, layered
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.versions import RanVersion
 
-__all__ = ["answer_changes", "as_asked"]
+__all__ = ["effective_configuration", "resolve_drift"]
 
 
-def as_asked(tx: Tx, configuration: Configuration, about: Sequence[str] | None = None) -> Configuration:
+def effective_configuration(tx: Tx, configuration: Configuration, about: Sequence[str] | None = None) -> Configuration:
     """The configuration with every service as it is asked for at `tx.now()`.  Raises StoreUnavailable.
 
     `about`: for actions of these services.  Services that have no bearing on them then stay as the files have them.
@@ -33,7 +33,7 @@ def as_asked(tx: Tx, configuration: Configuration, about: Sequence[str] | None =
     for one in tx.foreign.standing(only):
         changes[one.service].append(one)
     undone = rolled_back(tx, only)
-    marks = marks_of(tx, only, list(undone))
+    marks = quarantine_state(tx, only, list(undone))
     counts = _left_by_load(configuration, tx.allocations.all(only))
     names = overrides.keys() | changes.keys() | undone.keys() | counts.keys() | marks.services
     if not names:
@@ -86,14 +86,14 @@ def _counted(service: Service, counts: Mapping[str, int]) -> Service:
     return msgspec.structs.replace(service, replicas=count, source=source)
 
 
-def _held_back(service: Service, last: RanVersion | None, marks: Marks) -> Service:
+def _held_back(service: Service, last: RanVersion | None, marks: QuarantineState) -> Service:
     """With the reason why its declared version is not deployed: it failed its watch, or it was rolled back from.
 
     A person who clears a quarantine answers the rollback before that, too.
     """
     aside = marks.of(service.name)
     held = aside.get(service.version, "")
-    why = "" if last is None else why_not_again(last, service.version)
+    why = "" if last is None else redeploy_refusal(last, service.version)
     if why and last is not None and marks.forgiven(service.name, service.version, last.at):
         why = ""
     if not (why or aside):
@@ -101,7 +101,7 @@ def _held_back(service: Service, last: RanVersion | None, marks: Marks) -> Servi
     return msgspec.structs.replace(service, rolled_back=why, quarantined=held, aside=aside)
 
 
-def answer_changes(tx: Tx, override: Override) -> list[str]:
+def resolve_drift(tx: Tx, override: Override) -> list[str]:
     """End what somebody else set in the fields that a new override names: it is the answer to that.
 
     Part of the transaction that writes the override; returns the ids of what it ended.

@@ -10,7 +10,7 @@ from typing import Final
 
 from fleetwarden.controllers.state.intents import supersede, under_way
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.autoscaling.approval_validity import Patience, Says, Want, heard, unfit
+from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity, Says, Want, heard, unfit
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Verdicts
 from fleetwarden.domain.contract.lifecycle import IntentOperation
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -19,7 +19,7 @@ from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["OpenQuestions", "asks_too_soon", "evidence_gone", "want_of", "withdraw"]
+__all__ = ["PendingScaleApprovals", "evidence_gone", "rate_limited_until", "want_of", "withdraw"]
 
 _OPEN = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
 _RECENT: Final = 20  # revisions in which the questions before this one are looked for
@@ -41,10 +41,10 @@ _SILENT = frozenset(
 )
 
 
-class OpenQuestions:
+class PendingScaleApprovals:
     """Looks at every open question of the services that a tick evaluated."""
 
-    def __init__(self, store: Store, patience: Patience) -> None:
+    def __init__(self, store: Store, patience: ApprovalValidity) -> None:
         self._store = store
         self._patience = patience
 
@@ -93,14 +93,14 @@ def withdraw(tx: Tx, row: IntentRow, why: str) -> bool:
     return True
 
 
-def evidence_gone(tx: Tx, row: IntentRow | None, patience: Patience) -> str | None:
+def evidence_gone(tx: Tx, row: IntentRow | None, patience: ApprovalValidity) -> str | None:
     """Why a question's evidence does not carry a yes now, or None; None for what no person was asked about."""
     if row is None or row.approval_seq is None or not _is_question(row):
         return None
     return unfit(want_of(row), tx.now(), patience)
 
 
-def asks_too_soon(tx: Tx, service: str, patience: Patience) -> Micros | None:
+def rate_limited_until(tx: Tx, service: str, patience: ApprovalValidity) -> Micros | None:
     """Until when nobody is asked anew about this service, because the last question was a replacement itself; or None.
 
     A question whose place was taken, or that was withdrawn or refused, may be followed by another at once; that one by

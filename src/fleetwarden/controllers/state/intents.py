@@ -22,7 +22,7 @@ __all__ = [
     "approval_ended",
     "approval_granted",
     "approval_withdrawn",
-    "is_intents",
+    "belongs_to_intent",
     "record_ended",
     "reject",
     "supersede",
@@ -39,7 +39,7 @@ _WAITING = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
 DEADLINE_S = 600.0
 
 
-def is_intents(approval: ActionApproval) -> bool:
+def belongs_to_intent(approval: ActionApproval) -> bool:
     """Whether an intent stands behind this approval: what the autoscaler asks for never becomes work of its own."""
     return stands_for_intent(approval.request)
 

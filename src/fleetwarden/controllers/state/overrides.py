@@ -11,7 +11,7 @@ to after it.
 
 from __future__ import annotations
 
-from fleetwarden.controllers.state.desired import answer_changes
+from fleetwarden.controllers.state.desired import resolve_drift
 from fleetwarden.controllers.state.intents import supersede, under_way
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence
 from fleetwarden.domain.autoscaling.parser import NATIVE
@@ -24,7 +24,7 @@ from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["held_by", "hold", "note_override"]
+__all__ = ["describe_pin", "note_override", "pin_override"]
 
 _WAITING = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
 
@@ -64,7 +64,7 @@ def note_override(tx: Tx, service: Service, override: Override) -> IntentRow | N
     )
 
 
-def hold(tx: Tx, request: ActionRequest, service: Service) -> Override | None:
+def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override | None:
     """Write the override that a person's request asks for; None where nothing has to be held.
 
     Part of the caller's transaction.  What a standing override says besides stays, unless it has an end of its own.
@@ -83,7 +83,7 @@ def hold(tx: Tx, request: ActionRequest, service: Service) -> Override | None:
             service=request.target, replicas=count, state=state, reason=request.reason, by=request.requested_by
         )
     )
-    answer_changes(tx, made)
+    resolve_drift(tx, made)
     note_override(tx, service, made)
     tx.journal.write(
         topic="override",
@@ -114,7 +114,7 @@ def _asked(request: ActionRequest, service: Service) -> tuple[int | None, Desire
     return None, None
 
 
-def held_by(request: ActionRequest) -> str:
+def describe_pin(request: ActionRequest) -> str:
     """What will make a person's request stand, in words; "" where nothing has to."""
     if not request.holds or request.dry_run or request.kind not in (Kind.SCALE, Kind.STOP, Kind.START):
         return ""

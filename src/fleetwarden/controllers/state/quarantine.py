@@ -16,10 +16,10 @@ from fleetwarden.domain.rollouts.versions import ROLLOUTS, kept_from_start, ran_
 from fleetwarden.domain.rollouts.watch import DeployWatch, Quarantine
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["Marks", "marks_of", "quarantine", "refused"]
+__all__ = ["QuarantineState", "quarantine", "quarantine_state", "refused"]
 
 
-class Marks:
+class QuarantineState:
     """One transaction's view: what stands, and when each version was last cleared."""
 
     def __init__(self, standing: Mapping[tuple[str, str], Quarantine], cleared: Mapping[tuple[str, str], Micros]):
@@ -38,7 +38,7 @@ class Marks:
         return self._cleared.get((service, version), -1) >= since
 
 
-def marks_of(tx: Tx, services: Sequence[str] | None, undone: Sequence[str]) -> Marks:
+def quarantine_state(tx: Tx, services: Sequence[str] | None, undone: Sequence[str]) -> QuarantineState:
     """What stands of these services (None: of all), and what was cleared of the rolled-back ones, `undone`.
 
     Raises StoreUnavailable.
@@ -46,7 +46,7 @@ def marks_of(tx: Tx, services: Sequence[str] | None, undone: Sequence[str]) -> M
     standing = {(one.service, one.version): one for one in tx.quarantines.standing(services)}
     last = tx.quarantines.cleared_last(undone) if undone else ()
     cleared = {(one.service, one.version): one.cleared_at or 0 for one in last}
-    return Marks(standing, cleared)
+    return QuarantineState(standing, cleared)
 
 
 def quarantine(tx: Tx, watch: DeployWatch, reason: str) -> Quarantine | None:

@@ -24,9 +24,9 @@ __all__ = [
     "KnownVersions",
     "known_versions",
     "note_version",
+    "redeploy_refusal",
     "rolled_back",
     "rollouts_under_way",
-    "why_not_again",
 ]
 
 SEPARATOR = ", "
@@ -66,7 +66,7 @@ def rolled_back(tx: Tx, services: Sequence[str] | None = None) -> Mapping[str, R
     return {name: one for name, one in tx.versions.latest(services).items() if one.kind == Kind.ROLLBACK}
 
 
-def why_not_again(row: RanVersion, version: str) -> str:
+def redeploy_refusal(row: RanVersion, version: str) -> str:
     """Why that version is not deployed by a controller after this rollback; "" if it may be."""
     if version == row.version or version not in row.before.split(SEPARATOR):
         return ""

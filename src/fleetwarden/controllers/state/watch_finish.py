@@ -14,15 +14,15 @@ from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.quarantine import quarantine
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.identifiers import show_id
-from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, Verdict, WatchStatus, proves
+from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, WatchStatus, WatchVerdict, proves
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["PENDING", "Followed", "end_watch", "tell", "watched_words"]
+__all__ = ["PENDING", "FollowUpResult", "describe_watch", "end_watch", "notify_watch"]
 
 PENDING = "pending"
 
 
-class Followed(Step, frozen=True, kw_only=True):
+class FollowUpResult(Step, frozen=True, kw_only=True):
     """What a failed watch led to.  `told`: what people hear of it, written with the step's own end and so only once.
     `action`: the record that it was left to; 0: none."""
 
@@ -31,7 +31,7 @@ class Followed(Step, frozen=True, kw_only=True):
     action: int = 0
 
 
-def end_watch(tx: Tx, watch: DeployWatch, verdict: Verdict) -> DeployWatch:
+def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
     """End a running watch.  `watch` is as it is now, looks included.  Raises Conflict if it has ended."""
     failed = verdict.status is WatchStatus.FAILED
     follows = failed and watch.on_fail is not OnFail.ESCALATE
@@ -47,22 +47,24 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: Verdict) -> DeployWatch:
     if failed:
         held = quarantine(tx, ended, verdict.reason)
         aside = "" if held is None else f"; version {held.version} is in quarantine ({held.id})"
-        tell(tx, ended, "error" if follows else "critical", f"{watched_words(ended)} failed: {verdict.reason}{aside}")
+        notify_watch(
+            tx, ended, "error" if follows else "critical", f"{describe_watch(ended)} failed: {verdict.reason}{aside}"
+        )
         if ended.kind == Kind.RESTART and ended.action_seq is not None:
             escalate(tx, tx.outbox.get(ended.action_seq), Outcome(ok=False, detail="down again within its watch"))
     elif verdict.status is WatchStatus.UNOBSERVED:
-        tell(tx, ended, "warning", f"{watched_words(ended)} saw nothing: {verdict.reason}")
+        notify_watch(tx, ended, "warning", f"{describe_watch(ended)} saw nothing: {verdict.reason}")
     return ended
 
 
-def watched_words(watch: DeployWatch) -> str:
+def describe_watch(watch: DeployWatch) -> str:
     """The watch as the beginning of a sentence."""
     action = f" after {show_id('X', watch.action_seq)} ({watch.kind})" if watch.action_seq is not None else ""
     version = f" of version {watch.version}" if watch.changes_version and watch.version else ""
     return f"watch {watch.id} of {watch.service}{version}{action}"
 
 
-def tell(tx: Tx, watch: DeployWatch, severity: str, summary: str) -> None:
+def notify_watch(tx: Tx, watch: DeployWatch, severity: str, summary: str) -> None:
     """A notice with the watch as its evidence; in a storm it is no page of its own."""
     action = {} if watch.action_seq is None else {"action": show_id("X", watch.action_seq)}
     group = "" if watch.action_seq is None else tx.outbox.get(watch.action_seq).request.group

@@ -19,7 +19,7 @@ from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcom
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
-from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, Probe, Sight, Verdict, WatchStatus, with_probe
+from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, Probe, Sight, WatchStatus, WatchVerdict, with_probe
 from fleetwarden.ports.stores import Page, Tx, WorkDraft
 from fleetwarden.ports.watches import WatchDraft
 
@@ -27,15 +27,15 @@ __all__ = [
     "ATTEMPTS_MAX",
     "GRACE_S",
     "WORK_KIND",
-    "ask_again",
     "begin_watch",
-    "came_to_nothing",
     "fail_rollout",
-    "follow_again",
+    "had_no_effect",
     "is_watched",
     "key_of_attempt",
     "on_trial",
     "open_watch",
+    "requeue_rollback",
+    "retry_follow_up",
     "step_of",
     "work_key",
 ]
@@ -77,13 +77,13 @@ def fail_rollout(tx: Tx, record: OutboxRecord, outcome: Outcome, window_s: float
     """
     before = tx.watches.running(record.request.target)
     watch = open_watch(tx, _draft(tx.now(), record, outcome, before, window_s), before)
-    return end_watch(tx, watch, Verdict(status=WatchStatus.FAILED, reason=f"not up: {outcome.detail[:300]}"))
+    return end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=f"not up: {outcome.detail[:300]}"))
 
 
 def open_watch(tx: Tx, draft: WatchDraft, before: DeployWatch | None) -> DeployWatch:
     """Begin a watch, visibly in the place of the one that runs, with its first step."""
     if before is not None:  # the running one has to end first: there is one for each service
-        end_watch(tx, before, Verdict(status=WatchStatus.REPLACED, reason="a later watch took its place"))
+        end_watch(tx, before, WatchVerdict(status=WatchStatus.REPLACED, reason="a later watch took its place"))
     watch = tx.watches.begin(draft)
     if before is not None:
         tx.watches.replaced(before.seq, watch.seq)
@@ -226,14 +226,14 @@ def _fail(tx: Tx, watch: DeployWatch, probe: Probe) -> None:
         usable=watch.usable + 1,
         last_at=probe.at,
     )
-    end_watch(tx, seen, Verdict(status=WatchStatus.FAILED, reason=f"down: {probe.detail}"))
+    end_watch(tx, seen, WatchVerdict(status=WatchStatus.FAILED, reason=f"down: {probe.detail}"))
 
 
 ATTEMPTS_MAX = 3  # of one watch's rollback that came to nothing
 WATCHES_READ = 200
 
 
-def came_to_nothing(record: OutboxRecord) -> bool:
+def had_no_effect(record: OutboxRecord) -> bool:
     """Whether it was never begun, or evidence or a person said afterwards that it had not been done as a whole."""
     if record.state is OutboxState.ABANDONED:
         return record.approval_seq is None  # a grant is carried out all the same, until it ends
@@ -248,13 +248,13 @@ def key_of_attempt(tx: Tx, watch: DeployWatch) -> str | None:
     return next((key for key in _keys(watch) if not _lost(tx, key)), None)
 
 
-def follow_again(tx: Tx, record: OutboxRecord) -> None:
+def retry_follow_up(tx: Tx, record: OutboxRecord) -> None:
     """Put the follow-up back whose rollback this was, if nothing came of it.  Part of what ended the record."""
-    if came_to_nothing(record):
-        ask_again(tx, record.request)
+    if had_no_effect(record):
+        requeue_rollback(tx, record.request)
 
 
-def ask_again(tx: Tx, request: ActionRequest) -> None:
+def requeue_rollback(tx: Tx, request: ActionRequest) -> None:
     """Put the follow-up back that asked for this, if it is a watch's rollback: no pass would ask for it again."""
     if request.kind != Kind.ROLLBACK or request.source != Source.DEPLOY_WATCH:
         return
@@ -281,4 +281,4 @@ def _lost(tx: Tx, key: str) -> bool:
     record = tx.outbox.by_key(key) if asked is None else tx.outbox.by_approval(asked)
     if record is None:
         return asked is not None and tx.approvals.get(asked).status is ApprovalState.EXPIRED
-    return came_to_nothing(record)
+    return had_no_effect(record)

@@ -9,17 +9,17 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339, seconds
+from fleetwarden.domain.records import Record
 
-__all__ = ["Patience", "Says", "Want", "closed", "heard", "unfit"]
+__all__ = ["ApprovalValidity", "Says", "Want", "closed", "heard", "unfit"]
 
 MARK_EVERY: Micros = 60 * SECOND  # a want that stays is written down no more often
 
 
-class Patience(Record):
+class ApprovalValidity(Record):
     """Seconds, all at least 0.  `absent_s`: how long ticks may say otherwise before a question is withdrawn;
     `silent_s`: how long nothing may be known of it; `floor_s`: the least time between two replacements of a question.
     """
@@ -67,7 +67,7 @@ def closed(service: Service | None) -> str | None:
     return "its scaling is paused" if block.paused else None
 
 
-def heard(want: Want, says: Says, why: str, at: Micros, patience: Patience) -> tuple[Want, str | None]:
+def heard(want: Want, says: Says, why: str, at: Micros, patience: ApprovalValidity) -> tuple[Want, str | None]:
     """The want after a tick at `at`, and why the question is withdrawn, if it is.
 
     Silence does not interrupt a time in which ticks say otherwise: only a tick that wants its direction does.
@@ -89,7 +89,7 @@ def heard(want: Want, says: Says, why: str, at: Micros, patience: Patience) -> t
     return told, None
 
 
-def unfit(want: Want, now: Micros, patience: Patience) -> str | None:
+def unfit(want: Want, now: Micros, patience: ApprovalValidity) -> str | None:
     """Why a yes to the question may not be carried out at `now`, or None: the newest evidence must still want it."""
     if want.against_since is not None:
         return f"load has not asked for it since {rfc3339(want.against_since)}: {want.why}"

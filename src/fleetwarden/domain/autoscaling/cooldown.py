@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.records import Record
 
 __all__ = ["SKEW_S", "CooldownState", "CooldownView", "cooldown"]
 

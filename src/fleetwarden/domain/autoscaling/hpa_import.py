@@ -12,7 +12,6 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Final
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.autoscaling.hpa_metrics import BARE_CPU, ImportedSignal, quantity, read_metric
 from fleetwarden.domain.autoscaling.parser import SIGNALS_MAX, read_block
 from fleetwarden.domain.errors import Misconfigured
@@ -20,6 +19,7 @@ from fleetwarden.domain.fleet import ScalingError
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Findings, Node, located
 from fleetwarden.domain.parsing.values import quoted
+from fleetwarden.domain.records import Record
 
 __all__ = ["ImportedHpa", "import_hpa"]
 

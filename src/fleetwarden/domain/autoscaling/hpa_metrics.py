@@ -12,10 +12,10 @@ from collections.abc import Mapping
 from decimal import Decimal, InvalidOperation
 from typing import Final
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import canonical_json
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import quoted
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import Aggregation, SignalKind
 
 __all__ = ["BARE_CPU", "ImportedSignal", "quantity", "read_metric"]

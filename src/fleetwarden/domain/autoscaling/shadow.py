@@ -11,9 +11,9 @@ from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from typing import Final
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.autoscaling.tracking.columns import Reason
 from fleetwarden.domain.identifiers import Micros, seconds
+from fleetwarden.domain.records import Record
 
 __all__ = ["JUDGED", "UNSEEN", "Comparison", "ShadowRun", "Side", "compare"]
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.contract.records import (
     ControllerRegistration,
     DelegatedController,
@@ -21,6 +20,7 @@ from fleetwarden.domain.contract.records import (
     ScaleUnit,
     WorkloadClass,
 )
+from fleetwarden.domain.records import Record
 
 __all__ = ["Catalogue", "ContractProblem", "check", "domain_problem", "registrations_for", "writer_of"]
 

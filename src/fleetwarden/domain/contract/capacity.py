@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.contract.authority import Catalogue, domain_problem, writer_of
 from fleetwarden.domain.contract.maintenance import window_of
 from fleetwarden.domain.contract.records import OutsideWindow, RegistrationMode, ResourcePool, ScaleUnit
 from fleetwarden.domain.identifiers import Micros, rfc3339
+from fleetwarden.domain.records import Record
 
 __all__ = ["CountChange", "Room", "UnitRefusal", "refusal"]
 

@@ -9,8 +9,9 @@ from __future__ import annotations
 from enum import StrEnum
 from itertools import pairwise
 
-from fleetwarden.domain.actions import LeaseFence, Record, Verdict
+from fleetwarden.domain.actions import LeaseFence, Verdict
 from fleetwarden.domain.identifiers import Micros, digest
+from fleetwarden.domain.records import Record
 
 __all__ = [
     "FAILURE_CODES",

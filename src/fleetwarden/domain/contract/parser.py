@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeVar
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.contract.authority import Catalogue, registrations_for
 from fleetwarden.domain.contract.records import (
     UNITS_MAX,
@@ -29,6 +28,7 @@ from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import quoted, whole, word
 from fleetwarden.domain.parsing.values import text as text_of
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.windows import DAYS, read_window
 
 __all__ = ["DEFAULT", "CountBounds", "Declared", "UnitSpec", "assemble", "read_declared", "read_unit"]

@@ -10,8 +10,8 @@ from __future__ import annotations
 import re
 from enum import StrEnum
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.contract.lifecycle import SCHEMA_VERSION
+from fleetwarden.domain.records import Record
 
 __all__ = [
     "LIFECYCLE_CADENCES",

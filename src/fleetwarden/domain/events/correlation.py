@@ -11,9 +11,9 @@ from typing import Final
 
 import msgspec
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.events.model import AlertState, FleetEvent, Phase
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.records import Record
 
 __all__ = ["SAME_WITHIN", "Placed", "place"]
 

@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final, TypeAlias
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.events.model import FleetEvent
 from fleetwarden.domain.globs import Glob
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import quoted, text
+from fleetwarden.domain.records import Record
 
 __all__ = ["DEFAULT_LABELS", "Match", "Matcher", "read_match"]
 

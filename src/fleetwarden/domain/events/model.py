@@ -12,8 +12,8 @@ from enum import StrEnum
 
 import msgspec
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
+from fleetwarden.domain.records import Record
 
 __all__ = ["AlertState", "EventClass", "FleetEvent", "Phase", "Severity", "StoredEvent"]
 

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import number, quoted, text, texts, word
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.parser import url_problem
 
 __all__ = ["EventSource", "EventsDocument", "Polling", "read_events_file"]

@@ -13,8 +13,8 @@ from typing import Final
 
 import msgspec
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
+from fleetwarden.domain.records import Record
 
 __all__ = [
     "ATTEMPTS_MAX",
@@ -26,7 +26,7 @@ __all__ = [
     "Delivery",
     "DeliveryState",
     "Line",
-    "Told",
+    "RoutedNotice",
     "fold",
     "retry_after",
 ]
@@ -60,7 +60,7 @@ class Line(Record):
     count: int = 1
 
 
-class Told(Record):
+class RoutedNotice(Record):
     """One notice on its way to one target.  `kind`: what sort of news it is; `entry`: its number in the journal."""
 
     entry: int
@@ -108,7 +108,7 @@ def retry_after(attempts: int) -> Micros:
     return min(_BACKOFF_FIRST << min(attempts - 1, 16), _BACKOFF_MAX)
 
 
-def fold(target: str, recent: Sequence[Delivery], news: Iterable[Told], now: Micros) -> list[Delivery]:
+def fold(target: str, recent: Sequence[Delivery], news: Iterable[RoutedNotice], now: Micros) -> list[Delivery]:
     """The messages for `target` that are new or changed, in order; new ones have seq 0.
 
     `recent`: its messages that wait, and those made within the last window whatever became of them.
@@ -154,7 +154,7 @@ def _untried(one: Delivery) -> bool:
     return one.state == DeliveryState.WAITING and one.attempts == 0
 
 
-def _place(kept: Sequence[Delivery], one: Told) -> int | None:
+def _place(kept: Sequence[Delivery], one: RoutedNotice) -> int | None:
     """The waiting message that this notice belongs to.  A critical one never joins one that is due later."""
     critical = one.severity == CRITICAL
     for place, each in enumerate(kept):
@@ -170,7 +170,7 @@ def _rest(kept: Sequence[Delivery], critical: bool) -> int | None:
     return None
 
 
-def _due(kept: Sequence[Delivery], one: Told, now: Micros) -> Micros:
+def _due(kept: Sequence[Delivery], one: RoutedNotice, now: Micros) -> Micros:
     """A critical notice goes at once, unless the same was told within the window: then when that is over."""
     if one.severity != CRITICAL:
         return now + WINDOW
@@ -178,7 +178,7 @@ def _due(kept: Sequence[Delivery], one: Told, now: Micros) -> Micros:
     return max([now, *(at + WINDOW for at in same)])
 
 
-def _message(target: str, one: Told, kind: str, subject: str, due: Micros, now: Micros) -> Delivery:
+def _message(target: str, one: RoutedNotice, kind: str, subject: str, due: Micros, now: Micros) -> Delivery:
     return Delivery(
         at=now,
         target=target,
@@ -193,7 +193,7 @@ def _message(target: str, one: Told, kind: str, subject: str, due: Micros, now: 
     )
 
 
-def _joined(message: Delivery, one: Told) -> Delivery:
+def _joined(message: Delivery, one: RoutedNotice) -> Delivery:
     lines = list(message.lines)
     for place, line in enumerate(lines):
         if line.summary == one.summary:

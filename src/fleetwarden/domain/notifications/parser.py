@@ -10,10 +10,10 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.globs import Glob
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, quoted, text, word
+from fleetwarden.domain.records import Record
 
 __all__ = ["SEVERITIES", "TARGETS_MAX", "NotifyDocument", "Route", "Target", "read_notify_file"]
 

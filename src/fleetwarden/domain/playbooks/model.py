@@ -14,11 +14,12 @@ from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 from fnmatch import fnmatchcase
 
-from fleetwarden.domain.actions import Kind, Record
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.events.classification import source_of
 from fleetwarden.domain.events.model import EventClass, Phase, Severity, StoredEvent
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
+from fleetwarden.domain.records import Record
 
 __all__ = [
     "BUILT_IN",

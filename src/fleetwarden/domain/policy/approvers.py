@@ -10,14 +10,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from fleetwarden.domain.actions import Needed, Record
+from fleetwarden.domain.actions import Needed
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue, name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import quoted, whole
+from fleetwarden.domain.records import Record
 
 __all__ = ["COUNT_MAX", "TEAMS_MAX", "Approvers", "combined", "needed_for", "plain", "read_approvers", "read_teams"]
-__all__ += ["vote_problem", "words"]
+__all__ += ["describe_approvers", "vote_problem"]
 
 COUNT_MAX = 20
 TEAMS_MAX = 20
@@ -110,7 +111,7 @@ def vote_problem(needed: Needed, teams: Iterable[str]) -> str | None:
     return None
 
 
-def words(approvers: Approvers) -> str:
+def describe_approvers(approvers: Approvers) -> str:
     """For the words of a rule."""
     if approvers.teams == ():
         return "approvers nobody"

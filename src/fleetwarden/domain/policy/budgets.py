@@ -13,8 +13,8 @@ from itertools import islice
 from math import inf
 from typing import Protocol
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339
+from fleetwarden.domain.records import Record
 
 __all__ = [
     "MAX_USES",

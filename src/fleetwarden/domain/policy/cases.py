@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from fleetwarden.domain.actions import ActionRequest, Record, Verdict
+from fleetwarden.domain.actions import ActionRequest, Verdict
 from fleetwarden.domain.errors import FleetError, Problem
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, moment
 from fleetwarden.domain.parsing.nodes import Findings, Node
@@ -18,6 +18,7 @@ from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.engine import Policy, Ruling, Situation
 from fleetwarden.domain.policy.inputs import Rows, micros_of, override_of, request_of, request_problem
 from fleetwarden.domain.policy.rules import Rule
+from fleetwarden.domain.records import Record
 
 __all__ = ["CASES_MAX", "Case", "CasesFile", "judge", "read_cases"]
 

@@ -13,9 +13,10 @@ from collections.abc import Collection, Iterable, Mapping
 
 import msgspec
 
-from fleetwarden.domain.actions import Kind, Record
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
+from fleetwarden.domain.records import Record
 
 __all__ = [
     "CALM",
@@ -23,13 +24,13 @@ __all__ = [
     "IN_FLIGHT",
     "RECENT",
     "Breaker",
-    "Memory",
-    "Sickness",
+    "BreakerHistory",
     "StormLimits",
     "Storms",
+    "UnhealthyCount",
     "after_clear",
+    "count_unhealthy",
     "group_scope",
-    "sickness",
     "step",
 ]
 
@@ -87,14 +88,14 @@ class Storms(Record):
         return cls() if stored is None else msgspec.convert(stored, cls)
 
 
-class Sickness(Record):
+class UnhealthyCount(Record):
     """Who is sick in one scope, of how many."""
 
     names: tuple[str, ...]
     total: int
 
 
-class Memory:
+class BreakerHistory:
     """What one plane has seen since it began: who was up, and when who of them fell.  Not thread-safe."""
 
     def __init__(self) -> None:
@@ -133,13 +134,13 @@ def group_scope(group: str) -> str:
     return f"group:{group}"
 
 
-def sickness(
+def count_unhealthy(
     services: Mapping[str, Service],
     fell: Mapping[str, Micros],
     in_flight: Mapping[str, str],
     storms: Storms,
     now: Micros,
-) -> dict[str, Sickness]:
+) -> dict[str, UnhealthyCount]:
     """Who is sick, in the fleet and in each group of three or more.  `in_flight`: open actions by target."""
     excused = frozenset(storms.excused)
     cleared = storms.cleared_at if storms.cleared_at is not None else -1
@@ -157,14 +158,19 @@ def sickness(
         if services[name].group:
             names.setdefault(group_scope(services[name].group), []).append(name)
     return {
-        scope: Sickness(names=tuple(names.get(scope, ())), total=total)
+        scope: UnhealthyCount(names=tuple(names.get(scope, ())), total=total)
         for scope, total in members.items()
         if scope == FLEET or total >= GROUP_MIN
     }
 
 
 def step(
-    storms: Storms, found: Mapping[str, Sickness], limits: StormLimits, now: Micros, *, recovered: Collection[str] = ()
+    storms: Storms,
+    found: Mapping[str, UnhealthyCount],
+    limits: StormLimits,
+    now: Micros,
+    *,
+    recovered: Collection[str] = (),
 ) -> Storms:
     """What is open after this look.  `recovered`: who was seen up, and so is excused no longer."""
     still: dict[str, Breaker] = {}
@@ -182,7 +188,7 @@ def step(
     return msgspec.structs.replace(storms, open=still, excused=excused)
 
 
-def after_clear(storms: Storms, found: Mapping[str, Sickness], now: Micros) -> Storms:
+def after_clear(storms: Storms, found: Mapping[str, UnhealthyCount], now: Micros) -> Storms:
     """A person closes it: who is sick now counts again only after having been up."""
     ill = {name for one in found.values() for name in one.names}
     ill |= {name for one in storms.open.values() for name in one.names}

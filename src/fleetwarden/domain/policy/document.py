@@ -14,11 +14,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Record, Tier
+from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import JsonValue, digest
 from fleetwarden.domain.policy import rules as policy_rules
 from fleetwarden.domain.policy.rules import SHIPPED_NAME, Defaults, Rule, RuleIndex
+from fleetwarden.domain.records import Record
 
 __all__ = ["SHIPPED", "SHIPPED_TEXT", "Options", "Policy", "deciding_rule"]
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Record, Tier, Verdict
+from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier, Verdict
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, moment, rfc3339
 from fleetwarden.domain.policy import budgets, validation
 from fleetwarden.domain.policy.approvers import Approvers, combined, plain
@@ -20,6 +20,7 @@ from fleetwarden.domain.policy.budgets import BlastRadius, BlastUse, BudgetLedge
 from fleetwarden.domain.policy.document import SHIPPED, Options, Policy, deciding_rule
 from fleetwarden.domain.policy.parser import read_override, read_policy
 from fleetwarden.domain.policy.rules import STRICTNESS, Defaults, Rule
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.windows import MaintenanceWindow
 
 __all__ = [

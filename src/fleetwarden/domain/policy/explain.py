@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Record, Tier, Verdict
+from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier, Verdict
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.budgets import BudgetLedger
 from fleetwarden.domain.policy.engine import DEFAULTS, SHIPPED, Policy, Ruling, Situation
 from fleetwarden.domain.policy.rules import SHIPPED_NAME, Rule, ranked
+from fleetwarden.domain.records import Record
 
 __all__ = ["Considered", "Explained", "explain"]
 

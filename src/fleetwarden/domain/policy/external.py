@@ -17,20 +17,20 @@ from fleetwarden.domain.actions import (
     ActionDecision,
     ActionRequest,
     OutboxRecord,
-    Record,
     Source,
     Verdict,
 )
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy.validation import OWN_KIND
+from fleetwarden.domain.records import Record
 
-__all__ = ["CADENCE", "OutsideLimits", "OutsideState", "Stage", "carried_out_elsewhere", "kind_problem", "stage_of"]
+__all__ = ["CADENCE", "ExternalLimits", "ExternalState", "Stage", "executed_externally", "kind_problem", "stage_of"]
 
 CADENCE = "outside"  # the fence of a claim: who has it, under the number of its record
 
 
-class OutsideState(StrEnum):
+class ExternalState(StrEnum):
     """How far an outside action is.  From `running` on these are the states of its record."""
 
     WAITING = "waiting"  # a person has not answered yet
@@ -51,7 +51,7 @@ class OutsideState(StrEnum):
 LASTING = frozenset({"freeze", "storm"})  # codes of denials that end by themselves or by a person's hand
 
 
-class OutsideLimits(Record):
+class ExternalLimits(Record):
     """`start_us`: how long an allowed action may be claimed; `run_us`: how long a claimed one may take."""
 
     start_us: Micros = 300 * SECOND
@@ -61,21 +61,21 @@ class OutsideLimits(Record):
 class Stage(Record):
     """Where an outside action stands, in a word and a sentence.  `until`: when that ends by itself."""
 
-    state: OutsideState
+    state: ExternalState
     reason: str
     until: Micros | None = None
 
 
 _OF_APPROVAL = {
-    ApprovalState.REJECTED: OutsideState.REJECTED,
-    ApprovalState.EXPIRED: OutsideState.EXPIRED,
-    ApprovalState.SUPERSEDED: OutsideState.SUPERSEDED,
-    ApprovalState.VOIDED: OutsideState.VOIDED,
-    ApprovalState.CLOSED: OutsideState.VOIDED,  # closed without a record: there is nothing left to take up
+    ApprovalState.REJECTED: ExternalState.REJECTED,
+    ApprovalState.EXPIRED: ExternalState.EXPIRED,
+    ApprovalState.SUPERSEDED: ExternalState.SUPERSEDED,
+    ApprovalState.VOIDED: ExternalState.VOIDED,
+    ApprovalState.CLOSED: ExternalState.VOIDED,  # closed without a record: there is nothing left to take up
 }
 
 
-def carried_out_elsewhere(request: ActionRequest) -> bool:
+def executed_externally(request: ActionRequest) -> bool:
     """Whether whoever asked carries it out: no actuator of ours is ever called for it."""
     return request.source == Source.API and request.kind not in ACTUATED_KINDS
 
@@ -94,34 +94,34 @@ def stage_of(
     approval: ActionApproval | None,
     record: OutboxRecord | None,
     now: Micros,
-    limits: OutsideLimits,
+    limits: ExternalLimits,
 ) -> Stage:
     """Where the action of this decision stands.  `record`: of its claim, if it was claimed."""
     if record is not None and record.state is not OutboxState.ABANDONED:
         told = "" if record.outcome is None else record.outcome.detail
         until = record.horizon_at if record.state is OutboxState.RUNNING else None
-        return Stage(state=OutsideState(record.state.value), reason=told or f"claimed as {record.id}", until=until)
+        return Stage(state=ExternalState(record.state.value), reason=told or f"claimed as {record.id}", until=until)
     if decision.verdict is Verdict.DENY:
-        return Stage(state=OutsideState.DENIED, reason=decision.reason)
+        return Stage(state=ExternalState.DENIED, reason=decision.reason)
     if approval is not None:
         return _asked(approval, now)
     if decision.verdict is Verdict.QUEUE_APPROVAL:
-        return Stage(state=OutsideState.DENIED, reason="a person had to be asked, and none was")
+        return Stage(state=ExternalState.DENIED, reason="a person had to be asked, and none was")
     until = decision.at + limits.start_us
     if now >= until:
-        return Stage(state=OutsideState.LAPSED, reason=f"allowed, and not claimed until {rfc3339(until)}: ask again")
-    return Stage(state=OutsideState.AUTHORISED, reason=decision.reason, until=until)
+        return Stage(state=ExternalState.LAPSED, reason=f"allowed, and not claimed until {rfc3339(until)}: ask again")
+    return Stage(state=ExternalState.AUTHORISED, reason=decision.reason, until=until)
 
 
 def _asked(approval: ActionApproval, now: Micros) -> Stage:
     open_still = approval.status in (ApprovalState.PENDING, ApprovalState.GRANTED)
     if open_still and now >= approval.expires_at:
         told = f"{approval.id} expired at {rfc3339(approval.expires_at)}"
-        return Stage(state=OutsideState.EXPIRED, reason=told)
+        return Stage(state=ExternalState.EXPIRED, reason=told)
     if approval.status is ApprovalState.PENDING:
         told = f"{approval.id} waits for an answer: {approval.reason}"
-        return Stage(state=OutsideState.WAITING, reason=told, until=approval.expires_at)
+        return Stage(state=ExternalState.WAITING, reason=told, until=approval.expires_at)
     if approval.status is ApprovalState.GRANTED:
-        return Stage(state=OutsideState.AUTHORISED, reason=f"granted with {approval.id}", until=approval.expires_at)
+        return Stage(state=ExternalState.AUTHORISED, reason=f"granted with {approval.id}", until=approval.expires_at)
     said = f" ({approval.note})" if approval.note else ""
     return Stage(state=_OF_APPROVAL[approval.status], reason=f"{approval.id} is {approval.status.value}{said}")

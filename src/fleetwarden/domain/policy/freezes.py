@@ -5,7 +5,7 @@ A scope that is not known covers everything: a freeze that a newer release wrote
 
 from __future__ import annotations
 
-__all__ = ["SCOPES", "covers", "covers_service", "words"]
+__all__ = ["SCOPES", "covers", "covers_service", "describe_freeze"]
 
 SCOPES = ("all", "group", "kind", "service")
 
@@ -26,7 +26,7 @@ def covers_service(scope: str, value: str, *, service: str, group: str) -> bool:
     return True
 
 
-def words(scope: str, value: str) -> str:
+def describe_freeze(scope: str, value: str) -> str:
     """For a sentence: `the fleet`, `group web`, `deploy_service everywhere`, `service db`."""
     if scope == "kind":
         return f"{value} everywhere"

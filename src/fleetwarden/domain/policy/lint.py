@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
 from math import inf
 
-from fleetwarden.domain.actions import KNOWN_KINDS, ActionRequest, Kind, Record, Source, Tier
+from fleetwarden.domain.actions import KNOWN_KINDS, ActionRequest, Kind, Source, Tier
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import JsonValue
@@ -20,6 +20,7 @@ from fleetwarden.domain.policy import validation
 from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
 from fleetwarden.domain.policy.document import Policy, deciding_rule
 from fleetwarden.domain.policy.rules import Rule, ranked
+from fleetwarden.domain.records import Record
 
 __all__ = ["mistyped_kind", "target_warnings", "throttle_warnings", "warn"]
 

@@ -234,7 +234,7 @@ def _words(rule: Rule) -> str:
     if rule.window is not None:
         parts.append(f"window {rule.window.words()}")
     if rule.approvers is not None:
-        parts.append(approver_rules.words(rule.approvers))
+        parts.append(approver_rules.describe_approvers(rule.approvers))
     if rule.final:
         parts.append("final")
     return ", ".join(parts)

@@ -10,18 +10,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from fleetwarden.domain.actions import ActionRequest, Record
+from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
+from fleetwarden.domain.records import Record
 
 __all__ = [
     "ESCALATE_AT",
     "PAUSE_MAX_S",
     "SPAN",
     "Streak",
+    "backoff_s",
     "escalation",
     "held_reason",
     "next_try_at",
-    "pause_s",
     "streak_of",
 ]
 
@@ -42,7 +43,7 @@ class Streak(Record):
     last_at: Micros
 
 
-def pause_s(count: int, interval_s: float) -> float:
+def backoff_s(count: int, interval_s: float) -> float:
     """How long a request is left alone after `count` failures in a row, in seconds (0 to PAUSE_MAX_S).
 
     Nothing before the third; then one interval of the reconciler, twice that, and so on.
@@ -57,7 +58,7 @@ def next_try_at(streak: Streak, interval_s: float) -> Micros | None:
     """When it may be proposed again, or None while the row is too short to be held back."""
     if streak.count < ESCALATE_AT:
         return None
-    return streak.last_at + int(pause_s(streak.count, interval_s) * SECOND)
+    return streak.last_at + int(backoff_s(streak.count, interval_s) * SECOND)
 
 
 def streak_of(request: ActionRequest, streaks: Iterable[Streak]) -> Streak | None:

@@ -15,7 +15,7 @@ from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Se
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, quoted, text
 
-__all__ = ["DEPENDENCIES_MAX", "holds_up", "read_depends_on", "refuse_rings", "refuse_unknown", "repairs"]
+__all__ = ["DEPENDENCIES_MAX", "holds_up", "read_depends_on", "refuse_cycles", "refuse_unknown", "repairs"]
 
 DEPENDENCIES_MAX = 64
 _HELD = frozenset({Kind.START, Kind.RESTART, Kind.DEPLOY})
@@ -52,7 +52,7 @@ def refuse_unknown(findings: Findings, node: Node, known: Iterable[str]) -> bool
     return bool(strange)
 
 
-def refuse_rings(needs: Mapping[str, Sequence[str]]) -> dict[str, tuple[str, str]]:
+def refuse_cycles(needs: Mapping[str, Sequence[str]]) -> dict[str, tuple[str, str]]:
     """Services that wait for themselves in the end: for each, the dependency that leads on, and the ring in words."""
     refused: dict[str, tuple[str, str]] = {}
     for ring in _rings(needs):

@@ -14,9 +14,10 @@ from typing import Any
 
 import msgspec
 
-from fleetwarden.domain.actions import Kind, Record
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Service, ServiceStatus, Wish
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339, show_id
+from fleetwarden.domain.records import Record
 
 __all__ = [
     "SOLE_WRITER",

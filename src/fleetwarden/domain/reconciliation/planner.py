@@ -15,7 +15,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from fleetwarden.domain.actions import ActionRequest, Kind, Record, Source, stands_for_intent
+from fleetwarden.domain.actions import ActionRequest, Kind, Source, stands_for_intent
 from fleetwarden.domain.fleet import (
     DesiredState,
     InstanceStatus,
@@ -29,12 +29,13 @@ from fleetwarden.domain.fleet import (
 )
 from fleetwarden.domain.identifiers import JsonValue, digest
 from fleetwarden.domain.reconciliation.ownership import not_ours
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 
 __all__ = [
     "OTHERS_MAX",
-    "Need",
-    "Rest",
+    "NoAction",
+    "PlannedAction",
     "beside",
     "converge",
     "facts",
@@ -48,7 +49,7 @@ __all__ = [
 DETAIL_MAX = 300  # characters of an observer's own words: evidence is bounded, whatever was seen
 
 
-class Need(Record):
+class PlannedAction(Record):
     """What a service needs: an action and its parameters, with the reason in words."""
 
     kind: Kind
@@ -58,7 +59,7 @@ class Need(Record):
     by: str = ""  # the person whose wish it is, if it is one's own: who asked cannot approve it
 
 
-class Rest(Record):
+class NoAction(Record):
     """Why nothing is needed, or nothing may be proposed: a stable code and a sentence."""
 
     code: str
@@ -76,16 +77,16 @@ def identity(service: Service) -> Mapping[str, JsonValue]:
     return {"host": spec.host, "spec": digest([spec, service.version])}
 
 
-def converge(service: Service, observed: ObservedService | None) -> Need | Rest:
+def converge(service: Service, observed: ObservedService | None) -> PlannedAction | NoAction:
     """The one thing that this service needs now."""
     if service.mode is Mode.OBSERVE:
-        return Rest(code="observe_only", reason="mode is observe: it is looked at and left alone")
+        return NoAction(code="observe_only", reason="mode is observe: it is looked at and left alone")
     if service.paused:
-        return Rest(code="foreign_paused", reason=service.paused)
+        return NoAction(code="foreign_paused", reason=service.paused)
     if observed is None:
-        return Rest(code="unobserved", reason="no observation: nothing is done without evidence")
+        return NoAction(code="unobserved", reason="no observation: nothing is done without evidence")
     if observed.status is ServiceStatus.UNKNOWN:
-        return Rest(
+        return NoAction(
             code="unknown", reason=f"its state is unknown{_because(observed)}: nothing is done without evidence"
         )
     if service.desired is DesiredState.STOPPED:
@@ -102,13 +103,13 @@ def converge(service: Service, observed: ObservedService | None) -> Need | Rest:
     return _at_rest(service, observed)
 
 
-def _towards_stopped(service: Service, observed: ObservedService) -> Need | Rest:
+def _towards_stopped(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
     wish = service.state_wish
     if observed.existing > 0:
         if (why := not_ours(service, Kind.STOP)) is not None:
-            return Rest(code="count_not_ours", reason=why)
+            return NoAction(code="count_not_ours", reason=why)
         how = "declared stopped" if wish is None else f"stopped by {wish.words}"
-        return Need(
+        return PlannedAction(
             kind=Kind.STOP,
             params={},
             direction="down",
@@ -118,13 +119,13 @@ def _towards_stopped(service: Service, observed: ObservedService) -> Need | Rest
     return _settled(service, "stopped", "stopped", wish)
 
 
-def _towards_started(service: Service, observed: ObservedService) -> Need | Rest:
+def _towards_started(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
     if service.replicas == 0:
         return _settled(service, "scaled_to_zero", "0 replicas, none started", service.count_wish)
     if (owned := not_ours(service, Kind.START)) is not None:
-        return Rest(code="count_not_ours", reason=owned)
+        return NoAction(code="count_not_ours", reason=owned)
     if held := versions.kept_from_start(service, versions.ran_last(observed), service.aside):
-        return Rest(code="version_quarantined", reason=held)
+        return NoAction(code="version_quarantined", reason=held)
     why = {
         Presence.NEVER_STARTED: "never started",
         Presence.NOT_SINCE_BOOT: "not started since the machine booted",
@@ -134,7 +135,7 @@ def _towards_started(service: Service, observed: ObservedService) -> Need | Rest
     wish = service.state_wish or service.count_wish
     if wish is not None:
         why = f"{why}; {wish.words}"
-    return Need(
+    return PlannedAction(
         kind=Kind.START,
         params={"replicas": service.replicas},
         direction="up",
@@ -143,20 +144,20 @@ def _towards_started(service: Service, observed: ObservedService) -> Need | Rest
     )
 
 
-def _repair(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> Need | Rest:
+def _repair(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> PlannedAction | NoAction:
     if service.replicas == 0 and observed.total == 0:
-        return Rest(code="scaled_to_zero", reason="0 replicas declared, none running")
+        return NoAction(code="scaled_to_zero", reason="0 replicas declared, none running")
     if len(bad) == 1 or (bad and len(bad) < len(observed.instances)):
         one = bad[0]
-        return Need(
+        return PlannedAction(
             kind=Kind.RESTART,
             params={"replica": int(one.id)} if one.id.isdigit() else {},
             reason=f"{service.name}#{one.id} is down{f' ({one.detail[:DETAIL_MAX]})' if one.detail else ''}",
         )
-    return Need(kind=Kind.RESTART, params={}, reason=f"{service.name} is down{_because(observed)}")
+    return PlannedAction(kind=Kind.RESTART, params={}, reason=f"{service.name} is down{_because(observed)}")
 
 
-def _count(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> Need | Rest:
+def _count(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> PlannedAction | NoAction:
     wish = service.count_wish
     if service.scaling is not None and wish is None:
         if bad:
@@ -165,9 +166,9 @@ def _count(service: Service, observed: ObservedService, bad: list[ObservedInstan
             return _at_rest(service, observed)  # the count is not the files' to say, the version is
         owner = service.scaling.controller_mode
         if owner != "native":
-            return Rest(code="count_not_ours", reason=f"its count is written by {owner}, not here")
-        return Rest(code="follows_load", reason="its count follows load: it changes by an accepted intent only")
-    return Need(
+            return NoAction(code="count_not_ours", reason=f"its count is written by {owner}, not here")
+        return NoAction(code="follows_load", reason="its count follows load: it changes by an accepted intent only")
+    return PlannedAction(
         kind=Kind.SCALE,
         params={"replicas": service.replicas},
         direction="up" if service.replicas > observed.total else "down",
@@ -177,47 +178,47 @@ def _count(service: Service, observed: ObservedService, bad: list[ObservedInstan
     )
 
 
-_STARTING = Rest(code="starting", reason="still starting")
-_AS_DECLARED = Rest(code="as_declared", reason="as declared")  # nearly everything nearly always: made once
+_STARTING = NoAction(code="starting", reason="still starting")
+_AS_DECLARED = NoAction(code="as_declared", reason="as declared")  # nearly everything nearly always: made once
 
 
-def _at_rest(service: Service, observed: ObservedService) -> Need | Rest:
+def _at_rest(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
     for one in observed.instances:
         if one.status is InstanceStatus.STARTING:
             return _STARTING
     if observed.status is ServiceStatus.DEGRADED:
-        return Rest(code="degraded", reason=f"{observed.ready} of {observed.total} ready{_because(observed)}")
+        return NoAction(code="degraded", reason=f"{observed.ready} of {observed.total} ready{_because(observed)}")
     if service.quarantined and service.version:  # also where it runs: people have to see that
-        return Rest(code="version_quarantined", reason=service.quarantined)
+        return NoAction(code="version_quarantined", reason=service.quarantined)
     if (differs := versions.differing(service, observed)) is not None:
         if service.rolled_back:
-            return Rest(code="version_rolled_back", reason=service.rolled_back)
+            return NoAction(code="version_rolled_back", reason=service.rolled_back)
         return _rollout(service, differs)
     if observed.total == 0:
         return _settled(service, "scaled_to_zero", "0 replicas", service.count_wish)
     if (older := versions.older_definition(service, observed)) is not None:
-        return Rest(code="older_definition", reason=older)
+        return NoAction(code="older_definition", reason=older)
     wish = service.count_wish or service.state_wish
     return _AS_DECLARED if wish is None and not service.held else _settled(service, "as_declared", "", wish)
 
 
-def _settled(service: Service, code: str, what: str, wish: Wish | None) -> Rest:
+def _settled(service: Service, code: str, what: str, wish: Wish | None) -> NoAction:
     """At rest, as asked for: by the files, by a person, or because what somebody else set is held."""
     if service.held:
-        return Rest(code="foreign_held", reason=service.held)
+        return NoAction(code="foreign_held", reason=service.held)
     told = "as declared" if wish is None else f"as {wish.words} asks"
-    return Rest(code=code if wish is None else "as_asked", reason=f"{what}, {told}" if what else told)
+    return NoAction(code=code if wish is None else "as_asked", reason=f"{what}, {told}" if what else told)
 
 
-def _rollout(service: Service, differs: str) -> Need:
+def _rollout(service: Service, differs: str) -> PlannedAction:
     params: dict[str, JsonValue] = {"version": service.version}
     spec = service.process
     if spec is not None and service.version in spec.versions and spec.versions[service.version].irreversible:
         params["irreversible"] = True
-    return Need(kind=Kind.DEPLOY, params=params, reason=differs)
+    return PlannedAction(kind=Kind.DEPLOY, params=params, reason=differs)
 
 
-def beside(need: Need, service: Service, observed: ObservedService) -> Need | None:
+def beside(need: PlannedAction, service: Service, observed: ObservedService) -> PlannedAction | None:
     """What is needed just as well, where the first need may not be met.
 
     What is down is restarted first, in the version that it had.  Where policy no longer allows that, the version may be
@@ -226,7 +227,7 @@ def beside(need: Need, service: Service, observed: ObservedService) -> Need | No
     if need.kind is Kind.SCALE:
         bad = [one for one in observed.instances if one.status is InstanceStatus.DOWN]
         repair = _repair(service, observed, bad) if bad and service.replicas else None
-        return repair if isinstance(repair, Need) else None
+        return repair if isinstance(repair, PlannedAction) else None
     differs = versions.differing(service, observed) if need.kind is Kind.RESTART else None
     return None if differs is None or service.rolled_back or service.quarantined else _rollout(service, differs)
 
@@ -286,7 +287,7 @@ def still_needed(request: ActionRequest, service: Service, observed: ObservedSer
     if request.kind in versions.ROLLOUTS:
         return _rollout_still_needed(request, service, observed)
     now = converge(service, observed)
-    if isinstance(now, Rest):
+    if isinstance(now, NoAction):
         return f"{service.name} needs nothing now: {now.reason}"
     if now.kind != request.kind or dict(now.params) != dict(request.params):
         return f"{service.name} needs something else now: {now.kind.value} ({now.reason})"
@@ -348,7 +349,7 @@ def _restart_still_needed(request: ActionRequest, service: Service, observed: Ob
         return f"the state of {service.name} is unknown{_because(observed)}"
     replica = request.params.get("replica")
     now = converge(service, observed)
-    if isinstance(now, Need) and now.kind == request.kind and dict(now.params) == dict(request.params):
+    if isinstance(now, PlannedAction) and now.kind == request.kind and dict(now.params) == dict(request.params):
         return None
     if replica is None:
         return None if observed.status is ServiceStatus.DOWN else f"{service.name} is {observed.status.value} by now"
@@ -387,7 +388,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
 OTHERS_MAX = 20
 
 
-def other_repairs(request: ActionRequest, observed: ObservedService) -> list[Need]:
+def other_repairs(request: ActionRequest, observed: ObservedService) -> list[PlannedAction]:
     """Restarts of the other instances that are down, in their order; none unless one replica's restart is held."""
     held = request.params.get("replica")
     if request.kind != Kind.RESTART or held is None:
@@ -398,7 +399,7 @@ def other_repairs(request: ActionRequest, observed: ObservedService) -> list[Nee
         if one.status is InstanceStatus.DOWN and one.id.isdigit() and int(one.id) != held
     ]
     return [
-        Need(
+        PlannedAction(
             kind=Kind.RESTART,
             params={"replica": int(one.id)},
             reason=f"{observed.name}#{one.id} is down{f' ({one.detail[:DETAIL_MAX]})' if one.detail else ''}",

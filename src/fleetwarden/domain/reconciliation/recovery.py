@@ -10,9 +10,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from fleetwarden.domain.actions import Kind, OutboxRecord, Record
+from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence
 from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 
 __all__ = ["Judgement", "after_horizon", "judge"]

@@ -22,7 +22,7 @@ from fleetwarden.domain.fleet import Fleet, Mode, Service
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, quoted, whole, word
-from fleetwarden.domain.reconciliation.dependencies import refuse_rings, refuse_unknown
+from fleetwarden.domain.reconciliation.dependencies import refuse_cycles, refuse_unknown
 from fleetwarden.domain.registry.service import Entry, Group, build_service, read_entry
 
 __all__ = ["bounds_of", "contract_of", "failed_fleet", "read_fleet"]
@@ -276,7 +276,7 @@ def _refuse_dependencies(entries: Sequence[Entry], services: Mapping[str, Servic
     nodes = {entry.name: entry for entry in entries if entry.name in services and "depends_on" in entry.keys}
     refused = [name for name, one in nodes.items() if refuse_unknown(one.findings, one.keys["depends_on"], declared)]
     needs = {name: services[name].depends_on for name in nodes}
-    for name, (leads_on, ring) in refuse_rings(needs).items():
+    for name, (leads_on, ring) in refuse_cycles(needs).items():
         items = nodes[name].keys["depends_on"].items()
         place = next(item for item in items if item.value == leads_on)
         nodes[name].findings.problem(place, f"depends_on: these wait for each other: {ring}")

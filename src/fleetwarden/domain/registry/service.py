@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.contract.parser import read_unit
 from fleetwarden.domain.errors import Problem
@@ -20,6 +19,7 @@ from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, quoted, text, whole, word
 from fleetwarden.domain.reconciliation.dependencies import read_depends_on
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.process import check_version, read_process
 from fleetwarden.domain.specs.watch import read_watch
 

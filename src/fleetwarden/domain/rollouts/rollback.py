@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from fleetwarden.domain.actions import Kind, Record
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import show_id
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus
 

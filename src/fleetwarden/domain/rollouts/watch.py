@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import Micros, show_id
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.versions import running
 from fleetwarden.domain.signals.model import Reading, Sample
 from fleetwarden.domain.specs.watch import SignalCheck
@@ -26,10 +26,10 @@ __all__ = [
     "Probe",
     "Quarantine",
     "Sight",
-    "Verdict",
     "WatchStatus",
+    "WatchVerdict",
     "checked",
-    "look",
+    "probe_observation",
     "proves",
     "verdict",
     "with_probe",
@@ -170,14 +170,14 @@ def with_probe(probes: tuple[Probe, ...], one: Probe) -> tuple[Probe, ...]:
 DETAIL_MAX = 300
 
 
-class Verdict(Record):
+class WatchVerdict(Record):
     """How a watch ends, and why, in a sentence."""
 
     status: WatchStatus
     reason: str
 
 
-def look(watch: DeployWatch, observed: ObservedService | None, at: Micros) -> Probe:
+def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: Micros) -> Probe:
     """What one look says to this watch.  `at`: when it was made."""
     if observed is None:
         return Probe(at=at, sight=Sight.BLIND, detail="no observation")
@@ -268,24 +268,26 @@ def checked(
     ), tuple(judged)
 
 
-def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ()) -> Verdict | None:
+def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ()) -> WatchVerdict | None:
     """How this watch ends at `now`, its newest look included; None while it goes on."""
     if watch.last is Sight.DOWN:
-        return Verdict(status=WatchStatus.FAILED, reason=f"down: {watch.probes[-1].detail}")
+        return WatchVerdict(status=WatchStatus.FAILED, reason=f"down: {watch.probes[-1].detail}")
     if now < watch.deadline:
         return None
     if watch.usable == 0:
         why = f" ({watch.probes[-1].detail})" if watch.probes and watch.probes[-1].detail else ""
-        return Verdict(status=WatchStatus.UNOBSERVED, reason=f"nothing usable was seen of it{why}")
+        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=f"nothing usable was seen of it{why}")
     if watch.last is Sight.AWAY:
         reason = f"it was not there to be judged at the end ({watch.probes[-1].detail})"
-        return Verdict(status=WatchStatus.UNOBSERVED, reason=reason)
+        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
     if watch.healthy == 0:
-        return Verdict(status=WatchStatus.FAILED, reason=f"never seen healthy in {watch.usable} looks")
+        return WatchVerdict(status=WatchStatus.FAILED, reason=f"never seen healthy in {watch.usable} looks")
     if silent := [one.signal for one in checks if one.signal not in watch.judged]:
         reason = f"no value of {', '.join(silent)} since the action: its bound could not be judged"
-        return Verdict(status=WatchStatus.UNOBSERVED, reason=reason)
-    return Verdict(status=WatchStatus.SUCCESS, reason=f"healthy in {watch.healthy} of {watch.made} looks, never down")
+        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
+    return WatchVerdict(
+        status=WatchStatus.SUCCESS, reason=f"healthy in {watch.healthy} of {watch.made} looks, never down"
+    )
 
 
 def proves(watch: DeployWatch) -> bool:

@@ -15,8 +15,8 @@ from functools import lru_cache
 
 import msgspec
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, canonical_json, name_problem, rfc3339, seconds
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import AGE_MAX_S, SKEW_MAX_S, Aggregation, SignalKind
 from fleetwarden.domain.signals.validation import VALUE_MAX
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.records import Record
 
 __all__ = [
     "AGE_MAX_S",

@@ -14,8 +14,8 @@ from functools import lru_cache
 
 import msgspec
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest, rfc3339
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.attestation import Rejection, SentSample
 from fleetwarden.domain.signals.model import SignalKind
 from fleetwarden.domain.signals.query import GLOBAL_CAPS, SignalQuery

@@ -10,10 +10,10 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import number, quoted, text, word
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import AGE_MAX_S, Aggregation, Definition, SignalKind, SignalScope
 from fleetwarden.domain.signals.query import GLOBAL_CAPS, SignalCaps, credential_problem, read_caps
 

@@ -21,11 +21,11 @@ from typing import Final
 
 import msgspec
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest, name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import number, quoted, whole
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import SignalKind
 
 __all__ = [

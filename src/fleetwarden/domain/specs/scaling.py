@@ -11,8 +11,8 @@ from decimal import Decimal
 from enum import StrEnum
 from typing import Final
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.windows import MaintenanceWindow
 
 __all__ = [

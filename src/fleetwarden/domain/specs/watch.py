@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import re
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import number, quoted, text
+from fleetwarden.domain.records import Record
 
 __all__ = ["CHECKS_MAX", "GRACE_MAX_S", "POLL_MAX_S", "WINDOW_MAX_S", "SignalCheck", "WatchBlock", "read_watch"]
 

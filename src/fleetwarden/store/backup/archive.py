@@ -16,9 +16,9 @@ from pathlib import Path
 
 import msgspec
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.errors import Conflict, Misconfigured, StoreUnavailable
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.records import Record
 from fleetwarden.store import migrate
 from fleetwarden.store.backup import rows as backup_rows
 from fleetwarden.store.backup.rows import BACKUP_TABLE, TableSum

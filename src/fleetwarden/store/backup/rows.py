@@ -15,8 +15,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from fleetwarden.domain.actions import Record
 from fleetwarden.domain.errors import StoreUnavailable
+from fleetwarden.domain.records import Record
 from fleetwarden.store.schema import VERSION_TABLE
 from fleetwarden.store.sql.statements import Row
 from fleetwarden.store.sqlite.session import translated

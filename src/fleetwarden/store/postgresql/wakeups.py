@@ -19,7 +19,7 @@ from fleetwarden.ports.system import Clock
 from fleetwarden.store.postgresql.session import Address, connect
 from fleetwarden.store.sql.statements import Row
 
-__all__ = ["PostgresqlBell"]
+__all__ = ["PostgresqlWakeupChannel"]
 
 log = structlog.get_logger(__name__)
 CHANNEL = b"fleetwarden_wakes"
@@ -29,7 +29,7 @@ _RING = b"SELECT pg_notify('fleetwarden_wakes', hashtext(current_schema())::text
 _SCHEMA = b"SELECT hashtext(current_schema())::text"
 
 
-class PostgresqlBell:
+class PostgresqlWakeupChannel:
     """Implements `ports.planes.Bell` on the database at `url`.  `plane`: this one's name; its own rings are ignored."""
 
     def __init__(self, url: Address, clock: Clock, *, plane: str) -> None:

@@ -17,12 +17,12 @@ from fleetwarden.ports.system import Clock
 from fleetwarden.store.sqlite.session import LedgerTime, SqliteSession, connect_reader, translated
 from fleetwarden.store.transaction import Transaction
 
-__all__ = ["Glance"]
+__all__ = ["ReadOnlyStore"]
 
 T = TypeVar("T")
 
 
-class Glance:
+class ReadOnlyStore:
     """The reading half of `ports.stores.Store` on a file of today's schema, whoever owns it."""
 
     def __init__(self, database: Path, clock: Clock) -> None:

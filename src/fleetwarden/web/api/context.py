@@ -13,8 +13,8 @@ from typing import Protocol
 from fastapi import Request
 
 from fleetwarden.app.actions.administration import Administration
-from fleetwarden.app.actions.approvals import Approving
-from fleetwarden.app.actions.proposals import Proposing
+from fleetwarden.app.actions.approvals import ApprovalOperations
+from fleetwarden.app.actions.proposals import ProposalOperations
 from fleetwarden.app.assembly.components import Remedies
 from fleetwarden.app.auth.identity import Caller
 from fleetwarden.app.autoscaling.intents import Lineages
@@ -23,17 +23,17 @@ from fleetwarden.app.autoscaling.signals import Signals
 from fleetwarden.app.diagnostics.checks import Diagnosis
 from fleetwarden.app.diagnostics.metrics import Metrics
 from fleetwarden.app.events.operations import EventOperations
-from fleetwarden.app.fleet.explain import Explaining
+from fleetwarden.app.fleet.explain import Explainer
 from fleetwarden.app.fleet.logs import ReplicaLogs
-from fleetwarden.app.fleet.overrides import Wishes
-from fleetwarden.app.fleet.plan import Planning
-from fleetwarden.app.fleet.shutdown import Stopping
+from fleetwarden.app.fleet.overrides import OverrideOperations
+from fleetwarden.app.fleet.plan import PlanOperations
+from fleetwarden.app.fleet.shutdown import FleetShutdown
 from fleetwarden.app.fleet.status import FleetViews
 from fleetwarden.app.fleet.versions import VersionViews
 from fleetwarden.app.ledger.export import LedgerExport
 from fleetwarden.app.ledger.history import History
 from fleetwarden.app.listing import Lists
-from fleetwarden.app.notifications.operations import Messages
+from fleetwarden.app.notifications.operations import NotificationOperations
 from fleetwarden.app.storage.operations import EpochOperations
 from fleetwarden.ports.system import Clock
 
@@ -51,16 +51,16 @@ class ServedPlane(Protocol):
     lists: Lists
     ledger: LedgerExport
     administration: Administration
-    approving: Approving
-    proposing: Proposing
+    approving: ApprovalOperations
+    proposing: ProposalOperations
     fleet: FleetViews
-    explaining: Explaining
+    explaining: Explainer
     versions: VersionViews
     logs: ReplicaLogs
-    stopping: Stopping
-    wishes: Wishes
+    stopping: FleetShutdown
+    wishes: OverrideOperations
     history: History
-    planning: Planning
+    planning: PlanOperations
     epochs: EpochOperations
     lineages: Lineages
     signals: Signals
@@ -69,7 +69,7 @@ class ServedPlane(Protocol):
     metrics: Metrics
     diagnosis: Diagnosis
     remedies: Remedies
-    messages: Messages
+    messages: NotificationOperations
 
     def authenticate(self, secret: str) -> Caller:
         """The caller behind a token's secret.  Raises Unauthenticated, StoreUnavailable."""

@@ -172,7 +172,7 @@ def _set_freeze(request: Request, caller: Caller, form: dict[str, str]) -> str:
     left = administration.thaw(caller, reason=reason, scope="all")
     if left["freeze_file"]:
         return f"Still frozen by the file {left['freeze_file']}."
-    parts = [freezes.words(one["scope"], one["value"]) for one in left["freezes"] if one["scope"] != "all"]
+    parts = [freezes.describe_freeze(one["scope"], one["value"]) for one in left["freezes"] if one["scope"] != "all"]
     if len(parts) < len(left["freezes"]):
         return "Still frozen: an administrator has to release the restored store."
     return "The freeze is lifted." + (f" Still frozen: {', '.join(parts)}." if parts else "")

@@ -13,7 +13,7 @@ from starlette.responses import Response
 
 from fleetwarden.app.actions.external import DETAIL_MAX
 from fleetwarden.app.actions.rollout_gates import Hook, token_of
-from fleetwarden.domain.policy.external import OutsideState
+from fleetwarden.domain.policy.external import ExternalState
 from fleetwarden.domain.policy.validation import OWN_KIND, PLAIN_TARGET
 from fleetwarden.web.api.auth import AnyCaller, Plane, caller_by
 from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
@@ -64,7 +64,7 @@ class OutsideAction(BaseModel):
     kind: str
     target: str
     params: dict[str, Any]
-    state: OutsideState
+    state: ExternalState
     may_proceed: bool
     until: str | None
     decision: str

@@ -15,7 +15,7 @@ from fleetwarden.domain.actions import ExecutionState, Tier, Verdict
 from fleetwarden.domain.fleet import DesiredState, InstanceStatus, Mode, Presence, ServiceStatus
 from fleetwarden.domain.health import HealthStatus
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, WorkState
-from fleetwarden.domain.policy.external import OutsideState
+from fleetwarden.domain.policy.external import ExternalState
 from fleetwarden.web.schemas.autoscaling import Evaluation, Intent
 from fleetwarden.web.schemas.overrides import ForeignChange, ServiceOverride
 
@@ -509,7 +509,7 @@ class Proposed(BaseModel):
     decision_id: str
     approval_id: str | None
     action_id: str | None
-    state: OutsideState | None = None
+    state: ExternalState | None = None
     reason: str
     requested_by: str
     dry_run: bool

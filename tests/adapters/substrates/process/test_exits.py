@@ -12,7 +12,7 @@ from functools import partial
 
 import pytest
 
-from fleetwarden.adapters.substrates.process.exits import EXIT_UNKNOWN, Ended, Exits
+from fleetwarden.adapters.substrates.process.exits import EXIT_UNKNOWN, ExitWatcher, ProcessExit
 from fleetwarden.adapters.substrates.process.proc import ProcessId, stat_of
 from tests.adapters.substrates.process.yard import eventually, lives
 
@@ -21,10 +21,10 @@ class Heard:
     """What the listener was told."""
 
     def __init__(self) -> None:
-        self.ended: list[Ended] = []
+        self.ended: list[ProcessExit] = []
         self.threads: set[str] = set()
 
-    def __call__(self, ended: Ended) -> None:
+    def __call__(self, ended: ProcessExit) -> None:
         self.threads.add(threading.current_thread().name)
         self.ended.append(ended)
 
@@ -40,8 +40,8 @@ def heard() -> Heard:
 
 
 @pytest.fixture
-def exits(heard: Heard, pidfds: bool) -> Iterator[Exits]:
-    with closing(Exits(heard, pidfds=pidfds)) as made:
+def exits(heard: Heard, pidfds: bool) -> Iterator[ExitWatcher]:
+    with closing(ExitWatcher(heard, pidfds=pidfds)) as made:
         yield made
 
 
@@ -64,16 +64,16 @@ def child(*command: str) -> ProcessId:
         ("kill -35 $$", "killed by signal 35"),
     ],
 )
-def test_how_a_child_ended_is_known(exits: Exits, heard: Heard, script: str, how: str) -> None:
+def test_how_a_child_ended_is_known(exits: ExitWatcher, heard: Heard, script: str, how: str) -> None:
     process = child("sh", "-c", script)
     exits.watch(process, "web", 3)
     eventually(lambda: heard.ended)
-    assert heard.ended == [Ended("web", 3, process, how)]
+    assert heard.ended == [ProcessExit("web", 3, process, how)]
     assert exits.how(process) == how
     assert stat_of(process.pid) is None, "it was waited for"
 
 
-def test_a_child_that_ended_before_it_was_watched_is_told_of_as_well(exits: Exits, heard: Heard) -> None:
+def test_a_child_that_ended_before_it_was_watched_is_told_of_as_well(exits: ExitWatcher, heard: Heard) -> None:
     process = child("sh", "-c", "exit 4")
     eventually(lambda: not lives(process.pid))
     exits.watch(process, "web", 0)
@@ -82,7 +82,7 @@ def test_a_child_that_ended_before_it_was_watched_is_told_of_as_well(exits: Exit
 
 
 @pytest.mark.req("ACT-3")
-def test_of_somebody_elses_child_only_the_end_is_known(exits: Exits, heard: Heard) -> None:
+def test_of_somebody_elses_child_only_the_end_is_known(exits: ExitWatcher, heard: Heard) -> None:
     parent = subprocess.Popen(["sh", "-c", "sleep 600 & echo $!; wait"], stdout=subprocess.PIPE, text=True)
     assert parent.stdout is not None
     stat = stat_of(int(parent.stdout.readline()))
@@ -95,7 +95,7 @@ def test_of_somebody_elses_child_only_the_end_is_known(exits: Exits, heard: Hear
     parent.communicate()
 
 
-def test_a_zombie_that_its_parent_never_waits_for_is_dead(exits: Exits, heard: Heard) -> None:
+def test_a_zombie_that_its_parent_never_waits_for_is_dead(exits: ExitWatcher, heard: Heard) -> None:
     """The parent (a sleep that took the shell's place) does not know that it has children."""
     parent = subprocess.Popen(
         ["sh", "-c", "sh -c 'sleep 0.2' & echo $!; exec sleep 600"], stdout=subprocess.PIPE, text=True
@@ -114,7 +114,7 @@ def test_a_zombie_that_its_parent_never_waits_for_is_dead(exits: Exits, heard: H
     parent.communicate()
 
 
-def test_a_reused_pid_is_not_the_process_that_was_watched(exits: Exits, heard: Heard) -> None:
+def test_a_reused_pid_is_not_the_process_that_was_watched(exits: ExitWatcher, heard: Heard) -> None:
     process = child("sleep", "600")
     earlier = ProcessId(process.pid, process.ticks - 1)
     exits.watch(earlier, "web", 0)
@@ -125,7 +125,7 @@ def test_a_reused_pid_is_not_the_process_that_was_watched(exits: Exits, heard: H
     os.waitpid(process.pid, 0)
 
 
-def test_each_end_is_told_once_however_often_one_asks(exits: Exits, heard: Heard) -> None:
+def test_each_end_is_told_once_however_often_one_asks(exits: ExitWatcher, heard: Heard) -> None:
     process = child("sh", "-c", "exit 1")
     for _ in range(3):
         exits.watch(process, "web", 0)
@@ -137,7 +137,7 @@ def test_each_end_is_told_once_however_often_one_asks(exits: Exits, heard: Heard
     assert heard.threads == {"process-exits"}
 
 
-def test_what_lives_has_not_ended(exits: Exits, heard: Heard) -> None:
+def test_what_lives_has_not_ended(exits: ExitWatcher, heard: Heard) -> None:
     process = child("sleep", "600")
     exits.watch(process, "web", 0)
     assert exits.how(process) is None
@@ -145,7 +145,7 @@ def test_what_lives_has_not_ended(exits: Exits, heard: Heard) -> None:
     eventually(lambda: heard.ended)
 
 
-def test_a_hundred_deaths_are_all_told(exits: Exits, heard: Heard) -> None:
+def test_a_hundred_deaths_are_all_told(exits: ExitWatcher, heard: Heard) -> None:
     for index in range(100):
         exits.watch(child("sh", "-c", f"exit {index}"), "web", index)
     eventually(lambda: len(heard.ended) == 100)
@@ -155,17 +155,17 @@ def test_a_hundred_deaths_are_all_told(exits: Exits, heard: Heard) -> None:
 def test_a_listener_that_fails_does_not_make_the_watcher_deaf() -> None:
     told: list[str] = []
 
-    def listener(ended: Ended) -> None:
+    def listener(ended: ProcessExit) -> None:
         told.append(ended.service)
         raise RuntimeError("listener broke")
 
-    with closing(Exits(listener)) as exits:
+    with closing(ExitWatcher(listener)) as exits:
         for name in ("first", "second"):
             exits.watch(child("true"), name, 0)
             eventually(partial(told.__contains__, name))
 
 
-def test_other_children_of_this_process_keep_their_exit_status(exits: Exits, heard: Heard) -> None:
+def test_other_children_of_this_process_keep_their_exit_status(exits: ExitWatcher, heard: Heard) -> None:
     other = subprocess.Popen(["sh", "-c", "exit 5"])
     exits.watch(child("true"), "web", 0)
     eventually(lambda: heard.ended)
@@ -173,7 +173,7 @@ def test_other_children_of_this_process_keep_their_exit_status(exits: Exits, hea
 
 
 def test_asking_a_closed_watcher_is_harmless(heard: Heard) -> None:
-    exits = Exits(heard)
+    exits = ExitWatcher(heard)
     process = child("true")
     exits.watch(process, "web", 0)
     eventually(lambda: heard.ended)

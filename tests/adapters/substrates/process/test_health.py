@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleetwarden.adapters.substrates.process.health import Memory, Probed, judge, roll_up
+from fleetwarden.adapters.substrates.process.health import ProbeHistory, ProbeResult, judge, roll_up
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, InstanceStatus, ObservedInstance, Presence, ServiceStatus
 
 CHECK = HealthCheck(kind=HealthKind.HTTP, http="http://x/", failures=2, start_grace_s=30)
@@ -18,10 +18,10 @@ UP, DOWN, STARTING, UNKNOWN = (
 )
 
 
-def after(*answers: bool | None) -> Memory:
-    memory = Memory()
+def after(*answers: bool | None) -> ProbeHistory:
+    memory = ProbeHistory()
     for at, ok in enumerate(answers, 1):
-        memory = memory.after(Probed(ok, "HTTP 200" if ok else "HTTP 503"), at)
+        memory = memory.after(ProbeResult(ok, "HTTP 200" if ok else "HTTP 503"), at)
     return memory
 
 
@@ -57,12 +57,12 @@ def test_what_is_not_simply_up_says_why() -> None:
 
 
 def test_an_answer_to_an_earlier_question_changes_nothing() -> None:
-    memory = Memory().after(Probed(True, "HTTP 200"), 10)
-    assert memory.after(Probed(False, "HTTP 503"), 9) == memory
+    memory = ProbeHistory().after(ProbeResult(True, "HTTP 200"), 10)
+    assert memory.after(ProbeResult(False, "HTTP 503"), 9) == memory
 
 
 def test_a_question_that_could_not_be_asked_is_no_newer_evidence() -> None:
-    memory = Memory().after(Probed(True, "HTTP 200"), 10).after(Probed(None, "no descriptor left"), 20)
+    memory = ProbeHistory().after(ProbeResult(True, "HTTP 200"), 10).after(ProbeResult(None, "no descriptor left"), 20)
     assert (memory.at, memory.failures, memory.was_well) == (10, 0, True)
 
 

@@ -48,12 +48,12 @@ def take(
     *,
     emptied: Emptied | Unreadable | None = None,
     spawning: Sequence[int] = (),
-) -> inventory.Census:
+) -> inventory.Inventory:
     table = ProcessTable([*stats, *(one.stat for one in marks)], marks)
     return inventory.take("web", ServiceFiles(slots or {}, emptied), table, boot=BOOT, spawning=spawning)
 
 
-def only(taken: inventory.Census) -> inventory.SlotView:
+def only(taken: inventory.Inventory) -> inventory.SlotView:
     (slot,) = taken.slots
     return slot
 

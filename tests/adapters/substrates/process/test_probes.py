@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from fleetwarden.adapters.substrates.process.health import Probed
+from fleetwarden.adapters.substrates.process.health import ProbeResult
 from fleetwarden.adapters.substrates.process.probes import ProbePool, command_probe, http_probe, tcp_probe
 from tests.adapters.substrates.process.yard import eventually, free_ports, lives
 
@@ -78,7 +78,7 @@ def saying(body: bytes) -> Callable[[socket.socket], None]:
 )
 def test_an_http_probe_is_judged_by_the_final_status(answer: bytes, ok: bool, detail: str) -> None:
     with server(saying(answer)) as port:
-        assert http_probe(f"http://127.0.0.1:{port}/healthz?full=1", 5.0) == Probed(ok, detail)
+        assert http_probe(f"http://127.0.0.1:{port}/healthz?full=1", 5.0) == ProbeResult(ok, detail)
 
 
 def test_an_http_probe_asks_for_the_declared_path_and_host() -> None:
@@ -100,13 +100,13 @@ def test_a_server_that_sends_a_byte_at_a_time_has_not_answered() -> None:
             time.sleep(0.02)
 
     with server(drip) as port:
-        assert http_probe(f"http://127.0.0.1:{port}/", 0.3) == Probed(False, "no answer within 0.3 s")
+        assert http_probe(f"http://127.0.0.1:{port}/", 0.3) == ProbeResult(False, "no answer within 0.3 s")
 
 
 def test_a_port_where_nobody_listens_is_a_failed_probe() -> None:
     port = free_ports()
-    assert http_probe(f"http://127.0.0.1:{port}/", 5.0) == Probed(False, "connection refused")
-    assert tcp_probe(port, 5.0) == Probed(False, f"port {port}: connection refused")
+    assert http_probe(f"http://127.0.0.1:{port}/", 5.0) == ProbeResult(False, "connection refused")
+    assert tcp_probe(port, 5.0) == ProbeResult(False, f"port {port}: connection refused")
 
 
 def test_a_probe_that_reaches_itself_has_reached_nobody(monkeypatch) -> None:
@@ -117,12 +117,12 @@ def test_a_probe_that_reaches_itself_has_reached_nobody(monkeypatch) -> None:
         return connect(address, timeout, source_address=("127.0.0.1", port))
 
     monkeypatch.setattr(socket, "create_connection", from_the_same_port)
-    assert tcp_probe(port, 5.0) == Probed(False, f"port {port}: connection refused")
+    assert tcp_probe(port, 5.0) == ProbeResult(False, f"port {port}: connection refused")
 
 
 def test_a_port_that_accepts_is_well() -> None:
     with server(saying(b"")) as port:
-        assert tcp_probe(port, 5.0) == Probed(True, f"port {port} accepts")
+        assert tcp_probe(port, 5.0) == ProbeResult(True, f"port {port} accepts")
 
 
 @pytest.mark.parametrize("url", ["http://no-such-host.invalid/", "http://127.0.0.1:99999/", "http://[::1/"])
@@ -144,7 +144,7 @@ def test_a_health_command_is_well_if_it_exits_with_0(tmp_path: Path, command: tu
 def test_a_health_command_that_hangs_is_ended_with_all_it_started(tmp_path: Path) -> None:
     command = ("sh", "-c", "sleep 600 & echo $! > child; wait")
     probed = command_probe(command, str(tmp_path), ENV, 0.5)
-    assert probed == Probed(False, "health command took longer than 0.5 s")
+    assert probed == ProbeResult(False, "health command took longer than 0.5 s")
     child = int((tmp_path / "child").read_text())
     eventually(lambda: not lives(child), "the child of the health command has ended")
 
@@ -157,9 +157,9 @@ def test_a_health_command_that_cannot_be_run_says_nothing_about_the_instance(tmp
 def test_probes_run_side_by_side_up_to_the_size_of_the_pool() -> None:
     pool, meet = ProbePool(4), threading.Barrier(4)
 
-    def probe() -> Probed:
+    def probe() -> ProbeResult:
         meet.wait(10)  # passes only once four run at the same time
-        return Probed(True, "")
+        return ProbeResult(True, "")
 
     futures = [pool.submit(probe) for _ in range(4)]
     assert [future.result(10).ok for future in futures] == [True] * 4
@@ -169,7 +169,7 @@ def test_probes_run_side_by_side_up_to_the_size_of_the_pool() -> None:
 def test_a_pool_never_runs_more_than_its_size() -> None:
     pool, lock, running, most = ProbePool(3), threading.Lock(), 0, 0
 
-    def probe() -> Probed:
+    def probe() -> ProbeResult:
         nonlocal running, most
         with lock:
             running += 1
@@ -177,7 +177,7 @@ def test_a_pool_never_runs_more_than_its_size() -> None:
         time.sleep(0.01)
         with lock:
             running -= 1
-        return Probed(True, "")
+        return ProbeResult(True, "")
 
     for future in [pool.submit(probe) for _ in range(30)]:
         future.result(10)
@@ -188,11 +188,11 @@ def test_a_pool_never_runs_more_than_its_size() -> None:
 def test_a_probe_that_raises_is_told_to_whoever_asked_and_the_pool_goes_on() -> None:
     pool = ProbePool(1)
 
-    def broken() -> Probed:
+    def broken() -> ProbeResult:
         raise RuntimeError("broken probe")
 
     with pytest.raises(RuntimeError, match="broken probe"):
         pool.submit(broken).result(10)
-    assert pool.submit(lambda: Probed(True, "")).result(10).ok
+    assert pool.submit(lambda: ProbeResult(True, "")).result(10).ok
     pool.close()
     assert pool.submit(broken).cancelled()

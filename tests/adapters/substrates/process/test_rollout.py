@@ -14,7 +14,7 @@ import pytest
 
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, InstanceStatus, Presence, Service, VersionSpec
-from fleetwarden.domain.reconciliation.planner import Need, Rest, converge
+from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge
 from fleetwarden.domain.rollouts import versions
 from tests.adapters.substrates.process.yard import SLEEPER, Yard, eventually, free_ports, pid_of, python
 
@@ -198,7 +198,7 @@ def test_a_changed_command_under_the_same_version_is_told_and_a_restart_applies_
     changed = msgspec.structs.replace(service.process, command=("sleep", "601"))
     new = msgspec.structs.replace(service, process=changed)
     needs = converge(new, yard.see(new))
-    assert isinstance(needs, Rest)
+    assert isinstance(needs, NoAction)
     assert (needs.code, "#0, #1 runs an older definition" in needs.reason) == ("older_definition", True)
     assert yard.act(RESTART, new, replica=0).ok
     assert versions.older_definition(new, yard.see(new)) == (
@@ -241,7 +241,7 @@ def test_a_plane_that_dies_during_a_rollout_leaves_what_the_next_one_completes(y
     assert alive == (when == "after spawn")
     assert first.version == ("1.0" if when == "after SIGTERM" else "1.1")
     needs = converge(new, seen)
-    assert isinstance(needs, Need)
+    assert isinstance(needs, PlannedAction)
     assert needs.kind is (Kind.DEPLOY if alive else Kind.RESTART)
     if not alive:
         assert yard.act(RESTART, new, replica=0).ok

@@ -16,17 +16,17 @@ from threading import Lock
 
 import msgspec
 
-from fleetwarden.adapters.substrates.process.inventory import Census, SlotView
+from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotView
 from fleetwarden.adapters.substrates.process.launcher import Launcher
 from fleetwarden.adapters.substrates.process.logs import Logs
-from fleetwarden.adapters.substrates.process.outcome import Account
+from fleetwarden.adapters.substrates.process.outcome import OutcomeBuilder
 from fleetwarden.adapters.substrates.process.proc import ProcessId, own_line, own_markers
-from fleetwarden.adapters.substrates.process.readiness import Arrivals, Prober, arrival_s
+from fleetwarden.adapters.substrates.process.readiness import Prober, ReadinessWaiter, arrival_s
 from fleetwarden.adapters.substrates.process.signalling import Signaller
 from fleetwarden.adapters.substrates.process.slots import Emptied, EmptiedBy, SlotRecord, SlotState
 from fleetwarden.adapters.substrates.process.spawning import Spawner
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
-from fleetwarden.adapters.substrates.process.termination import KILL_WAIT_S, Ending, Endings
+from fleetwarden.adapters.substrates.process.termination import KILL_WAIT_S, Termination, Terminator
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.errors import FleetError, NotCalled, Refused
 from fleetwarden.domain.fleet import ProcessSpec, Service
@@ -48,8 +48,8 @@ class _Job(msgspec.Struct, frozen=True):
     call: ActuationCall
     service: Service
     spec: ProcessSpec
-    census: Census
-    account: Account
+    census: Inventory
+    account: OutcomeBuilder
 
     def param(self, name: str, default: int) -> int:
         """A whole number of the request; `_refused` has made sure that it is one."""
@@ -81,8 +81,8 @@ class ProcessActuator:
         self._supervisor = supervisor
         self._clock = supervisor.clock
         self._launcher = Launcher(supervisor, spawner, logs, environment)
-        self._arrivals = Arrivals(supervisor.clock, Prober(environment))
-        self._endings = Endings(supervisor.clock, supervisor.fleet, signaller)
+        self._arrivals = ReadinessWaiter(supervisor.clock, Prober(environment))
+        self._endings = Terminator(supervisor.clock, supervisor.fleet, signaller)
         self._inside_of = frozenset(service for service, _ in own_markers(supervisor.fleet))
         self._lock = Lock()
         self._busy: set[str] = set()
@@ -123,7 +123,7 @@ class ProcessActuator:
         self._in_time(call)
         with self._alone(call.service.name):
             census = self._supervisor.census(call.service.name, self._supervisor.table())
-            job = _Job(call, call.service, spec, census, Account(call.service.name))
+            job = _Job(call, call.service, spec, census, OutcomeBuilder(call.service.name))
             try:
                 done = self._carry_out(job)
             except FleetError as error:
@@ -331,7 +331,7 @@ class ProcessActuator:
             job.account.note(launched.note)
         return launched.pid
 
-    def _end(self, job: _Job, slots: Sequence[SlotView]) -> Ending:
+    def _end(self, job: _Job, slots: Sequence[SlotView]) -> Termination:
         """End all that lives in these slots."""
         recorded = {slot.index: self._recorded(slot) for slot in slots}
         ending = self._endings.end(

@@ -24,7 +24,7 @@ import structlog
 from fleetwarden.adapters.substrates.process.proc import ProcessId, stat_of
 from fleetwarden.domain.errors import FleetError
 
-__all__ = ["EXIT_UNKNOWN", "Ended", "Exits"]
+__all__ = ["EXIT_UNKNOWN", "ExitWatcher", "ProcessExit"]
 
 log = structlog.get_logger(__name__)
 EXIT_UNKNOWN = "exit unknown"
@@ -32,7 +32,7 @@ _REMEMBERED_MAX = 4096  # ends of processes, oldest forgotten first
 _POLL_MS = 200  # for processes without a pidfd
 
 
-class Ended(msgspec.Struct, frozen=True):
+class ProcessExit(msgspec.Struct, frozen=True):
     """One watched process that has ended: which slot it was of, and how it ended, in words."""
 
     service: str
@@ -47,17 +47,17 @@ class _Watched(msgspec.Struct):
     pidfd: int | None
 
 
-class Exits:
+class ExitWatcher:
     """Watches processes until they end.  `on_end` is called once for each, from the watching thread."""
 
-    def __init__(self, on_end: Callable[[Ended], None], *, pidfds: bool = True) -> None:
+    def __init__(self, on_end: Callable[[ProcessExit], None], *, pidfds: bool = True) -> None:
         self._on_end = on_end
         self._pidfds = pidfds
         self._lock = Lock()
         self._watched: dict[ProcessId, _Watched] = {}
         self._by_pidfd: dict[int, ProcessId] = {}
         self._known: OrderedDict[ProcessId, str] = OrderedDict()
-        self._news: list[Ended] = []
+        self._news: list[ProcessExit] = []
         self._poll = select.poll()
         self._wake = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
         self._poll.register(self._wake, select.POLLIN)
@@ -136,7 +136,7 @@ class Exits:
             return False
         return True
 
-    def _tell(self, ended: Ended) -> None:
+    def _tell(self, ended: ProcessExit) -> None:
         try:
             self._on_end(ended)
         except Exception:  # a listener's fault must not make this thread deaf to every later death
@@ -174,7 +174,7 @@ class Exits:
         self._known[process] = how
         while len(self._known) > _REMEMBERED_MAX:
             self._known.popitem(last=False)
-        self._news.append(Ended(watched.service, watched.index, process, how))
+        self._news.append(ProcessExit(watched.service, watched.index, process, how))
 
 
 def _ending_of(process: ProcessId) -> str | None:

@@ -15,10 +15,10 @@ import msgspec
 from fleetwarden.domain.fleet import HealthCheck, InstanceStatus, ObservedInstance, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import Micros
 
-__all__ = ["Memory", "Probed", "judge", "roll_up"]
+__all__ = ["ProbeHistory", "ProbeResult", "judge", "roll_up"]
 
 
-class Probed(msgspec.Struct, frozen=True):
+class ProbeResult(msgspec.Struct, frozen=True):
     """One probe's answer; `detail` says what came back, e.g. "HTTP 503".
 
     `ok` None: the question could not even be asked (no descriptor left, no such health command), which says nothing
@@ -29,7 +29,7 @@ class Probed(msgspec.Struct, frozen=True):
     detail: str
 
 
-class Memory(msgspec.Struct, frozen=True):
+class ProbeHistory(msgspec.Struct, frozen=True):
     """What earlier probes of one instance said.  `at`: the store's time before the last one began; None before it."""
 
     was_well: bool = False
@@ -37,18 +37,18 @@ class Memory(msgspec.Struct, frozen=True):
     detail: str = ""
     at: Micros | None = None
 
-    def after(self, probed: Probed, at: Micros) -> Memory:
+    def after(self, probed: ProbeResult, at: Micros) -> ProbeHistory:
         """With one more answer.  An answer to an earlier question than the last one changes nothing."""
         if self.at is not None and at < self.at:
             return self
         if probed.ok is None:
             return msgspec.structs.replace(self, detail=probed.detail)
         if probed.ok:
-            return Memory(was_well=True, failures=0, detail=probed.detail, at=at)
-        return Memory(was_well=self.was_well, failures=self.failures + 1, detail=probed.detail, at=at)
+            return ProbeHistory(was_well=True, failures=0, detail=probed.detail, at=at)
+        return ProbeHistory(was_well=self.was_well, failures=self.failures + 1, detail=probed.detail, at=at)
 
 
-def judge(check: HealthCheck, memory: Memory, age_s: float) -> tuple[InstanceStatus, str]:
+def judge(check: HealthCheck, memory: ProbeHistory, age_s: float) -> tuple[InstanceStatus, str]:
     """Status of a live instance of that age, and the reason where it is not simply up."""
     needed = "" if memory.failures > check.failures else f" of {check.failures}"
     count = f"{memory.detail} ({memory.failures}{needed} failed probes in a row)"

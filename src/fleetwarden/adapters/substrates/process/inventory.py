@@ -24,7 +24,7 @@ from fleetwarden.adapters.substrates.process.slots import (
 )
 from fleetwarden.domain.fleet import Presence
 
-__all__ = ["Census", "SlotView", "family", "take"]
+__all__ = ["Inventory", "SlotView", "family", "take"]
 
 _TAKEN_AWAY = (SlotState.STOPPING, SlotState.REMOVING)
 
@@ -56,7 +56,7 @@ class SlotView(msgspec.Struct, frozen=True, kw_only=True):
         return self.leader is not None and record is not None and record.process == self.leader.id
 
 
-class Census(msgspec.Struct, frozen=True, kw_only=True):
+class Inventory(msgspec.Struct, frozen=True, kw_only=True):
     """One service: its slots by index, how far it was started, and by which stop it ended."""
 
     service: str
@@ -74,7 +74,9 @@ class Census(msgspec.Struct, frozen=True, kw_only=True):
         return next((slot for slot in self.slots if slot.index == index), None)
 
 
-def take(service: str, files: ServiceFiles, table: ProcessTable, *, boot: str, spawning: Iterable[int] = ()) -> Census:
+def take(
+    service: str, files: ServiceFiles, table: ProcessTable, *, boot: str, spawning: Iterable[int] = ()
+) -> Inventory:
     """The census of one service.  `spawning`: slots that this very plane is making a process for right now."""
     busy = frozenset(spawning)
     indices = sorted({*files.slots, *table.indices(service)})
@@ -83,7 +85,7 @@ def take(service: str, files: ServiceFiles, table: ProcessTable, *, boot: str, s
     )
     presence, stop_key, doubt = _presence(files, slots)
     ran = files.emptied.version if isinstance(files.emptied, Emptied) else ""
-    return Census(service=service, slots=slots, presence=presence, stop_key=stop_key, doubt=doubt, ran=ran)
+    return Inventory(service=service, slots=slots, presence=presence, stop_key=stop_key, doubt=doubt, ran=ran)
 
 
 def family(service: str, index: int, recorded: ProcessId | None, table: ProcessTable) -> dict[ProcessId, Stat]:

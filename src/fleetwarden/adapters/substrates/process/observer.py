@@ -14,8 +14,8 @@ from threading import Lock
 import msgspec
 
 from fleetwarden.adapters.substrates.process import health, probes
-from fleetwarden.adapters.substrates.process.health import Memory, Probed
-from fleetwarden.adapters.substrates.process.inventory import Census, SlotView
+from fleetwarden.adapters.substrates.process.health import ProbeHistory, ProbeResult
+from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotView
 from fleetwarden.adapters.substrates.process.proc import ProcessId, Stat, age_s
 from fleetwarden.adapters.substrates.process.readiness import Prober
 from fleetwarden.adapters.substrates.process.slots import SlotRecord, SlotState, Unreadable
@@ -39,7 +39,7 @@ _MEMORIES_MAX = 8192  # instances whose probe results are kept; the longest unse
 class _Asked(msgspec.Struct, frozen=True):
     """A probe on its way, and the time of the look that began it."""
 
-    future: Future[Probed]
+    future: Future[ProbeResult]
     at: Micros
 
 
@@ -67,7 +67,7 @@ class ProcessObserver:
         self._pool = probes.ProbePool(probes_max)
         self._budget_s = budget_s
         self._lock = Lock()
-        self._memories: dict[ProcessId, Memory] = {}
+        self._memories: dict[ProcessId, ProbeHistory] = {}
         self._asked: dict[ProcessId, _Asked] = {}
         self._since: dict[str, tuple[ServiceStatus, Micros, Micros | None]] = {}
 
@@ -88,7 +88,7 @@ class ProcessObserver:
         return spec.host in ("", self._supervisor.host)
 
     def _ask_all(
-        self, service: Service, spec: ProcessSpec, census: Census, at: Micros
+        self, service: Service, spec: ProcessSpec, census: Inventory, at: Micros
     ) -> list[tuple[ProcessId, _Asked]]:
         if spec.health.kind is HealthKind.ALIVE:
             return []
@@ -124,12 +124,12 @@ class ProcessObserver:
         if asked.future.cancelled():
             return
         error = asked.future.exception()
-        probed = asked.future.result() if error is None else Probed(None, f"the probe itself failed: {error}")
-        self._memories[process] = self._memories.pop(process, Memory()).after(probed, asked.at)
+        probed = asked.future.result() if error is None else ProbeResult(None, f"the probe itself failed: {error}")
+        self._memories[process] = self._memories.pop(process, ProbeHistory()).after(probed, asked.at)
         while len(self._memories) > _MEMORIES_MAX:
             self._memories.pop(next(iter(self._memories)))
 
-    def _answer(self, service: Service, spec: ProcessSpec, census: Census, at: Micros) -> ObservedService:
+    def _answer(self, service: Service, spec: ProcessSpec, census: Inventory, at: Micros) -> ObservedService:
         first: list[ObservedInstance] = []
         further: list[ObservedInstance] = []
         oldest = at
@@ -171,7 +171,7 @@ class ProcessObserver:
         status, why, read_at = InstanceStatus.UP, "", at
         if spec.health.kind is not HealthKind.ALIVE:
             with self._lock:
-                memory = self._memories.get(slot.leader.id, Memory())
+                memory = self._memories.get(slot.leader.id, ProbeHistory())
             status, why = health.judge(spec.health, memory, age_s(slot.leader.ticks))
             read_at = at if memory.at is None else min(at, memory.at)
         notes = [why, *(f"a second live process of this slot: pid {one.stat.pid}" for one in slot.others)]
@@ -257,6 +257,6 @@ class ProcessObserver:
             return since
 
 
-def _leftovers_of_no_slot(census: Census) -> str:
+def _leftovers_of_no_slot(census: Inventory) -> str:
     pids = [str(stat.pid) for slot in census.slots if not slot.counts for stat in slot.leftovers]
     return f"left over, though its slot is gone: pid {', '.join(pids)}" if pids else ""

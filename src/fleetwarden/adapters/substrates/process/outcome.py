@@ -9,17 +9,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from fleetwarden.adapters.substrates.process.termination import Ending
+from fleetwarden.adapters.substrates.process.termination import Termination
 from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.errors import FleetError, NotCalled
 from fleetwarden.domain.identifiers import JsonValue
 
-__all__ = ["DEADLINE", "Account"]
+__all__ = ["DEADLINE", "OutcomeBuilder"]
 
 DEADLINE = "deadline"  # the code of what was not begun because the time was up
 
 
-class Account:
+class OutcomeBuilder:
     """Collects what one call does to `service`."""
 
     def __init__(self, service: str) -> None:
@@ -48,7 +48,7 @@ class Account:
         self._started[index] = pid
         self._version = version
 
-    def end(self, ending: Ending) -> None:
+    def end(self, ending: Termination) -> None:
         """Processes were ended, or were meant to be."""
         self._ended += [pid for pid in ending.signalled if pid not in ending.remaining]
         self._killed += [pid for pid in ending.killed if pid not in ending.remaining]

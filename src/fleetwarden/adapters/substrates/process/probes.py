@@ -22,7 +22,7 @@ from queue import SimpleQueue
 from threading import Lock, Thread
 from urllib.parse import urlsplit
 
-from fleetwarden.adapters.substrates.process.health import Probed
+from fleetwarden.adapters.substrates.process.health import ProbeResult
 
 __all__ = ["ProbePool", "command_probe", "http_probe", "tcp_probe"]
 
@@ -50,7 +50,7 @@ class _Clockwork:
         return left
 
 
-def http_probe(url: str, timeout_s: float) -> Probed:
+def http_probe(url: str, timeout_s: float) -> ProbeResult:
     """GET, well if the final status is 200 to 399.  A redirect is an answer like any other; it is not followed."""
     clockwork = _Clockwork(timeout_s)
     try:
@@ -64,23 +64,23 @@ def http_probe(url: str, timeout_s: float) -> Probed:
             with ssl.create_default_context().wrap_socket(plain, server_hostname=host) as wrapped:
                 return _http_status(_exchange(wrapped, parts.netloc, parts.path, parts.query, clockwork))
     except TimeoutError:
-        return Probed(False, f"no answer within {timeout_s:g} s")
+        return ProbeResult(False, f"no answer within {timeout_s:g} s")
     except (OSError, ValueError) as error:
         return _failed(error)
 
 
-def tcp_probe(port: int, timeout_s: float) -> Probed:
+def tcp_probe(port: int, timeout_s: float) -> ProbeResult:
     """Well if 127.0.0.1 accepts a connection on that port."""
     try:
         with _connected(("127.0.0.1", port), _Clockwork(timeout_s)):
-            return Probed(True, f"port {port} accepts")
+            return ProbeResult(True, f"port {port} accepts")
     except TimeoutError:
-        return Probed(False, f"port {port} did not accept within {timeout_s:g} s")
+        return ProbeResult(False, f"port {port} did not accept within {timeout_s:g} s")
     except (OSError, OverflowError) as error:
         return _failed(error, f"port {port}: ")
 
 
-def command_probe(argv: Sequence[str], cwd: str, environment: Mapping[str, str], timeout_s: float) -> Probed:
+def command_probe(argv: Sequence[str], cwd: str, environment: Mapping[str, str], timeout_s: float) -> ProbeResult:
     """Well if the command exits with 0 in time.  It runs in a session of its own, all of which ends with the probe."""
     try:
         process = subprocess.Popen(  # noqa: S603 - the registry declares the command
@@ -93,14 +93,14 @@ def command_probe(argv: Sequence[str], cwd: str, environment: Mapping[str, str],
             start_new_session=True,
         )
     except (OSError, ValueError) as error:
-        return Probed(None, f"the health command could not be run: {_because(error)}")
+        return ProbeResult(None, f"the health command could not be run: {_because(error)}")
     try:
         code = process.wait(timeout_s)
     except subprocess.TimeoutExpired:
         os.killpg(process.pid, signal.SIGKILL)  # our own child, not waited for yet: the number is still its
         process.wait()
-        return Probed(False, f"health command took longer than {timeout_s:g} s")
-    return Probed(code == 0, f"health command exited with {code}")
+        return ProbeResult(False, f"health command took longer than {timeout_s:g} s")
+    return ProbeResult(code == 0, f"health command exited with {code}")
 
 
 class ProbePool:
@@ -109,15 +109,15 @@ class ProbePool:
     def __init__(self, size: int) -> None:
         assert 1 <= size <= 256
         self._size = size
-        self._jobs: SimpleQueue[tuple[Callable[[], Probed], Future[Probed]] | None] = SimpleQueue()
+        self._jobs: SimpleQueue[tuple[Callable[[], ProbeResult], Future[ProbeResult]] | None] = SimpleQueue()
         self._lock = Lock()
         self._threads = 0
         self._open = 0  # jobs that have not ended
         self._closed = False
 
-    def submit(self, probe: Callable[[], Probed]) -> Future[Probed]:
+    def submit(self, probe: Callable[[], ProbeResult]) -> Future[ProbeResult]:
         """Run it when a thread is free.  The future holds its answer; cancelled if the pool is closed before."""
-        future: Future[Probed] = Future()
+        future: Future[ProbeResult] = Future()
         with self._lock:
             if self._closed:
                 future.cancel()
@@ -184,21 +184,21 @@ def _exchange(connection: socket.socket, netloc: str, path: str, query: str, clo
         answer += part
 
 
-def _http_status(line: bytes) -> Probed:
+def _http_status(line: bytes) -> ProbeResult:
     found = _STATUS_LINE.match(line)
     if found is None:
-        return Probed(False, "the answer is not HTTP" if line else "the connection was closed without an answer")
+        return ProbeResult(False, "the answer is not HTTP" if line else "the connection was closed without an answer")
     status = int(found[1])
-    return Probed(200 <= status <= 399, f"HTTP {status}")
+    return ProbeResult(200 <= status <= 399, f"HTTP {status}")
 
 
-def _failed(error: Exception, what: str = "") -> Probed:
+def _failed(error: Exception, what: str = "") -> ProbeResult:
     """A failed probe, or one that could not even be made."""
     said = isinstance(error, ssl.SSLError)  # its error numbers are a language of their own
     not_asked = not said and (
         not isinstance(error, OSError) or isinstance(error, socket.gaierror) or error.errno in _NOT_ASKED
     )
-    return Probed(None if not_asked else False, what + _because(error))
+    return ProbeResult(None if not_asked else False, what + _because(error))
 
 
 def _because(error: Exception) -> str:

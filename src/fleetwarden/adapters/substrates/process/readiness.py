@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from threading import Event
 
 from fleetwarden.adapters.substrates.process import probes
-from fleetwarden.adapters.substrates.process.health import Probed
+from fleetwarden.adapters.substrates.process.health import ProbeResult
 from fleetwarden.adapters.substrates.process.proc import stat_of
 from fleetwarden.adapters.substrates.process.slots import SlotRecord
 from fleetwarden.adapters.substrates.process.spawning import child_environment, fill, placeholder_values
@@ -19,7 +19,7 @@ from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, ProcessSpec, Service
 from fleetwarden.ports.system import Clock
 
-__all__ = ["Arrivals", "Prober", "arrival_s"]
+__all__ = ["Prober", "ReadinessWaiter", "arrival_s"]
 
 SETTLE_S = 1.0  # how long a process without a health check has to live to count as up
 POLL_S = 0.1
@@ -36,14 +36,14 @@ class Prober:
     def __init__(self, environment: Mapping[str, str]) -> None:
         self._environment = environment
 
-    def probe(self, service: Service, spec: ProcessSpec, index: int, record: SlotRecord | None) -> Probed:
+    def probe(self, service: Service, spec: ProcessSpec, index: int, record: SlotRecord | None) -> ProbeResult:
         """One answer.  `record`: how the instance was started, where that is written down.  Never raises."""
         try:
             return self._as_declared(service, spec, index, record)
         except Refused as error:  # the declaration cannot be asked as it stands; that says nothing about the instance
-            return Probed(None, error.message)
+            return ProbeResult(None, error.message)
 
-    def _as_declared(self, service: Service, spec: ProcessSpec, index: int, record: SlotRecord | None) -> Probed:
+    def _as_declared(self, service: Service, spec: ProcessSpec, index: int, record: SlotRecord | None) -> ProbeResult:
         check = spec.health
         values = placeholder_values(service, spec, index)
         if record is not None and record.port is not None:  # where it was started, also if the files say another by now
@@ -56,7 +56,7 @@ class Prober:
             case HealthKind.TCP:
                 port = fill(check.tcp, values)
                 if not port.isdigit():
-                    return Probed(None, f"{port!r} is no port")
+                    return ProbeResult(None, f"{port!r} is no port")
                 return probes.tcp_probe(int(port), check.timeout_s)
             case _:
                 argv = [fill(word, values) for word in check.command]
@@ -64,7 +64,7 @@ class Prober:
                 return probes.command_probe(argv, fill(spec.cwd, values), environment, check.timeout_s)
 
 
-class Arrivals:
+class ReadinessWaiter:
     """Waits for fresh instances."""
 
     def __init__(self, clock: Clock, prober: Prober) -> None:

@@ -19,8 +19,8 @@ import msgspec
 import structlog
 
 from fleetwarden.adapters.substrates.process import inventory as census
-from fleetwarden.adapters.substrates.process.exits import EXIT_UNKNOWN, Ended, Exits
-from fleetwarden.adapters.substrates.process.inventory import Census, SlotView
+from fleetwarden.adapters.substrates.process.exits import EXIT_UNKNOWN, ExitWatcher, ProcessExit
+from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotView
 from fleetwarden.adapters.substrates.process.proc import ProcessId, ProcessTable, age_s, boot_id, require_linux, scan
 from fleetwarden.adapters.substrates.process.slots import SlotFiles, SlotRecord, SlotState
 from fleetwarden.domain.errors import FleetError, Misconfigured
@@ -58,13 +58,13 @@ class Supervisor:
         self.host = host
         self.boot = boot_id()
         self.slots = SlotFiles(data / "processes")
-        self.exits = Exits(self._ended, pidfds=pidfds)
+        self.exits = ExitWatcher(self._ended, pidfds=pidfds)
         self._on_exit = on_exit
         self._lock = Lock()
         self._spawning: dict[str, set[int]] = {}
         self._adopting = Lock()
         self._adopted = False
-        self._notes: SimpleQueue[Ended | None] = SimpleQueue()
+        self._notes: SimpleQueue[ProcessExit | None] = SimpleQueue()
         self._note_writer: Thread | None = None
 
     def close(self) -> None:
@@ -86,7 +86,7 @@ class Supervisor:
                     self._adopted = True
         return table
 
-    def census(self, service: str, table: ProcessTable) -> Census:
+    def census(self, service: str, table: ProcessTable) -> Inventory:
         """The service's slots and what lives in them; everything that lives is watched from now on."""
         with self._lock:
             spawning = tuple(self._spawning.get(service, ()))
@@ -121,7 +121,7 @@ class Supervisor:
         seen = self.exits.how(record.process)
         return seen if seen not in (None, EXIT_UNKNOWN) else record.note or EXIT_UNKNOWN
 
-    def _ended(self, ended: Ended) -> None:
+    def _ended(self, ended: ProcessExit) -> None:
         """A watched instance is gone: wake whoever waits, and have it kept for the next plane.
 
         The disk is waited for on another thread: of many deaths at once, the last is told as soon as the first.

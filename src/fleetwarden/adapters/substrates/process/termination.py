@@ -20,14 +20,14 @@ from fleetwarden.adapters.substrates.process.signalling import Signaller, may_si
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.ports.system import Clock
 
-__all__ = ["KILL_WAIT_S", "Ending", "Endings"]
+__all__ = ["KILL_WAIT_S", "Termination", "Terminator"]
 
 KILL_WAIT_S = 3.0  # after SIGKILL only an uninterruptible system call keeps a process
 _STEP_FIRST_S = 0.005
 _STEP_MAX_S = 0.05
 
 
-class Ending(msgspec.Struct, frozen=True, kw_only=True):
+class Termination(msgspec.Struct, frozen=True, kw_only=True):
     """How far it came.  `signalled`: processes that were sent anything; `killed`: those that needed SIGKILL;
     `remaining`: those that still live; `trouble`: why one could not be signalled.
     """
@@ -42,7 +42,7 @@ class Ending(msgspec.Struct, frozen=True, kw_only=True):
         return not self.remaining
 
 
-class Endings:
+class Terminator:
     """Ends all that lives in some slots of one service, at the same time."""
 
     def __init__(self, clock: Clock, fleet: str, signaller: Signaller) -> None:
@@ -57,7 +57,9 @@ class Endings:
             found |= family(service, index, process, table)
         return found
 
-    def end(self, service: str, recorded: Mapping[int, ProcessId | None], *, grace_s: float, deadline: float) -> Ending:
+    def end(
+        self, service: str, recorded: Mapping[int, ProcessId | None], *, grace_s: float, deadline: float
+    ) -> Termination:
         """End them.  `grace_s`: from SIGTERM to SIGKILL; `deadline`: on the monotonic clock.
 
         Raises Refused (`self_target`) or Retryable before anything is signalled, and nothing after that.
@@ -67,8 +69,8 @@ class Endings:
             may_signal(stat)
         begun = self._clock.monotonic()
         if not alive or begun >= deadline:
-            return Ending(remaining=_pids(alive))
-        hunt = _Hunt(self._signaller)
+            return Termination(remaining=_pids(alive))
+        hunt = _TerminationRun(self._signaller)
         kill_at = min(begun + grace_s, deadline - min(KILL_WAIT_S, (deadline - begun) / 2))
         give_up = min(deadline, kill_at + KILL_WAIT_S)
         hunt.send(alive.values(), signal.SIGTERM)
@@ -91,7 +93,7 @@ class Endings:
             step = min(step * 2, _STEP_MAX_S)
 
 
-class _Hunt:
+class _TerminationRun:
     """What was sent to whom."""
 
     def __init__(self, signaller: Signaller) -> None:
@@ -124,8 +126,8 @@ class _Hunt:
         if number == signal.SIGKILL:
             self._killed[stat.pid] = None
 
-    def ending(self, alive: Mapping[ProcessId, Stat]) -> Ending:
-        return Ending(
+    def ending(self, alive: Mapping[ProcessId, Stat]) -> Termination:
+        return Termination(
             signalled=tuple(self._signalled),
             killed=tuple(self._killed),
             remaining=_pids(alive),

@@ -19,7 +19,7 @@ from fleetwarden.domain.autoscaling.tracking.state import BLIND_US, NOTHING_HIGH
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.specs.scaling import ScalingBlock
 
-__all__ = ["Glance", "Single"]
+__all__ = ["ScalarTracker", "TickInput"]
 
 _INF: Final = math.inf
 NEARLY: Final = 1e-8  # a share of the count: what is further beyond an edge than this is not next to it
@@ -31,7 +31,7 @@ _STANDING: Final = {
 _KEEP: Final = frozenset((Reason.NOT_ASKED, Reason.WARMING, Reason.NO_NEWS))  # they say nothing of the load
 
 
-class Glance:
+class TickInput:
     """What one tick saw of the service: the columns of `Seen`, as attributes.  One is used over and over.
 
     `values`, `faults`, `again`, `per_replica` and `no_down`: by signal, in the order of the block.
@@ -100,7 +100,7 @@ class _Peak:
         del self._values[0]
 
 
-class Single:
+class ScalarTracker:
     """One service, and what is remembered of it.  `streak` and `count` as in `Memory`."""
 
     __slots__ = (
@@ -166,7 +166,7 @@ class Single:
         """A change was carried out: its streak begins anew."""
         self._begin_anew()
 
-    def tick(self, seen: Glance, now: Micros) -> tuple[int, int, Reason]:
+    def tick(self, seen: TickInput, now: Micros) -> tuple[int, int, Reason]:
         """As `evaluate` for a table of just this block: desired, raw and reason."""
         found = self._recommend(seen)
         replicas, asked, usable, news, _, missing, unasked, _, _ = found
@@ -207,7 +207,7 @@ class Single:
         desired = self._up(current, bounded)
         return desired, replicas, Reason.SCALE_UP if desired != current else Reason.SKIP_COST
 
-    def _into_bounds(self, seen: Glance, low: int, standing: Reason) -> tuple[int, Reason]:
+    def _into_bounds(self, seen: TickInput, low: int, standing: Reason) -> tuple[int, Reason]:
         """What the bounds ask for where samples are missing; else the count and the reason as they are."""
         current = seen.current
         if seen.reason is None and standing in (Reason.SKIP_METRICS, Reason.BLOCKED_DOWN):
@@ -243,7 +243,7 @@ class Single:
         self.streak = self.count = 0
         self._fresh = self._none_fresh
 
-    def _measured(self, seen: Glance) -> list[bool]:
+    def _measured(self, seen: TickInput) -> list[bool]:
         """By signal, whether it was measured since the samples in a row grew or began anew."""
         return [
             fresh or (fault == 0 and not again)
@@ -257,7 +257,7 @@ class Single:
     def _down(self, current: int, bounded: int) -> int:
         return max(bounded, current - (BIG if self._behaved else self._block.down_step.of(current)))
 
-    def _recommend(self, seen: Glance) -> _Recommended:
+    def _recommend(self, seen: TickInput) -> _Recommended:
         current = seen.current
         effective = current or 1
         lowest, highest = current * (self._lower - NEARLY), current * (self._upper + NEARLY)
@@ -296,7 +296,7 @@ class Single:
         over, under = quotient - current * self._upper, current * self._lower - quotient
         return max(over, under) <= near_of(current)
 
-    def _windowed(self, seen: Glance, found: _Recommended, now: Micros) -> int:
+    def _windowed(self, seen: TickInput, found: _Recommended, now: Micros) -> int:
         """What is asked for, held by the window's recommendations; this tick's is kept."""
         replicas, wanted, _, news, _, missing, _, _, _ = found
         times, current = self._times, seen.current
@@ -330,7 +330,7 @@ class Single:
         self._highs.join(place)
         self._lows.join(place)
 
-    def _standing(self, seen: Glance, found: _Recommended, direction: int) -> Reason | None:
+    def _standing(self, seen: TickInput, found: _Recommended, direction: int) -> Reason | None:
         """Why nothing is counted: known before the equation, or no evidence for this direction."""
         _, _, usable, news, used, missing, unasked, _, mixed = found
         if seen.reason is not None:

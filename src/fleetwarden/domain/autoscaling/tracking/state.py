@@ -25,8 +25,8 @@ __all__ = [
     "NOTHING_LOW",
     "SETTLE_US",
     "Ints",
-    "Memory",
     "SeriesWatch",
+    "TrackingState",
     "merge_old",
 ]
 
@@ -111,7 +111,7 @@ def merge_old(starts: list[Micros], times: list[Micros], now: Micros, join: Call
             del starts[place + 1], times[place]
 
 
-class Memory:
+class TrackingState:
     """`streak`: -1, 0 or 1 by row; `count`: how many samples in a row its direction has; `last_used`: by pair, the time
     of the newest sample that was used, 0 if none was; `last_value`: what it said; `spent`: whether the count changed
     since; `fresh`: by pair, whether it was measured since its row's samples in a row grew or began anew;
@@ -200,7 +200,7 @@ class Memory:
             self.spent[pairs] = True
             self.fresh[pairs] = False
 
-    def carry_over(self, other: Memory, rows: Mapping[int, int], pairs: Mapping[int, int], now: Micros) -> None:
+    def carry_over(self, other: TrackingState, rows: Mapping[int, int], pairs: Mapping[int, int], now: Micros) -> None:
         """Take over what another memory knows, by (its row → our row) and (its pair → our pair)."""
         for theirs, ours in rows.items():
             self.streak[ours] = other.streak[theirs]

@@ -29,7 +29,7 @@ from fleetwarden.domain.autoscaling.tracking.columns import (
     ceil_exact,
     within_edges,
 )
-from fleetwarden.domain.autoscaling.tracking.state import Memory
+from fleetwarden.domain.autoscaling.tracking.state import TrackingState
 from fleetwarden.domain.identifiers import Micros
 
 __all__ = ["evaluate", "new_memory"]
@@ -59,12 +59,12 @@ class _Recommended:
     winner: Ints
 
 
-def new_memory(table: BlockTable) -> Memory:
+def new_memory(table: BlockTable) -> TrackingState:
     """A memory of nothing, for this table."""
-    return Memory(len(table.pair_row), table.window_us)
+    return TrackingState(len(table.pair_row), table.window_us)
 
 
-def evaluate(table: BlockTable, seen: Seen, memory: Memory, now: Micros) -> Verdicts:
+def evaluate(table: BlockTable, seen: Seen, memory: TrackingState, now: Micros) -> Verdicts:
     """One tick.
 
     Rows whose `reason` is set are answered with it.  A sample that is not usable resets its row's streak; one that was
@@ -134,7 +134,7 @@ def _recommend(table: BlockTable, seen: Seen) -> _Recommended:
     )
 
 
-def _windowed(table: BlockTable, seen: Seen, memory: Memory, found: _Recommended, now: Micros) -> Ints:
+def _windowed(table: BlockTable, seen: Seen, memory: TrackingState, found: _Recommended, now: Micros) -> Ints:
     """The recommendations, held by those of the stabilization windows: up to the lowest, down to the highest."""
     rows = memory.windowed
     if not len(rows):
@@ -152,7 +152,9 @@ def _windowed(table: BlockTable, seen: Seen, memory: Memory, found: _Recommended
     return held
 
 
-def _decide(table: BlockTable, seen: Seen, memory: Memory, found: _Recommended, held: Ints, now: Micros) -> Verdicts:
+def _decide(
+    table: BlockTable, seen: Seen, memory: TrackingState, found: _Recommended, held: Ints, now: Micros
+) -> Verdicts:
     current, low = seen.current, table.floors(now)
     bounded = np.minimum(np.maximum(held, low), table.high)
     outside = (current < low) | (current > table.high)
