@@ -41,6 +41,9 @@ def test_the_locks_hold_what_pyproject_asks_for_and_agree() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"]
     runtime, everything = pinned(LOCKS[0]), pinned(LOCKS[1])
-    assert wanted(project["dependencies"] + extras["postgres"] + extras["notify"]) - set(runtime) == set()
+    assert (
+        wanted(project["dependencies"] + extras["postgres"] + extras["notify"] + extras["docker"]) - set(runtime)
+        == set()
+    )
     assert wanted(extras["dev"]) - {"fleetwarden"} - set(everything) == set()
     assert {name: version for name, version in runtime.items() if everything.get(name) != version} == {}
