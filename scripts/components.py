@@ -26,6 +26,7 @@ class Component:
     packages: tuple[str, ...]
     elsewhere: str
     find: Callable[[], Path | None]
+    usable: Callable[[], bool] = lambda: True  # false where installing the packages would not help
 
     @property
     def how_to_get(self) -> str:
@@ -50,6 +51,21 @@ def network_namespaces() -> Path | None:
     return (
         found if subprocess.run([unshare, "--net", "true"], capture_output=True, check=False).returncode == 0 else None
     )
+
+
+def docker_rig_usable() -> bool:
+    """Whether this machine allows scripts/rigs/docker.sh: root, namespaces, cgroup v1 and micromamba."""
+    cgroups, unshare = Path("/proc/self/cgroup"), _on_path("unshare")
+    if os.geteuid() != 0 or unshare is None or _on_path("micromamba") is None or ":cpu:" not in cgroups.read_text():
+        return False
+    return subprocess.run([unshare, "--net", "--mount", "true"], capture_output=True, check=False).returncode == 0
+
+
+def docker_engine() -> Path | None:
+    """dockerd, where the rig can start a private engine.  The rig's images need the static busybox."""
+    tools = all(map(_on_path, ("busybox", "tini", "ip", "pgrep"))) and docker_rig_usable()
+    static = tools and subprocess.run(["ldd", "/bin/busybox"], capture_output=True, check=False).returncode != 0
+    return _on_path("dockerd") if static else None
 
 
 def _on_path(name: str) -> Path | None:
@@ -88,6 +104,15 @@ COMPONENTS = {
             elsewhere="alertmanager 0.25 or newer on PATH",
             find=lambda: _on_path("prometheus-alertmanager") or _on_path("alertmanager"),
         ),
+        Component(
+            name="docker",
+            used_for="containers and Compose services on a private engine",
+            # docker.io would replace an engine that was installed from another source.
+            packages=(*(() if _on_path("dockerd") else ("docker.io",)), "busybox-static", "tini", "iproute2", "procps"),
+            elsewhere="the same programs on PATH; the private engine always needs root, cgroup v1 and micromamba",
+            find=docker_engine,
+            usable=docker_rig_usable,
+        ),
     )
 }
 
@@ -121,8 +146,8 @@ def install(components: Iterable[Component]) -> None:
 
 def ensure() -> int:
     """Install what is missing where that is allowed, then say what stays missing and what that costs."""
-    if missing() and may_install():
-        install(missing())
+    if may_install() and (wanted := [component for component in missing() if component.usable()]):
+        install(wanted)
     lacking = missing()
     for component in lacking:
         verdict = "needed in CI" if in_ci() else "its tests will be skipped"

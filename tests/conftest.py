@@ -54,6 +54,21 @@ def postgresql() -> Iterator[Cluster]:
         yield running
 
 
+@pytest.fixture(scope="session")
+def docker_engine():
+    from tests.docker_rig import private_engine
+
+    with private_engine() as running:
+        yield running
+
+
+@pytest.fixture
+def rig(docker_engine):
+    """An empty private Docker engine, started once per worker; mark its tests `@pytest.mark.needs("docker")`."""
+    yield docker_engine
+    docker_engine.clear()
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Name the tests that were skipped for want of a component, and checks that failed before the tests began."""
     skipped: dict[str, list[str]] = {}

@@ -71,7 +71,7 @@ from fleetwarden.controllers.runtime.readiness import Readiness
 from fleetwarden.controllers.runtime.scheduler import Loop, Subscription
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Worker
-from fleetwarden.domain.actions import ActionRequest, LeaseFence
+from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.health import FleetHealthEvidence
 from fleetwarden.ports.actuation import FleetActuator
@@ -134,7 +134,7 @@ class Plane:
         if self.neighbours is not None:
             self.configuration = self.neighbours.configuration
         self.push: ReconcileTrigger | None = None  # there is none yet while the substrates are built
-        built = substrates.build(settings, self.clock, fleet_id(settings, self.store, self.ids), self._ended)
+        built = substrates.Substrates(settings, self.clock, fleet_id(settings, self.store, self.ids), self._ended)
         self._substrates = built
         if self.neighbours is not None and built.observers:
             self.neighbours.register(self.ids.new())
@@ -205,6 +205,7 @@ class Plane:
             watch_window_s=settings.deploy_watch_window,
             host=host,
             converge_s=settings.intent_converge_s,
+            judges=self._substrates.judges,
         )
         self._build_passes()
 
@@ -413,6 +414,7 @@ class Plane:
             self.gate,
             self.reconciler,
             here=lambda service: shared is None or shared.configuration.is_here(service),
+            stoppable={name for name, actuator in self._actuators.items() if Kind.STOP in actuator.kinds},
         )
 
     def authenticate(self, secret: str) -> Caller:

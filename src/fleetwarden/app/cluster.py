@@ -97,7 +97,7 @@ class ClusterPeers:
         """Hosts with services whose planes have not been heard of lately.  Raises StoreUnavailable."""
         now, hosts = self._store.read(lambda tx: (tx.now(), {one.host: one for one in tx.hosts.all()}))
         services = self.configuration.current().last_good_fleet.services.values()
-        used = {one.process.host for one in services if one.process is not None} - {"", self.host}
+        used = {one.host for one in services if one.host is not None} - {"", self.host}
         told = []
         for host in sorted(used):
             looked_at = None if host not in hosts else hosts[host].looked_at

@@ -11,6 +11,7 @@ from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app.actions.administration import Administration
 from fleetwarden.app.ledger.export import LedgerExport
 from fleetwarden.app.listing import Lists
+from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.app.storage.operations import EpochOperations, open_migrated
 from fleetwarden.controllers.execution.recovery import Recovery
@@ -28,6 +29,7 @@ def configuration_of(settings: Settings, clock: Clock) -> ConfigurationFolder:
     """The configuration folder that these settings name."""
     return ConfigurationFolder(
         clock,
+        parsers=providers(),
         registry=settings.fleet_registry_path,
         override=settings.fleet_desired_state_path,
         policy=settings.action_policy_path,

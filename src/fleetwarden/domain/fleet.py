@@ -9,16 +9,21 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import StrEnum
+from typing import ClassVar, Protocol, Self
+
+import msgspec
 
 from fleetwarden.domain.contract.authority import Catalogue
 from fleetwarden.domain.contract.parser import UnitSpec
 from fleetwarden.domain.errors import Problem
-from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.identifiers import JsonValue, Micros, digest
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.domain.specs.watch import WatchBlock
 
 __all__ = [
+    "INJECTED",
+    "Capabilities",
     "DesiredState",
     "Fleet",
     "HealthCheck",
@@ -33,6 +38,7 @@ __all__ = [
     "ScalingError",
     "Service",
     "ServiceStatus",
+    "SubstrateSpec",
     "VersionSpec",
     "Wish",
 ]
@@ -82,6 +88,52 @@ class VersionSpec(Record):
     irreversible: bool = False
 
 
+class Capabilities(Record):
+    """How a substrate behaves.  The core branches on these, never on a substrate's name."""
+
+    sole_writer: bool = False  # only the plane can set count, version or state, so drift detection is off
+    adopts: bool = False  # workloads are created elsewhere: an omitted `replicas` or `version` is left as found
+    replica_restart: bool = False  # a restart can name any replica id; otherwise only a numeric one
+    self_healing_s: float = 0.0  # it replaces failed replicas itself: repairs wait this long after `observed.since`
+    async_rollout: bool = False  # a deploy succeeds once accepted, and `observed.version` is the version that is set
+    replicas_max: int = 100_000
+
+
+INJECTED = Capabilities()  # of services without a substrate block
+
+
+class SubstrateSpec(Protocol):
+    """The parsed substrate block of a service.  Immutable and free of I/O."""
+
+    @property
+    def substrate(self) -> str:
+        """The name of its provider."""
+
+    @property
+    def capabilities(self) -> Capabilities: ...
+
+    @property
+    def host(self) -> str | None:
+        """The host whose plane manages it.  "": not placed yet; None: any plane may act."""
+
+    @property
+    def versions(self) -> Mapping[str, VersionSpec]:
+        """The versions that can be deployed; empty if there is no such list."""
+
+    @property
+    def env(self) -> Mapping[str, str]:
+        """Declared environment variables.  Values of secret ones are masked in captured output."""
+
+    def identity(self, version: str, observed: ObservedService | None) -> Mapping[str, JsonValue]:
+        """The facts that an approval is bound to; a change voids it.  Includes `host` unless that is None."""
+
+    def definition(self, version: str) -> str:
+        """Digest of everything that a replica of this version is started from, or "" if that is not declared here."""
+
+    def with_host(self, host: str) -> Self:
+        """A copy placed on `host`."""
+
+
 class ProcessSpec(Record):
     """How a service runs as local processes.  Placeholders: {port} (first port + index), {index}, {version}, {name}.
 
@@ -96,6 +148,25 @@ class ProcessSpec(Record):
     health: HealthCheck = HealthCheck()
     stop_grace_s: float = 10.0  # SIGTERM, then SIGKILL after this long
     versions: Mapping[str, VersionSpec] = {}
+
+    # Every field is part of the identity digest: adding one voids all pending approvals on upgrade.
+    substrate: ClassVar[str] = "process"
+    capabilities: ClassVar[Capabilities] = Capabilities(sole_writer=True, replicas_max=1_000)
+
+    def identity(self, version: str, observed: ObservedService | None) -> Mapping[str, JsonValue]:  # noqa: ARG002
+        return {"host": self.host, "spec": digest([self, version])}
+
+    def definition(self, version: str) -> str:
+        """Probes and the stop grace are left out: they also apply to replicas that already run."""
+        return digest([self.command_of(version), self.cwd, self.env, self.port])[:23]
+
+    def with_host(self, host: str) -> Self:
+        return msgspec.structs.replace(self, host=host)
+
+    def command_of(self, version: str) -> tuple[str, ...]:
+        """The version's own command if it has one, else the block's."""
+        listed = self.versions.get(version)
+        return listed.command if listed is not None and listed.command else self.command
 
 
 class ScalingError(Record):
@@ -129,7 +200,9 @@ class Service(Record):
     desired: DesiredState = DesiredState.RUNNING
     replicas: int = 1
     version: str = ""
-    process: ProcessSpec | None = None
+    process: ProcessSpec | None = None  # a released field; the core reads `spec`
+    substrate_spec: SubstrateSpec | None = None  # the block of any other substrate; the core reads `spec`
+    replicas_omitted: bool = False  # `replicas` is only a default; set where the substrate adopts workloads
     scaling: ScalingBlock | None = None
     scaling_error: ScalingError | None = None
     source: str = ""
@@ -150,8 +223,38 @@ class Service(Record):
 
     @property
     def substrate(self) -> str:
-        """`process`, or "" for a service that an injected observer and actuator serve."""
-        return "process" if self.process is not None else ""
+        """The name of its substrate, or "" for a service that an injected observer and actuator serve."""
+        return "" if (spec := self.spec) is None else spec.substrate
+
+    @property
+    def spec(self) -> SubstrateSpec | None:
+        """Its substrate block."""
+        return self.substrate_spec if self.process is None else self.process
+
+    def with_spec(self, spec: SubstrateSpec) -> Service:
+        """A copy with this substrate block."""
+        if isinstance(spec, ProcessSpec):
+            return msgspec.structs.replace(self, process=spec, substrate_spec=None)
+        return msgspec.structs.replace(self, process=None, substrate_spec=spec)
+
+    @property
+    def capabilities(self) -> Capabilities:
+        return INJECTED if (spec := self.spec) is None else spec.capabilities
+
+    @property
+    def host(self) -> str | None:
+        """See `SubstrateSpec.host`."""
+        return None if (spec := self.spec) is None else spec.host
+
+    @property
+    def versions(self) -> Mapping[str, VersionSpec]:
+        """See `SubstrateSpec.versions`."""
+        return {} if (spec := self.spec) is None else spec.versions
+
+    @property
+    def count_as_found(self) -> bool:
+        """Whether no file, override or autoscaler sets its replica count."""
+        return self.replicas_omitted and self.count_wish is None and self.scaling is None
 
     @property
     def wanted(self) -> int:
@@ -206,7 +309,7 @@ class Presence(StrEnum):
 class ObservedInstance(Record, gc=False):  # ten thousand a pass, and nothing in one leads back to it
     """One slot.  `key` is the outbox key of the action that made what runs in it: settling evidence."""
 
-    id: str  # e.g. "0": the slot's index
+    id: str  # opaque, and stable across a restart of the replica: a slot index, a container name
     status: InstanceStatus
     pid: int | None = None
     port: int | None = None
@@ -235,3 +338,6 @@ class ObservedService(Record, gc=False):
     detail: str = ""
     since: Micros | None = None  # since when it has this status, where known
     writer: str = ""  # who last set its wanted count, version or stop, where known
+    uid: str = ""  # changes when the workload is deleted and created again under the same name
+    generation: int | None = None  # rises with each change of the workload's specification
+    precondition: str = ""  # opaque token for a conditional write, passed to the actuator in `ActuationCall.observed`

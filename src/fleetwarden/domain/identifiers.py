@@ -23,6 +23,7 @@ __all__ = [
     "Micros",
     "canonical_json",
     "digest",
+    "host_problem",
     "instant",
     "moment",
     "name_problem",
@@ -131,3 +132,11 @@ def plain(record: Any) -> dict[str, JsonValue]:
     value = msgspec.to_builtins(record)
     assert isinstance(value, Mapping)
     return dict(value)
+
+
+_HOST = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,251}[A-Za-z0-9])?")
+
+
+def host_problem(name: str) -> str | None:
+    """Why `name` cannot be a machine's name, or None if it can."""
+    return None if _HOST.fullmatch(name) else f"{name[:80]!r} is no host name"

@@ -11,6 +11,7 @@ from pathlib import Path
 from fleetwarden.adapters.files import yaml_tree
 from fleetwarden.adapters.files.documents import read_document, read_tree
 from fleetwarden.adapters.files.signals import SIGNALS
+from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet, ScalingError
@@ -31,7 +32,7 @@ def declared_block(registry_file: Path, override_file: Path | None, folder: Path
     Raises Misconfigured for files or a block that cannot be used, and for a service that is not declared.
     """
     layer = read_tree(override_file) if override_file is not None and override_file.exists() else None
-    fleet = parser.read_fleet(read_tree(registry_file), layer, str(folder.absolute()), "")
+    fleet = parser.read_fleet(read_tree(registry_file), layer, str(folder.absolute()), "", parsers=providers())
     if fleet.error:
         raise Misconfigured(fleet.error, fleet.problems)
     found = fleet.services.get(service)

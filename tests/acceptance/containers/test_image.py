@@ -1,6 +1,6 @@
-"""The container image, built by the recipe and run as the Compose file runs it, by an engine that is there.
+"""The container image, built by the recipe and run as the Compose file runs it, on an engine given to the tests.
 
-Without an engine the tests are skipped and say so.  Where no image can be pulled, import one that has Python and the
+FLEETWARDEN_TEST_DOCKER_HOST names the engine.  Where no image can be pulled, import one that has Python and the
 locked packages, and name it in FLEETWARDEN_TEST_IMAGE_BASE: then nothing is asked of a network.
 """
 
@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import subprocess
 import time
 import uuid
@@ -23,6 +22,7 @@ from tests.postgresql import Cluster
 
 ROOT = Path(__file__).resolve().parents[3]
 COMPOSE = ROOT / "deploy" / "compose.yml"
+ENGINE = os.environ.get("FLEETWARDEN_TEST_DOCKER_HOST", "")
 BASE = os.environ.get("FLEETWARDEN_TEST_IMAGE_BASE", "")
 TOKEN = "fw_the-token-of-the-container-0123456789"
 PATIENCE_S = 90.0
@@ -36,21 +36,16 @@ POLICY = 'version: 1\nrules:\n  - {kind: "*_service", target: "*", tier: auto}\n
 SETTINGS = "FLEET_RECONCILER=true\nFLEET_RECONCILER_INTERVAL=1\nFLEET_ACTUATOR=process\n"
 
 
-def engine() -> bool:
-    """Whether an engine answers."""
-    if shutil.which("docker") is None:
-        return False
-    return subprocess.run(["docker", "info"], capture_output=True, check=False, timeout=30).returncode == 0
-
-
 pytestmark = [
     pytest.mark.needs("postgresql"),
-    pytest.mark.skipif(not engine(), reason="no container engine answers; DOCKER_HOST says where one is"),
+    pytest.mark.skipif(not ENGINE, reason="set FLEETWARDEN_TEST_DOCKER_HOST to an engine that can build the image"),
 ]
 
 
 def docker(*words: str, must: bool = True) -> str:
-    done = subprocess.run(["docker", *words], capture_output=True, text=True, check=False, timeout=600, cwd=ROOT)
+    done = subprocess.run(
+        ["docker", "--host", ENGINE, *words], capture_output=True, text=True, check=False, timeout=600, cwd=ROOT
+    )
     assert done.returncode == 0 or not must, f"docker {' '.join(words)}: {done.stdout[-2000:]} {done.stderr[-2000:]}"
     return done.stdout
 
@@ -95,7 +90,9 @@ class Container:
         docker("run", "--detach", "--name", self.name, "--network", "none", *words, image)
 
     def told(self) -> str:
-        done = subprocess.run(["docker", "logs", self.name], capture_output=True, text=True, check=False, timeout=60)
+        done = subprocess.run(
+            ["docker", "--host", ENGINE, "logs", self.name], capture_output=True, text=True, check=False, timeout=60
+        )
         return done.stdout + done.stderr
 
     def state(self) -> dict[str, Any]:

@@ -35,7 +35,6 @@ from fleetwarden.adapters.substrates.process.substrate import ProcessSubstrate
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app import bootstrap
 from fleetwarden.app.actions.approvals import NotExecuted
-from fleetwarden.app.assembly import substrates
 from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.errors import Conflict
@@ -117,7 +116,7 @@ class Driver(People):
         self._begin(plan["from"])
         settings = load_settings(Path(plan["config"]), {**os.environ, **plan["environment"]})
         store = ObservedStore(open_store(settings.store_url, self.clock), self.steps)
-        composed = patch.object(substrates, "ProcessSubstrate", self._substrate)
+        composed = patch("fleetwarden.adapters.substrates.process.substrate.ProcessSubstrate", self._substrate)
         timed = patch.object(bootstrap, "SystemClock", lambda: self.clock)
         with composed, timed:
             self.plane = Plane(settings, store=store, notifier=NotedNotifier(self.folder / "told"))

@@ -8,6 +8,7 @@ from typing import Protocol
 import pytest
 
 from fleetwarden.adapters.files.folder import ConfigurationFolder
+from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.registry.parser import failed_fleet
@@ -36,7 +37,7 @@ class Files:
         self.folder = folder
         self.declare("web")
         self.source: ConfigurationSource = ConfigurationFolder(
-            FakeClock(), registry=folder / "fleet.yml", freeze_folders=(folder,)
+            FakeClock(), parsers=BUILT_IN, registry=folder / "fleet.yml", freeze_folders=(folder,)
         )
 
     def declare(self, *names: str) -> None:

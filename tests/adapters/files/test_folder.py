@@ -11,6 +11,7 @@ import pytest
 
 from fleetwarden.adapters.files.documents import read_document, read_tree
 from fleetwarden.adapters.files.folder import ConfigurationFolder
+from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.policy.document import SHIPPED
@@ -50,6 +51,7 @@ def source(
 ) -> ConfigurationFolder:
     return ConfigurationFolder(
         clock or FakeClock(),
+        parsers=BUILT_IN,
         registry=registry or folder / "fleet.yml",
         override=override,
         policy=policy,
@@ -326,7 +328,9 @@ def test_the_folders_policy_is_named_when_the_settings_chose_another(folder: Pat
 @pytest.mark.req("POL-12")
 def test_a_freeze_file_in_either_folder_freezes(folder: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
     data = tmp_path_factory.mktemp("data")
-    files = ConfigurationFolder(FakeClock(), registry=folder / "fleet.yml", freeze_folders=(folder, data))
+    files = ConfigurationFolder(
+        FakeClock(), parsers=BUILT_IN, registry=folder / "fleet.yml", freeze_folders=(folder, data)
+    )
     for place in (folder, data):
         (place / "FREEZE").write_text("lunch")
         assert files.freeze_file() == str(place / "FREEZE")
@@ -354,14 +358,16 @@ def test_a_link_that_leads_nowhere_freezes_as_well(folder: Path) -> None:
 @pytest.mark.req("POL-12")
 def test_a_folder_that_cannot_be_looked_into_counts_as_frozen(folder: Path) -> None:
     (folder / "data").write_text("no folder")
-    files = ConfigurationFolder(FakeClock(), registry=folder / "fleet.yml", freeze_folders=(folder / "data",))
+    files = ConfigurationFolder(
+        FakeClock(), parsers=BUILT_IN, registry=folder / "fleet.yml", freeze_folders=(folder / "data",)
+    )
     assert "cannot be looked for" in files.freeze_file()
 
 
 @pytest.mark.req("POL-12")
 def test_a_folder_that_vanishes_counts_as_frozen_and_one_that_never_was_does_not(folder: Path) -> None:
     data = folder / "data"
-    files = ConfigurationFolder(FakeClock(), registry=folder / "fleet.yml", freeze_folders=(data,))
+    files = ConfigurationFolder(FakeClock(), parsers=BUILT_IN, registry=folder / "fleet.yml", freeze_folders=(data,))
     assert files.freeze_file() == ""
     data.mkdir()
     assert files.freeze_file() == ""

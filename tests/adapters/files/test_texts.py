@@ -6,6 +6,7 @@ import pytest
 
 from fleetwarden.adapters.files.folder import ConfigurationFolder
 from fleetwarden.app.ledger.rule_texts import rule_text
+from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.policy.document import SHIPPED_TEXT
@@ -34,7 +35,7 @@ rules:
 @pytest.fixture
 def folder(tmp_path):
     (tmp_path / "fleet.yml").write_text(REGISTRY)
-    return ConfigurationFolder(FakeClock(), registry=tmp_path / "fleet.yml")
+    return ConfigurationFolder(FakeClock(), parsers=BUILT_IN, registry=tmp_path / "fleet.yml")
 
 
 @pytest.fixture

@@ -240,7 +240,7 @@ def test_a_value_that_is_wrong_is_refused_with_its_name_its_place_and_the_reason
 
 
 @pytest.mark.req("ACT-2")
-@pytest.mark.parametrize("word", ["docker", "k8s", "kubernetes", "process,docker"])
+@pytest.mark.parametrize("word", ["k8s", "kubernetes", "process,k8s"])
 def test_an_actuator_that_comes_later_is_refused_and_never_a_silent_dry_run(folder: Path, word: str) -> None:
     (found,) = problems(folder, FLEET_ACTUATOR=word)
     assert "is not supported yet; known now: dryrun, process" in found.reason

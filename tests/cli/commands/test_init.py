@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from fleetwarden.adapters.files.folder import ConfigurationFolder
+from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.testing import FakeClock
@@ -15,7 +16,7 @@ from tests.cli.conftest import Shell
 
 
 def loaded(folder: Path) -> ConfigurationFolder:
-    return ConfigurationFolder(FakeClock(), registry=folder / "fleet.yml")
+    return ConfigurationFolder(FakeClock(), parsers=BUILT_IN, registry=folder / "fleet.yml")
 
 
 @pytest.mark.req("RUN-5")

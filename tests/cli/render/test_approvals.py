@@ -20,7 +20,7 @@ def test_the_list_has_a_line_to_choose_by_and_a_line_to_decide_by(paper: Paper) 
         "A-17  stop_service  web  asked by reconciler 2 min ago  expires tomorrow 14:02  needs 1 of team platform",
         (
             "      because: no rule matches and the shipped default asks a person first"
-            " · need: declared stopped, 2 still running · changes: stop 2 processes, pids 4711 4712, ports 9100 9101"
+            " · need: declared stopped, 2 still running · changes: stop 2 replicas, pids 4711 4712, ports 9100 9101"
         ),
     ]
 
@@ -63,13 +63,13 @@ def test_a_dry_run_is_called_one(paper: Paper) -> None:
 @pytest.mark.parametrize(
     ("request_", "told"),
     [
-        ({"kind": "start_service", "params": {"replicas": 2}}, "start 2 processes"),
+        ({"kind": "start_service", "params": {"replicas": 2}}, "start 2 replicas"),
         ({"kind": "scale_service", "params": {"replicas": 5}}, "from 2 to 5 replicas"),
         ({"kind": "restart_service", "params": {"replica": 1}}, "restart web#1, pid 4712, port 9101"),
-        ({"kind": "restart_service", "params": {}}, "restart 2 processes, pids 4711 4712, ports 9100 9101"),
+        ({"kind": "restart_service", "params": {}}, "restart 2 replicas, pids 4711 4712, ports 9100 9101"),
         (
             {"kind": "deploy_service", "params": {"version": "2.0"}},
-            "version 2.0 replaces 2 processes, pids 4711 4712, ports 9100 9101",
+            "version 2.0 replaces 2 replicas, pids 4711 4712, ports 9100 9101",
         ),
     ],
 )
@@ -79,7 +79,7 @@ def test_changes_say_what_would_be_done_to_what_exists(request_: dict[str, Any],
 
 def test_the_instances_that_are_dead_are_not_stopped() -> None:
     evidence = {"instances": [{"id": "0", "pid": None, "port": 9100}, {"id": "1", "pid": 4712, "port": 9101}]}
-    assert changes(approval(evidence=evidence)) == "stop 1 process, pid 4712, port 9101"
+    assert changes(approval(evidence=evidence)) == "stop 1 replica, pid 4712, port 9101"
 
 
 @pytest.mark.req("POL-17")

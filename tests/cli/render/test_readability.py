@@ -27,4 +27,4 @@ def test_a_rollback_says_which_processes_it_replaces() -> None:
     asked = approval(
         kind="rollback_service", params={"version": "1.0"}, evidence={"instances": [{"pid": 7}, {"pid": 8}]}
     )
-    assert changes(asked) == "version 1.0 replaces 2 processes, pids 7 8"
+    assert changes(asked) == "version 1.0 replaces 2 replicas, pids 7 8"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult
 from fleetwarden.domain.actions import Evidence, Kind, Source
 from fleetwarden.domain.fleet import Fleet
@@ -27,7 +28,7 @@ CLOSED = ", maintenance: {window: '%s', outside: queue}"
 
 
 def fleet(more: str = "") -> Fleet:
-    made = read_fleet(parse(FLEET % more, "fleet.yml"), None, "/srv/fleet", "sha256:0")
+    made = read_fleet(parse(FLEET % more, "fleet.yml"), None, "/srv/fleet", "sha256:0", parsers=BUILT_IN)
     assert (made.error, made.unit_problems) == ("", {})
     return made
 
@@ -113,6 +114,8 @@ def test_a_start_is_no_way_past_a_quota_or_a_pool(full: Bench) -> None:
 @pytest.mark.parametrize(("written", "count"), [("", 3), ("replicas: 4, ", 4)])
 def test_a_service_starts_with_its_minimum_unless_a_count_is_written(bench: Bench, written: str, count: int) -> None:
     text = f"services: [{{name: job, {written}scaling: {{min: 3, max: 6, signal: q, target: 10}}}}]"
-    bench.files.declare(fleet=read_fleet(parse(f"version: 1\n{text}", "fleet.yml"), None, "/srv/fleet", "sha256:0"))
+    bench.files.declare(
+        fleet=read_fleet(parse(f"version: 1\n{text}", "fleet.yml"), None, "/srv/fleet", "sha256:0", parsers=BUILT_IN)
+    )
     bench.settle_down()
     assert len(bench.substrate.instances("job")) == count

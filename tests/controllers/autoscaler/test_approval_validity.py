@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.domain.actions import Source, Tier
 from fleetwarden.domain.errors import Conflict
 from fleetwarden.domain.fleet import DesiredState, Mode
@@ -198,7 +199,9 @@ def test_one_that_waits_for_its_window_is_not_let_go_on_a_want_that_is_gone(time
     block = "{min: 1, max: 9, signal: q, target: 10, scale_up_step: 9, cooldown_s: 0}"
     text = f"version: 1\nservices: [{{name: web, replicas: 4, scaling: {block}, unit: {unit}}}]"
     world = Scaling(timed)
-    timed.files.declare(fleet=read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "sha256:0"), policy=a_policy())
+    timed.files.declare(
+        fleet=read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "sha256:0", parsers=BUILT_IN), policy=a_policy()
+    )
     world.load(60)
     world.tick(5)
     assert world.states() == ["proposed"]

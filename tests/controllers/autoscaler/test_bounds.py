@@ -8,6 +8,7 @@ import pytest
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.fleet.overrides import OverrideOperations
+from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.registry.parser import read_fleet
 from tests.controllers.autoscaler.test_scaling import sqlite, timed
@@ -54,7 +55,7 @@ def test_without_behavior_a_count_above_the_maximum_waits_for_a_sample(bench: Be
 @pytest.mark.parametrize(("unit", "most"), [("", 6), (", unit: {max_units: 8}", 8)])
 def test_an_override_above_the_quota_is_refused_and_suspends_nothing(bench: Bench, unit: str, most: int) -> None:
     text = "services: [{name: web, scaling: {max: 6, signal: q, target: 10}" + unit + "}]"
-    bench.files.declare(fleet=read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "sha256:0"))
+    bench.files.declare(fleet=read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "sha256:0", parsers=BUILT_IN))
     wishes = OverrideOperations(bench.store, bench.files, bench.wakes)
     with pytest.raises(Refused, match=f"quota of {most} units"):
         wishes.put_override(local_admin(), "web", replicas=most + 1, state=None, for_s=None, reason="sale")

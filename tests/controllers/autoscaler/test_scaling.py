@@ -12,6 +12,7 @@ import pytest
 import fleetwarden.controllers.autoscaler.controller as autoscaler_module
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.app.autoscaling.status import evaluation_view
+from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.controllers.admission.gate import AdmissionResult
 from fleetwarden.controllers.autoscaler.controller import CADENCE
 from fleetwarden.controllers.autoscaler.intent_writer import WriteStatus
@@ -747,7 +748,7 @@ def test_what_waited_for_a_window_is_wanted_anew_when_it_opens(timed: Bench, the
     unit = f"{{maintenance: {{window: {{hours: '{opens}', zone: UTC}}, outside: queue}}}}"
     block = "{min: 1, max: 9, signal: q, target: 10, scale_up_step: 9, cooldown_s: 0}"
     text = f"version: 1\nservices: [{{name: web, replicas: 2, scaling: {block}, unit: {unit}}}]"
-    fleet = read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "sha256:0")
+    fleet = read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "sha256:0", parsers=BUILT_IN)
     assert not fleet.problems
     world = Scaling(timed)
     timed.files.declare(fleet=fleet, policy=a_policy())

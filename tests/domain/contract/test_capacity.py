@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.domain.contract.capacity import CountChange, Room, UnitRefusal, refusal
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND
@@ -24,7 +25,7 @@ def fleet(units: dict[str, str], top: str = "") -> Fleet:
         for name, body in units.items()
     ]
     text = "version: 1\n" + top + "\nservices:\n" + "\n".join(lines) + "\n"
-    found = read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "sha256:0")
+    found = read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "sha256:0", parsers=BUILT_IN)
     assert not found.problems, found.problems
     return found
 

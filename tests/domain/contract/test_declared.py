@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.domain.contract.maintenance import window_of
 from fleetwarden.domain.contract.records import OutsideWindow, RegistrationMode
 from fleetwarden.domain.fleet import Fleet
@@ -15,7 +16,7 @@ SCALING = "scaling: {min: 1, max: 6, signal: queue_depth, target: 100}"
 
 
 def fleet(text: str) -> Fleet:
-    return read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "sha256:0")
+    return read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "sha256:0", parsers=BUILT_IN)
 
 
 @pytest.mark.req("CON-1")

@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.fleet import DesiredState, Fleet, InstanceStatus, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.lifecycles import OutboxState
@@ -23,7 +24,7 @@ WEB = a_service("web", depends_on=("db",))
 
 def read(*entries: str) -> Fleet:
     text = "version: 1\nservices:\n" + "".join(f"  - {entry}\n" for entry in entries)
-    return read_fleet(parse(text, "fleet.yml"), None, "/etc/fleet", "sha256:0")
+    return read_fleet(parse(text, "fleet.yml"), None, "/etc/fleet", "sha256:0", parsers=BUILT_IN)
 
 
 def told(fleet: Fleet) -> list[str]:
@@ -85,7 +86,9 @@ def test_a_name_stands_once_and_a_list_has_an_end() -> None:
 @pytest.mark.req("REC-11")
 def test_an_override_cannot_name_dependencies() -> None:
     layer = parse("version: 1\nservices:\n  - {name: web, depends_on: [db]}\n", "desired-state.yml")
-    fleet = read_fleet(parse("version: 1\nservices:\n  - {name: web}\n  - {name: db}\n", "f"), layer, "/", "")
+    fleet = read_fleet(
+        parse("version: 1\nservices:\n  - {name: web}\n  - {name: db}\n", "f"), layer, "/", "", parsers=BUILT_IN
+    )
     assert "cannot be overridden" in told(fleet)[0]
 
 

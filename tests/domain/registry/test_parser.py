@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import (
     DesiredState,
@@ -28,7 +29,7 @@ FOLDER = "/etc/fleet"
 
 def fleet(registry: str, override: str | None = None, previous: Fleet | None = None) -> Fleet:
     layer = parse(override, "desired-state.yml") if override is not None else None
-    return read_fleet(parse(registry, "fleet.yml"), layer, FOLDER, "sha256:0", previous)
+    return read_fleet(parse(registry, "fleet.yml"), layer, FOLDER, "sha256:0", previous, parsers=BUILT_IN)
 
 
 def services(entries: str, override: str | None = None) -> Fleet:
@@ -247,7 +248,7 @@ def test_an_override_is_no_reason_to_keep_an_entry_that_is_rejected() -> None:
         ("{name: web, unit: {headroom: -1}}", "unit.headroom: -1 is out of range"),
         ("{name: web, unit: {burst_units: 1}}", "unit.burst_units is a part of max_units, which is missing"),
         ('{name: web, unit: {maintenance: {window: "22:00-04:00"}}}', "unit.maintenance: outside is missing: queue"),
-        ("{name: web, docker: {}}", "'docker' is not supported yet"),
+        ("{name: web, docker: {swarm: web}}", "'swarm' is not supported yet"),
         ("{name: web, kubernetes: {}}", "'kubernetes' is not supported yet"),
     ],
 )
@@ -639,7 +640,7 @@ def test_whatever_stands_in_the_files_the_answer_is_a_fleet_with_every_mistake_n
 ) -> None:
     registry = located({"version": 1, "groups": {"g": {}}, "services": entries}, "fleet.yml", 1)
     for override in (None, located(layer, "desired-state.yml", 1)):
-        found = read_fleet(registry, override, FOLDER, "sha256:0")
+        found = read_fleet(registry, override, FOLDER, "sha256:0", parsers=BUILT_IN)
         assert not (found.error and found.services)
         assert bool(found.error) <= bool(found.problems)
         assert len(found.services) + len(found.problems) >= len(entries) or found.error

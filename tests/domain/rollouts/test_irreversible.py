@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.domain.actions import Evidence, Kind
 from fleetwarden.domain.registry.parser import read_fleet
 from fleetwarden.domain.rollouts.versions import irreversible
@@ -16,7 +17,7 @@ from fleetwarden.testing import a_request
 def why(kind: Kind, *, ran: str, declared: str = "c", **fields: Any) -> str:
     process = "{command: [x], versions: {b: {}, c: {irreversible: true}}}"
     text = f"services: [{{name: web, version: {declared}, process: {process}}}]"
-    web = read_fleet(parse(text, "fleet.yml"), None, "/etc/fleet", "sha256:0").services["web"]
+    web = read_fleet(parse(text, "fleet.yml"), None, "/etc/fleet", "sha256:0", parsers=BUILT_IN).services["web"]
     return irreversible(a_request(web, kind=kind, evidence=Evidence(facts={"version": ran}), **fields), web)
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
 from pathlib import Path
 
@@ -26,6 +26,7 @@ from fleetwarden.domain.parsing.nodes import Node
 from fleetwarden.domain.policy.document import SHIPPED, SHIPPED_TEXT, Policy
 from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.domain.registry.parser import failed_fleet, read_fleet
+from fleetwarden.domain.registry.substrates import SubstrateParser
 from fleetwarden.ports.configuration import Configuration, SourceText
 from fleetwarden.ports.system import Clock
 
@@ -64,6 +65,7 @@ class ConfigurationFolder:
         clock: Clock,
         *,
         registry: Path,
+        parsers: Mapping[str, SubstrateParser],
         override: Path | None = None,
         policy: Path | None = None,
         folder: Path | None = None,
@@ -72,6 +74,7 @@ class ConfigurationFolder:
         self._clock = clock
         self._folder = (folder or registry.parent).absolute()
         self._registry = registry
+        self._parsers = parsers
         self._override = override or self._folder / OVERRIDE
         self._policy = policy or self._folder / POLICY
         self._override_chosen = override is not None
@@ -197,7 +200,7 @@ class ConfigurationFolder:
             fleet = failed_fleet(problems, text_digest)
         else:
             layer = trees[1] if layered else None
-            fleet = read_fleet(trees[0], layer, str(self._folder), text_digest, previous)
+            fleet = read_fleet(trees[0], layer, str(self._folder), text_digest, previous, parsers=self._parsers)
         if not fleet.error:
             read = (seen.registry, seen.override) if layered else (seen.registry,)
             self._registry_texts = tuple(_source_text("registry", one) for one in read)

@@ -15,6 +15,7 @@ import msgspec
 from fleetwarden.app import serializers
 from fleetwarden.app.actions.idempotency import check_request_fields, key_of, other_body
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
+from fleetwarden.app.plugins.substrates import check_count
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
 from fleetwarden.controllers.admission.implied_kinds import EQUIVOCAL, refuse_bypass
 from fleetwarden.controllers.observation.collector import ObservationCollector
@@ -27,7 +28,6 @@ from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.reconciliation.planner import PlannedAction
-from fleetwarden.domain.registry.process import check_ports
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.rollback import way_back
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -180,7 +180,7 @@ class ProposalOperations:
                 code="stopped",
                 hint="propose start_service, which takes a count",
             )
-        check_ports(service, params.get("replicas"), self._configuration.current().fleet)
+        check_count(service, params.get("replicas"), self._configuration.current().fleet)
         seen = self._seen(service)
         need = PlannedAction(kind=Kind(kind), params=params, reason=reason, direction=_direction(kind, params, seen))
         request = request_for(

@@ -6,59 +6,67 @@ A substrate that was chosen and cannot work on this machine falls back to a dry 
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Collection, Iterable, Mapping
 
 import structlog
 
 from fleetwarden.adapters.deadlines import DeadlineEvidence
-from fleetwarden.adapters.substrates.process.substrate import ProcessSubstrate
+from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.ports.actuation import FleetActuator
 from fleetwarden.ports.evidence import EvidenceSource
-from fleetwarden.ports.observation import FleetObserver
+from fleetwarden.ports.substrates import Substrate, SubstrateContext
 from fleetwarden.ports.system import Clock
 
-__all__ = ["Substrates", "build", "evidence_of"]
+__all__ = ["Substrates", "evidence_of"]
 
 log = structlog.get_logger(__name__)
-PROCESS = "process"
 
 
 class Substrates:
-    """What was built.  `actuators` holds only substrates that may act; `fallbacks` says why others do not; `unmanaged`
-    counts what still runs of services that are not among the given names."""
+    """Opens every known substrate.  `on_change` is called with a service's name when a replica may have failed.
 
-    def __init__(
-        self,
-        observers: tuple[FleetObserver, ...],
-        actuators: dict[str, FleetActuator],
-        fallbacks: tuple[str, ...],
-        unmanaged: Callable[[Collection[str]], Mapping[str, int]],
-        close: Callable[[], None],
-        evidence: tuple[EvidenceSource, ...] = (),
-    ) -> None:
-        self.observers = observers
-        self.actuators = actuators
-        self.fallbacks = fallbacks
-        self.unmanaged = unmanaged
-        self.close = close
-        self.evidence = evidence
+    `actuators` holds only substrates that may act; `fallbacks` says why others do not.
+    """
 
+    def __init__(self, settings: Settings, clock: Clock, fleet_id: str, on_change: Callable[[str], None]) -> None:
+        self.fallbacks: list[str] = []
+        self._open: dict[str, Substrate] = {}
+        self.actuators: dict[str, FleetActuator] = {}
+        for name, provider in providers(self.fallbacks.append).items():
+            context = SubstrateContext(
+                clock=clock,
+                fleet_id=fleet_id,
+                host=settings.fleet_host,
+                data_dir=settings.fleet_data_dir,
+                environment={**os.environ, **settings.client_variables},
+                acting=name in settings.fleet_actuator,
+                on_change=on_change,
+            )
+            try:
+                self._open[name] = provider.open(context)
+            except Misconfigured as error:
+                log.error("substrate unavailable", substrate=name, reason=str(error))
+                if context.acting:
+                    self.fallbacks.append(
+                        f"the {name} substrate is unavailable, so nothing acts on it (dry run): {error}"
+                    )
+                continue
+            if context.acting:
+                self.actuators[name] = self._open[name].actuator
+        self.observers = tuple(substrate.observer for substrate in self._open.values())
+        self.evidence = tuple(substrate.evidence for substrate in self._open.values())
+        self.judges = {name: substrate.judge for name, substrate in self._open.items()}
 
-def build(settings: Settings, clock: Clock, fleet_id: str, on_exit: Callable[[str], None]) -> Substrates:
-    """Build every substrate of this machine.  `on_exit`: called with a service's name when an instance of it ends."""
-    acting = frozenset(settings.fleet_actuator) - {"dryrun"}
-    try:
-        process = ProcessSubstrate(
-            clock, fleet=fleet_id, host=settings.fleet_host, data=settings.fleet_data_dir, on_exit=on_exit
-        )
-    except Misconfigured as error:
-        log.error("no local processes on this machine", reason=str(error))
-        told = (f"local processes cannot be managed here, so nothing acts on them (dry run): {error}",)
-        return Substrates((), {}, told if PROCESS in acting else (), lambda _: {}, lambda: None)
-    actuators: dict[str, FleetActuator] = {PROCESS: process.actuator} if PROCESS in acting else {}
-    return Substrates((process.observer,), actuators, (), process.running_besides, process.close, (process.evidence,))
+    def unmanaged(self, known: Collection[str]) -> Mapping[str, int]:
+        """Count the live replicas of services that are no longer in the registry."""
+        return {name: count for substrate in self._open.values() for name, count in substrate.unmanaged(known).items()}
+
+    def close(self) -> None:
+        for substrate in self._open.values():
+            substrate.close()
 
 
 def evidence_of(parts: Iterable[object], clock: Clock | None) -> dict[str, EvidenceSource]:

@@ -14,6 +14,7 @@ from fleetwarden.adapters.files.documents import read_document, read_tree
 from fleetwarden.adapters.files.notify import NOTIFY, NotifyFile
 from fleetwarden.adapters.notifications.apprise_channel import library_problem
 from fleetwarden.app.plugins import discovery
+from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.notifications.parser import NotifyDocument, Route
@@ -71,7 +72,7 @@ def _fleet(folder: Path) -> tuple[Fleet, tuple[Problem, ...]]:
         layer = read_tree(folder / OVERRIDE) if (folder / OVERRIDE).exists() else None
     except Misconfigured as error:
         return Fleet(), _unread(error.problems or [Problem(REGISTRY, 0, error.message)])
-    fleet = registry_parser.read_fleet(declared, layer, str(folder.absolute()), "")
+    fleet = registry_parser.read_fleet(declared, layer, str(folder.absolute()), "", parsers=providers())
     return fleet, _unread(fleet.problems)
 
 

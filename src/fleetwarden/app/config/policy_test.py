@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from fleetwarden.adapters.files.documents import read_document, read_tree
+from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import JsonValue, Micros
@@ -55,7 +56,7 @@ def known_services(folder: Path) -> dict[str, dict[str, JsonValue]]:
         layer = read_tree(folder / OVERRIDE) if (folder / OVERRIDE).exists() else None
     except Misconfigured:
         return {}
-    fleet = parser.read_fleet(declared, layer, str(folder.absolute()), "")
+    fleet = parser.read_fleet(declared, layer, str(folder.absolute()), "", parsers=providers())
     return {
         one.name: {"group": one.group, "substrate": one.substrate, "replicas": one.replicas}
         for one in fleet.services.values()

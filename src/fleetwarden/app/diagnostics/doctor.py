@@ -20,6 +20,7 @@ from fleetwarden.app.config.check import check_notify, check_playbooks
 from fleetwarden.app.diagnostics.checks import Finding, Level, examine_store, store_unreachable
 from fleetwarden.app.events.playbooks import with_installed
 from fleetwarden.app.offline import configuration_of
+from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.settings import Settings, load_settings
 from fleetwarden.app.storage.data_dir import RunningPlane, database_file, running_plane, system_clock, token_file
 from fleetwarden.app.storage.operations import Storage
@@ -60,7 +61,21 @@ def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalEx
         running = None
         found.append(Finding(check="plane", level="error", told=error.message, hint=error.hint))
     found += [_plane(running), *_store(settings, running)]
+    if running is None:  # a running plane reports its observers itself, from its own environment
+        found += _substrates(settings, environ)
     return LocalExamination(found, settings, running)
+
+
+def _substrates(settings: Settings, environ: Mapping[str, str]) -> list[Finding]:
+    """Check the substrates that this host's services use."""
+    services = configuration_of(settings, system_clock()).current().fleet.services.values()
+    local = [service for service in services if service.host in (None, "", settings.fleet_host)]
+    problems: list[str] = []
+    for name, provider in providers(problems.append).items():
+        if used := [service for service in local if service.substrate == name]:
+            problems += provider.diagnose(used, {**environ, **settings.client_variables})
+    hint = "until this is fixed, nothing acts on the services concerned"
+    return [Finding(check="substrate", level="error", told=problem, hint=hint) for problem in problems]
 
 
 def _settings(settings: Settings) -> list[Finding]:

@@ -36,9 +36,8 @@ class ReplicaLogs:
         if service is None:
             raise NotFound(f"no service {name!r} in the registry")
         if self._shared is not None and not self._shared.configuration.is_here(service):
-            host = "" if service.process is None else service.process.host
             raise Refused(
-                f"{name} runs on host {host}, and what it writes stays there",
+                f"{name} runs on host {service.host}, and what it writes stays there",
                 code="other_host",
                 hint="ask the plane of that host",
             )

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.plugins.substrates import check_count
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.desired import resolve_drift
 from fleetwarden.controllers.state.overrides import note_override
@@ -16,8 +17,6 @@ from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, rfc3339
 from fleetwarden.domain.reconciliation.overrides import ForeignChange, ForeignState, Override
-from fleetwarden.domain.registry.process import check_ports
-from fleetwarden.domain.registry.service import PROCESS_REPLICAS_MAX, REPLICAS_MAX
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.stores import Store, Tx
@@ -91,7 +90,7 @@ class OverrideOperations:
         self._require(caller, name)
         service = self._service(name)
         wanted = _checked(service, replicas, state, for_s, reason)
-        check_ports(service, replicas, self._configuration.current().fleet)
+        check_count(service, replicas, self._configuration.current().fleet)
 
         def run(tx: Tx) -> serializers.Item:
             tx.lock_admission(exclusive=True)
@@ -214,7 +213,7 @@ def _checked(
     service: Service, replicas: int | None, state: str | None, for_s: float | None, reason: str
 ) -> DesiredState | None:
     """The state that is asked for.  Raises as `put_override`."""
-    name, most = service.name, PROCESS_REPLICAS_MAX if service.process is not None else REPLICAS_MAX
+    name, most = service.name, service.capabilities.replicas_max
     if replicas is None and state is None:
         raise Misconfigured(f"an override of {name} has to ask for something", hint="give replicas, state, or both")
     if replicas is not None and not 0 <= replicas <= most:

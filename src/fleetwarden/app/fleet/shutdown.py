@@ -6,7 +6,7 @@ denies is reported and left running, and the plane stays up so that a person can
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 import msgspec
 
@@ -39,8 +39,11 @@ class FleetShutdown:
         gate: Gate,
         reconciler: Reconciler,
         here: Callable[[Service], bool] = lambda _: True,
+        *,
+        stoppable: Collection[str],
     ) -> None:
-        """`here`: whether a service is this plane's to stop; what other hosts run is theirs."""
+        """`here`: whether a service is this plane's to stop; `stoppable`: the substrates that support a stop."""
+        self._stoppable = stoppable
         self._here = here
         self._clock = clock
         self._until = 0.0
@@ -79,14 +82,14 @@ class FleetShutdown:
         services = [
             one
             for one in self._configuration.current().last_good_fleet.services.values()
-            if one.process and self._here(one)
+            if one.spec is not None and one.substrate in self._stoppable and self._here(one)
         ]
         look = self._sightings.look(services)
         requests = []
         running = []
         for service in services:
             seen = look.seen.get(service.name)
-            if seen is None or seen.existing == 0 or service.mode is not Mode.LIVE or "process" not in acting:
+            if seen is None or seen.existing == 0 or service.mode is not Mode.LIVE or service.substrate not in acting:
                 continue
             running.append(service.name)
             need = PlannedAction(kind=Kind.STOP, params={}, direction="down", reason=reason)

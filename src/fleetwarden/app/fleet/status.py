@@ -163,13 +163,13 @@ class FleetViews:
             "group": service.group or None,
             "owner": service.owner or None,
             "substrate": service.substrate or None,
-            "host": None if service.process is None else service.process.host or None,
+            "host": service.host or None,
             "mode": service.mode.value,
             "acts": service.mode is Mode.LIVE and service.substrate in self.facts.acting,
             "controller_mode": service.scaling.controller_mode if service.scaling else "static",
             "desired": {
                 "state": service.desired.value,
-                "replicas": service.replicas,
+                "replicas": seen.total if service.count_as_found and seen is not None else service.replicas,
                 "version": service.version or None,
                 "source": service.source,
             },
@@ -202,7 +202,7 @@ class FleetViews:
 
     def _standing(self, service: Service, seen: ObservedService | None) -> ReconcileStatus | None:
         """Where it stood at the end of the last pass; while another plane leads, what can be told from what is seen."""
-        host = "" if service.process is None else service.process.host
+        host = service.host or ""
         looks = self._ticks.get(HOST_OBSERVER)
         if seen is None and host not in ("", self.facts.host) and looks is not None and looks.last_ended is not None:
             told = f"no plane of host {host} is heard of now: nothing is done without evidence"

@@ -53,9 +53,8 @@ class VersionViews:
 
 
 def _known(service: Service) -> list[Item]:
-    spec = service.process
-    if spec is not None and spec.versions:
-        return [{"version": name, "irreversible": one.irreversible} for name, one in spec.versions.items()]
+    if service.versions:
+        return [{"version": name, "irreversible": one.irreversible} for name, one in service.versions.items()]
     return [{"version": service.version, "irreversible": False}] if service.version else []
 
 

@@ -26,6 +26,7 @@ __all__ = [
     "OBSERVERS",
     "PLAYBOOKS",
     "SIGNAL_PROVIDERS",
+    "SUBSTRATES",
     "Found",
     "found",
     "installed",
@@ -41,6 +42,7 @@ OBSERVERS = "fleetwarden.observers"
 SIGNAL_PROVIDERS = "fleetwarden.signal_providers"
 NOTIFIERS = "fleetwarden.notifiers"
 PLAYBOOKS = "fleetwarden.playbooks"
+SUBSTRATES = "fleetwarden.substrates"
 # What a part of each group has to have; a signal provider is checked where every other one is, too.
 GROUPS: dict[str, tuple[str, ...]] = {
     ACTUATORS: ("substrate", "kinds", "simulates", "lateness_s", "acknowledged_is_final", "refusal", "actuate"),
@@ -48,6 +50,7 @@ GROUPS: dict[str, tuple[str, ...]] = {
     SIGNAL_PROVIDERS: (),
     NOTIFIERS: ("name", "notify"),
     PLAYBOOKS: ("on", "playbook", "services"),
+    SUBSTRATES: ("name", "capabilities", "parse", "validate", "check_count", "diagnose", "open"),
 }
 
 

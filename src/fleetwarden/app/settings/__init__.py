@@ -55,6 +55,7 @@ OURS = (
     "LEDGER_",
     "SCALING_",
 )  # a name of ours that is unknown is a mistake
+CLIENT_VARIABLES = ("DOCKER_HOST", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH")
 OURS_IN_ENVIRONMENT = OURS[:3]  # SCALING_… may well be somebody else's there
 LATER = ("FLEET_ACTUATOR_K8S_NAMESPACE",)
 
@@ -168,7 +169,7 @@ class Settings(
     fleet_actuator: Annotated[tuple[str, ...], BeforeValidator(validators.actuators)] = Field(
         default=("dryrun",),
         alias="FLEET_ACTUATOR",
-        description="What may act: `dryrun` (nothing is changed), `process`, or a comma list of substrates.",
+        description="What may act: `dryrun` (nothing is changed), `process`, `docker`, or a comma list of substrates.",
     )
     fleet_executor_threads: int = Field(
         default=8, ge=1, le=256, alias="FLEET_EXECUTOR_THREADS", description="Calls to substrates in flight at once."
@@ -232,6 +233,7 @@ class Settings(
     )
 
     _sources: dict[str, str] = PrivateAttr(default_factory=dict)
+    _client_variables: dict[str, str] = PrivateAttr(default_factory=dict)
     _warnings: tuple[Problem, ...] = PrivateAttr(default=())
 
     @property
@@ -255,6 +257,11 @@ class Settings(
     def sources(self) -> Mapping[str, str]:
         """Where each setting that is not a default was written: `environment`, `.env:LINE` or `--config`."""
         return dict(self._sources)
+
+    @property
+    def client_variables(self) -> Mapping[str, str]:
+        """Variables of the substrates' client libraries, such as DOCKER_HOST, from the environment or `.env`."""
+        return dict(self._client_variables)
 
     @property
     def warnings(self) -> tuple[Problem, ...]:
@@ -300,6 +307,7 @@ def load_settings(config_dir: Path | None, environ: Mapping[str, str], *, workin
     folder = _folder(config_dir, environ, working_dir)
     written = _from_env_file(folder, problems, warnings)
     written |= _from_environment(environ, working_dir, warnings)
+    client = {name: written.pop(name).value for name in CLIENT_VARIABLES if name in written}
     defaults, values = _defaults(folder, working_dir), dict[str, Any]()
     written |= _from_secret_files(written, environ, problems)
     for name, one in written.items():
@@ -319,6 +327,7 @@ def load_settings(config_dir: Path | None, environ: Mapping[str, str], *, workin
         count = len(problems)
         raise Misconfigured(f"settings: {count} problem{'s' if count > 1 else ''}", sorted(problems))
     settings._sources.update({name: one.source for name, one in written.items()})  # noqa: SLF001 - made here
+    settings._client_variables.update(client)  # noqa: SLF001 - made here
     settings._warnings = tuple(sorted(warnings))  # noqa: SLF001 - made here
     return settings
 
@@ -340,7 +349,7 @@ def _folder(config_dir: Path | None, environ: Mapping[str, str], working_dir: Pa
 def _from_environment(environ: Mapping[str, str], working_dir: Path, warnings: list[Problem]) -> dict[str, _Written]:
     written: dict[str, _Written] = {}
     for name, value in environ.items():
-        if name in ALIASES:
+        if name in ALIASES or name in CLIENT_VARIABLES:
             if value.strip() and name != "FLEET_CONFIG":
                 written[name] = _Written(value.strip(), ENVIRONMENT, 0, working_dir)
         elif name.startswith(OURS_IN_ENVIRONMENT):
@@ -366,7 +375,7 @@ def _from_env_file(folder: Path, problems: list[Problem], warnings: list[Problem
             problems.append(
                 Problem(ENV_FILE, one.line, "FLEET_CONFIG names the folder of this very file: set it outside")
             )
-        elif one.name in ALIASES:
+        elif one.name in ALIASES or one.name in CLIENT_VARIABLES:
             if one.value.strip():
                 written[one.name] = _Written(one.value.strip(), ENV_FILE, one.line, folder)
         elif one.name.upper().startswith(OURS) or _close(one.name):

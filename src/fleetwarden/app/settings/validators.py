@@ -8,8 +8,7 @@ from __future__ import annotations
 import ipaddress
 from typing import Protocol, TypeVar
 
-from fleetwarden.domain.identifiers import name_problem
-from fleetwarden.domain.registry.process import host_problem
+from fleetwarden.domain.identifiers import host_problem, name_problem
 
 __all__ = [
     "ACTUATORS",
@@ -25,8 +24,8 @@ __all__ = [
     "words",
 ]
 
-ACTUATORS = ("dryrun", "process")
-LATER_ACTUATORS = ("docker", "k8s", "kubernetes")
+ACTUATORS = ("dryrun", "process", "docker")  # spelt out, so that reading the settings imports no provider
+LATER_ACTUATORS = ("k8s", "kubernetes")
 WEAK_TOKEN_CHARACTERS = 16
 
 
@@ -45,7 +44,7 @@ def actuators(value: object) -> object:
         return value
     words = [word.strip().lower() for word in value.split(",")]
     for word in words:
-        if word in LATER_ACTUATORS:
+        if word in LATER_ACTUATORS and word not in _plugged():
             raise ValueError(f"{word} is not supported yet; known now: {', '.join(ACTUATORS)}")
         if word not in ACTUATORS and word not in (plugged := _plugged()):
             raise ValueError(f"{word!r} is no actuator; known: {', '.join((*ACTUATORS, *plugged, *LATER_ACTUATORS))}")
@@ -55,10 +54,10 @@ def actuators(value: object) -> object:
 
 
 def _plugged() -> tuple[str, ...]:
-    """Actuators that are installed beside us."""
+    """Actuators and substrates that are installed beside us."""
     from fleetwarden.app.plugins import discovery  # asked for only where a word is none of ours
 
-    return discovery.installed(discovery.ACTUATORS)
+    return (*discovery.installed(discovery.ACTUATORS), *discovery.installed(discovery.SUBSTRATES))
 
 
 def words(value: object) -> object:

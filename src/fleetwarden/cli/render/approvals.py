@@ -64,9 +64,9 @@ def changes(one: Item) -> str:
     """What would be done to what exists, with pids and ports as they were when it was asked."""
     kind, params, evidence = one["kind"], one.get("params") or {}, one.get("evidence") or {}
     instances = [each for each in evidence.get("instances") or () if isinstance(each, Mapping)]
-    living = [each for each in instances if each.get("pid")]
+    living = [each for each in instances if each.get("pid") or each.get("status") in ("up", "starting")]
     if kind == "start_service":
-        return f"start {counted(int(params.get('replicas', 1)), 'process', 'processes')}"
+        return f"start {counted(int(params.get('replicas', 1)), 'replica')}"
     if kind == "stop_service":
         return f"stop {_named(living)}"
     if kind == "scale_service":
@@ -74,7 +74,7 @@ def changes(one: Item) -> str:
     if kind == "restart_service":
         replica = params.get("replica")
         chosen = instances if replica is None else [each for each in instances if str(each.get("id")) == str(replica)]
-        which = counted(len(chosen), "process", "processes") if replica is None else f"{one['target']}#{replica}"
+        which = counted(len(chosen), "replica") if replica is None else f"{one['target']}#{replica}"
         return f"restart {which}{_places(chosen)}"
     if kind in ("deploy_service", "rollback_service") and "version" in params:
         return f"version {params['version']}" + (f" replaces {_named(instances)}" if instances else "")
@@ -83,7 +83,7 @@ def changes(one: Item) -> str:
 
 
 def _named(instances: Sequence[Item]) -> str:
-    return counted(len(instances), "process", "processes") + _places(instances)
+    return counted(len(instances), "replica") + _places(instances)
 
 
 def _places(instances: Sequence[Item]) -> str:

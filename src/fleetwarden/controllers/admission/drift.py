@@ -20,7 +20,6 @@ from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.overrides import (
-    SOLE_WRITER,
     Baseline,
     Change,
     ForeignChange,
@@ -109,7 +108,7 @@ class DriftDetector:
         found = []
         for name, observed in seen.items():
             service = configuration.fleet.services.get(name)
-            if service is None or service.substrate in SOLE_WRITER:
+            if service is None or service.capabilities.sole_writer:
                 continue
             before = known.get(name)
             if before is not None and _as_left(before, observed):
@@ -172,11 +171,12 @@ def _compare(service: Service, observed: ObservedService, before: Baseline | Non
 
 
 def _foreign(service: Service, before: Baseline, observed: ObservedService) -> tuple[Change, ...]:
-    """What is not as we left it, except a count that another controller owns: changing that is its job."""
-    delegated = not_ours(service, Kind.SCALE) is not None
-    return tuple(
-        one for one in changes_since(before, observed) if not (delegated and one.field is ForeignField.REPLICAS)
-    )
+    """Drift since the baseline, except in fields that another controller owns or that are left as found."""
+    ignored = {
+        ForeignField.REPLICAS: service.count_as_found or not_ours(service, Kind.SCALE) is not None,
+        ForeignField.VERSION: service.capabilities.adopts and not service.version,
+    }
+    return tuple(change for change in changes_since(before, observed) if not ignored.get(change.field))
 
 
 def _resumed(tx: Tx, name: str) -> None:
@@ -272,7 +272,7 @@ def drift_reason(tx: Tx, service: Service, observed: ObservedService) -> str | N
     """Why a controller's action must not begin on this look: somebody else changed the service since we left it, and
     no pass has judged that yet.  None if nobody did."""
     before = tx.baselines.of(service.name)
-    if before is None or service.substrate in SOLE_WRITER or service.mode is not Mode.LIVE:
+    if before is None or service.capabilities.sole_writer or service.mode is not Mode.LIVE:
         return None
     changes = _foreign(service, before, observed)
     if not changes:
@@ -288,7 +288,7 @@ def record_baseline(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outc
     """
     request = record.request
     begun = to is OutboxState.SUCCEEDED or (to is OutboxState.FAILED and outcome.code != "not_called")
-    if not begun or request.substrate in SOLE_WRITER or request.dry_run or executed_externally(request):
+    if not begun or request.dry_run or executed_externally(request):
         return
     if to is OutboxState.SUCCEEDED and not settled_by:
         before = tx.baselines.of(request.target)

@@ -161,7 +161,7 @@ class ProposalBuilder:
             group=service.group,
             substrate=service.substrate,
             direction="up" if up else "down",
-            identity=identity(service),
+            identity=identity(service, seen),
             dry_run=service.mode is Mode.DRY_RUN or service.substrate not in self._acting,
             evidence=Evidence(observed_at=seen.observed_at, reason=told, facts={**facts(seen), "scaling": scaling}),
         )

@@ -1,4 +1,4 @@
-"""Which host each service of local processes belongs to, where several planes share the fleet.
+"""Which host each host-bound service belongs to, where several planes share the fleet.
 
 A declared host is the person's word.  Without one a service belongs to the host of the plane that first has it started:
 that plane claims it in the transaction that authorises the first action, and it stays there until a host is declared.
@@ -22,7 +22,7 @@ __all__ = ["PlacedConfiguration"]
 
 
 class PlacedConfiguration:
-    """A configuration source in which every service of local processes has its host.  `host`: this plane's."""
+    """A configuration source in which every host-bound service has its host.  `host`: this plane's."""
 
     def __init__(self, source: ConfigurationSource, store: Store, *, host: str) -> None:
         self._source = source
@@ -45,11 +45,10 @@ class PlacedConfiguration:
         return msgspec.structs.replace(fleet, services=services)
 
     def _with_host(self, service: Service, placed: Mapping[str, str]) -> Service:
-        spec = service.process
-        if spec is None or spec.host:
+        if service.spec is None or service.host != "":
             return service
-        spec = msgspec.structs.replace(spec, host=placed.get(service.name, self._host))
-        return msgspec.structs.replace(service, process=spec, placed=service.name in placed)
+        spec = service.spec.with_host(placed.get(service.name, self._host))
+        return msgspec.structs.replace(service.with_spec(spec), placed=service.name in placed)
 
     def refresh(self) -> bool:
         """See ConfigurationSource; placements count as part of the snapshot.  Raises StoreUnavailable."""
@@ -69,23 +68,23 @@ class PlacedConfiguration:
 
     def is_here(self, service: Service) -> bool:
         """Whether this plane's host looks after a service, as resolved: its own processes, and what has no host."""
-        return service.process is None or service.process.host in ("", self._host)
+        return service.host in (None, "", self._host)
 
     def runs_here(self, tx: Tx, name: str) -> None:
         """Record that a service has processes on this host.  Only a declared host takes it from another one."""
         declared = self._source.current().last_good_fleet.services.get(name)
-        if declared is None or declared.process is None or self._placed.get(name) == self._host:
+        if declared is None or declared.host is None or self._placed.get(name) == self._host:
             return
-        if declared.process.host == self._host:
+        if declared.host == self._host:
             tx.placements.move(name, self._host)
-        elif not declared.process.host:
+        elif not declared.host:
             tx.placements.claim(name, self._host)
 
     def claim(self, tx: Tx, request: ActionRequest) -> str | None:
         """Part of the transaction that authorises a request: make the placement it rests on last, or say why not."""
         declared = self._source.current().last_good_fleet.services.get(request.target)
         host = str(request.identity.get("host", ""))
-        if request.dry_run or not host or declared is None or declared.process is None or declared.process.host:
+        if request.dry_run or not host or declared is None or declared.host != "":
             return None
         owner = tx.placements.claim(request.target, host)
         return None if owner == host else f"{request.target} belongs to host {owner} by now"

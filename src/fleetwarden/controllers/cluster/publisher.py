@@ -28,7 +28,7 @@ def published_elsewhere(host: str) -> Callable[[Tx, Sequence[Service]], Mapping[
     """Observations of services on other hosts, as published by the planes of those hosts."""
 
     def read(tx: Tx, services: Sequence[Service]) -> Mapping[str, ObservedService]:
-        owners = {one.name: one.process.host for one in services if one.process is not None}
+        owners = {one.name: one.host for one in services if one.host is not None}
         if all(owner in ("", host) for owner in owners.values()):
             return {}
         known = tx.hosts.seen(besides=host)
@@ -69,11 +69,7 @@ class Publisher:
         services = list(configuration.last_good_fleet.services.values())
         look = self._sightings.look(services)
         self._looked(services, look)
-        own = {
-            one.name: look.seen[one.name]
-            for one in services
-            if one.process is not None and one.process.host == self._host and one.name in look.seen
-        }
+        own = {one.name: look.seen[one.name] for one in services if one.host == self._host and one.name in look.seen}
         changed = self._store.transact("publish", lambda tx: self._publish(tx, look, own))
         if changed is None:
             log.info("a later look is published already", host=self._host)

@@ -108,6 +108,8 @@ class Executor:
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
         """Why no actuator of this plane would ever carry this out, or None; asked before anything is proposed."""
         actuator = self._actuators.get(service.substrate)
+        if isinstance(request.params.get("replica"), str) and not service.capabilities.replica_restart:
+            return f"bad_params: replicas of {service.name} are addressed by index, such as replica=0"
         if request.dry_run or actuator is None:
             return None
         if request.kind not in actuator.kinds:
@@ -293,6 +295,7 @@ class Executor:
 
     def _commit_two(self, record: OutboxRecord, fence: LeaseFence, outcome: Outcome) -> None:
         """Write the outcome.  If it cannot be written the record stays running, and the recovery marks it."""
+        service = self._configuration.current().last_good_fleet.services.get(record.request.target)
 
         def run(tx: Tx) -> None:
             tx.leases.check(fence)
@@ -303,6 +306,7 @@ class Executor:
                 outcome,
                 watch_window_s=self._limits.watch_window_s,
                 watch_scale_down=self._configuration.current().policy.options.watch_scale_down,
+                sole_writer=service is not None and service.capabilities.sole_writer,
                 converge_s=self._limits.converge_s,
             )
             if outcome.ok:

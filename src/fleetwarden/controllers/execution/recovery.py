@@ -10,7 +10,7 @@ wait is looked at again at the latest after WAIT_MAX_S, and at once when what wa
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 
 import structlog
 
@@ -21,6 +21,7 @@ from fleetwarden.controllers.state.intents import DEADLINE_S
 from fleetwarden.controllers.state.watch_start import retry_follow_up
 from fleetwarden.domain.actions import LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.errors import Conflict, Fenced, Refused
+from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.policy.external import executed_externally
@@ -80,6 +81,7 @@ class Recovery:
         watch_window_s: float,
         host: str = "",
         converge_s: float = DEADLINE_S,
+        judges: Mapping[str, Callable[[OutboxRecord, ObservedService], Judgement]] = {},
     ) -> None:
         self._store = store
         self._configuration = configuration
@@ -88,6 +90,7 @@ class Recovery:
         self._executing = executing
         self._watch_window_s = watch_window_s
         self._host = host
+        self._judges = judges  # by substrate
         self._converge_s = converge_s
         self._patience = RecoveryBackoff()
 
@@ -193,7 +196,11 @@ class Recovery:
         if service is None and not record.request.dry_run:
             told = f"{record.request.target} is no longer in the registry: a person settles it"
             return Judgement(done=None, reason=told, by_person=True)
-        return judge(record, None if service is None else self._sightings.seen(service))
+        observed = None if service is None else self._sightings.seen(service)
+        if service is None or observed is None:
+            return judge(record, None)
+        own = self._judges.get(service.substrate)
+        return judge(record, observed, service.capabilities) if own is None else own(record, observed)
 
     def settle_by_person(self, seq: int, *, succeeded: bool, reason: str, by: str) -> OutboxRecord:
         """A person's word ends an unknown outcome.
@@ -226,6 +233,7 @@ class Recovery:
             evidence=judgement.evidence,
         )
         to = OutboxState.SUCCEEDED if done else OutboxState.FAILED
+        service = self._configuration.current().last_good_fleet.services.get(record.request.target)
         ended = end_record(
             tx,
             record,
@@ -236,6 +244,7 @@ class Recovery:
             watch_window_s=self._watch_window_s,
             watch_scale_down=self._configuration.current().policy.options.watch_scale_down,
             converge_s=self._converge_s,
+            sole_writer=service is not None and service.capabilities.sole_writer,
         )
         tx.after_commit(self._wakes.waker("fleet_reconciler"))
         return ended

@@ -50,6 +50,7 @@ def end_record(
     note: str = "",
     watch_window_s: float,
     watch_scale_down: bool = False,
+    sole_writer: bool = False,
     converge_s: float = DEADLINE_S,
 ) -> OutboxRecord:
     """Move a running or recovery_pending record to `to` and write everything that belongs to it."""
@@ -86,7 +87,8 @@ def end_record(
         to is OutboxState.SUCCEEDED and is_watched(request, down_too=watch_scale_down)
     ):
         begin_watch(tx, record, outcome, watch_window_s)
-    record_baseline(tx, record, to, outcome, settled_by=settled_by)
+    if not sole_writer:  # nothing can drift there, so no baseline is needed
+        record_baseline(tx, record, to, outcome, settled_by=settled_by)
     note_version(tx, record, to, outcome)
     note_allocation(tx, record, to)
     record_ended(tx, record, to, deadline_s=converge_s)

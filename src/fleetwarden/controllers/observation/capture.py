@@ -70,7 +70,7 @@ def _body(service: Service, found: Sequence[InstanceEvidence]) -> Mapping[str, J
     """Clean and small enough to be stored: of many replicas, each has fewer of its last lines."""
     kept = found[:INSTANCES_MAX]
     share = min(BYTES_MAX, TOTAL_BYTES_MAX // max(1, len(kept)))
-    environment = {} if service.process is None else service.process.env
+    environment = {} if service.spec is None else service.spec.env
     body: dict[str, JsonValue] = {"instances": [_clean(one, share, environment) for one in kept]}
     if len(found) > len(kept):
         body["problem"] = f"{len(found) - len(kept)} more replicas are not captured"

@@ -157,10 +157,13 @@ class ObservationCollector:
                     seen[name] = answer
         served = {substrate for observer in self.observers for substrate in observer.substrates}
         told = self._told_of([one for one in services if one.name not in seen and one.substrate not in served], at)
+        blind = {name for observer in self.observers if observer.name in failed for name in observer.substrates}
         with self._lock:
             for one in services:
                 if (known := seen.get(one.name) or told.get(one.name)) is not None:
                     self._last[one.name] = known
+                elif one.substrate in blind:  # `status` must not go on showing it as up
+                    self._last.pop(one.name, None)
         return Observation(at, seen, failed, errors, told, slow)
 
     def _told_of(self, unseen: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:

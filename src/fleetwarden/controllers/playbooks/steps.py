@@ -290,7 +290,7 @@ class PlaybookSteps:
             key=doing.key("escalate"),
             group=service.group,
             substrate=service.substrate,
-            identity=identity(service),
+            identity=identity(service, seen),
             dry_run=service.mode is Mode.DRY_RUN or service.substrate not in self._acting,
             evidence=Evidence(
                 observed_at=None if seen is None else seen.observed_at,

@@ -318,6 +318,8 @@ class Reconciler:
             request = self._request(now, service, observed)
             if (why := self._refusal(request, service)) is not None:
                 standings[service.name] = ReconcileStatus(code="refused", reason=why, kind=now.kind, at=look.at)
+                if now.kind is Kind.SCALE:  # a substrate that cannot scale can still repair
+                    needs += self._beside(now, service, observed)
                 continue
             needs.append(request)
             needs += self._beside(now, service, observed)
@@ -339,7 +341,7 @@ class Reconciler:
         others = [
             self._request(need, fleet[one.target], look.seen[one.target])
             for one in stuck
-            for need in other_repairs(one, look.seen[one.target])
+            for need in other_repairs(one, fleet[one.target], look.seen[one.target])
         ]
         first: dict[str, ActionRequest] = {}
         for request in self._restraint.sift(others, fleet, look.seen)[0]:
@@ -347,7 +349,7 @@ class Reconciler:
         return list(first.values())
 
     def _beside(self, need: PlannedAction, service: Service, observed: ObservedService) -> list[ActionRequest]:
-        """A second request for where the first one may not be met; see `convergence.beside`."""
+        """A second request for where the first one may not be met; see `planner.beside`."""
         other = beside(need, service, observed)
         if other is None:
             return []
@@ -493,7 +495,7 @@ def request_for(
         group=service.group,
         substrate=service.substrate,
         direction=need.direction,
-        identity=identity(service),
+        identity=identity(service, observed),
         dry_run=service.mode is Mode.DRY_RUN or service.substrate not in acting,
         evidence=Evidence(observed_at=observed.observed_at, reason=need.reason, facts=facts(observed)),
     )

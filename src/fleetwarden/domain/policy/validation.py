@@ -16,7 +16,16 @@ from difflib import get_close_matches
 from fleetwarden.domain.actions import KNOWN_KINDS, ActionRequest, Kind, Source
 from fleetwarden.domain.identifiers import JsonValue, canonical_json
 
-__all__ = ["MAX_PARAMS_BYTES", "MAX_REPLICAS", "OWN_KIND", "PLAIN_TARGET", "check", "is_irreversible", "may_ask"]
+__all__ = [
+    "MAX_PARAMS_BYTES",
+    "MAX_REPLICAS",
+    "OWN_KIND",
+    "PLAIN_TARGET",
+    "check",
+    "is_irreversible",
+    "may_ask",
+    "replica_param",
+]
 
 MAX_PARAMS_BYTES = 8192  # of the canonical JSON of all params
 MAX_REPLICAS = 100_000
@@ -139,6 +148,17 @@ def _text(value: JsonValue) -> str | None:
     return f"is {_shown(value)}: text of 1 to {MAX_TEXT} characters"
 
 
+def replica_param(replica_id: str) -> int | str:
+    """The `replica` parameter for a replica id.  An index is always a number, so that a request has one digest."""
+    index = int(replica_id) if replica_id.isdecimal() and len(replica_id) < 10 else -1
+    return index if 0 <= index <= MAX_REPLICA_INDEX and str(index) == replica_id else replica_id
+
+
+def _replica(value: JsonValue) -> str | None:
+    opaque = isinstance(value, str) and replica_param(value) == value
+    return _text(value) if opaque else _whole(0, MAX_REPLICA_INDEX)(value)
+
+
 def _number(value: JsonValue) -> str | None:
     if type(value) in (int, float) and math.isfinite(value):
         return None
@@ -163,7 +183,7 @@ _COUNT = _whole(0, MAX_REPLICAS)
 IRREVERSIBLE_KINDS: frozenset[str] = frozenset()
 # What each kind's actuator reads; a kind that is absent has free parameters.
 _PARAMS: Mapping[str, Mapping[str, _TypeCheck]] = {
-    Kind.RESTART: {"replica": _whole(0, MAX_REPLICA_INDEX)},
+    Kind.RESTART: {"replica": _replica},
     Kind.SCALE: {
         "replicas": _COUNT,
         "from_replicas": _COUNT,

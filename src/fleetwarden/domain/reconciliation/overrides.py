@@ -20,7 +20,6 @@ from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339, show_id
 from fleetwarden.domain.records import Record
 
 __all__ = [
-    "SOLE_WRITER",
     "Baseline",
     "Change",
     "ForeignChange",
@@ -33,8 +32,6 @@ __all__ = [
     "layered",
     "left_by",
 ]
-
-SOLE_WRITER = frozenset({"process"})  # substrates whose wanted state nobody but us can set
 
 
 class Override(Record):

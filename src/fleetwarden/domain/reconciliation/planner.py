@@ -1,19 +1,14 @@
 """Compare desired with observed state and plan the next action for one service, or give the reason for none.
 
-Convergence names one need at a time, always the same one for the same sight.  Where that one is held back because it
-failed again and again, the other bad instances of the service must not wait behind it.
-
-Level-triggered and pure: the same two states always give the same answer, whoever asks and however often.  One need at
-a time per service; the next pass sees the next one.  Rules that hold here and nowhere else: missing evidence proposes
-nothing; a service that was never started is started, not restarted; one bad instance of several is repaired alone; a
-count that something else owns (a scaling block) is never put back; what is still starting is left in peace.
+The planner is pure and level-triggered, and plans one action at a time.  Missing evidence plans nothing.  A service
+that never ran is started, not restarted.  One failed replica of several is repaired alone, and a starting one is left
+alone.  A count that an autoscaler owns is never reset.  While one replica's repair is in backoff, `other_repairs` lets
+the others proceed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-
-import msgspec
 
 from fleetwarden.domain.actions import ActionRequest, Kind, Source, stands_for_intent
 from fleetwarden.domain.fleet import (
@@ -27,7 +22,8 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
     Wish,
 )
-from fleetwarden.domain.identifiers import JsonValue, digest
+from fleetwarden.domain.identifiers import SECOND, JsonValue
+from fleetwarden.domain.policy.validation import replica_param
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
@@ -46,6 +42,7 @@ __all__ = [
     "undecidable",
 ]
 
+LISTED_MAX = 20
 DETAIL_MAX = 300  # characters of an observer's own words: evidence is bounded, whatever was seen
 
 
@@ -66,15 +63,9 @@ class NoAction(Record):
     reason: str
 
 
-def identity(service: Service) -> Mapping[str, JsonValue]:
-    """What an approval binds besides kind, target and params: where it runs, and the digest of how it is run.
-
-    A changed command is another action: a grant for the old one does not carry over.
-    """
-    if service.process is None:
-        return {}
-    spec = service.process
-    return {"host": spec.host, "spec": digest([spec, service.version])}
+def identity(service: Service, observed: ObservedService | None = None) -> Mapping[str, JsonValue]:
+    """The facts that an approval is bound to besides kind, target and params; see `SubstrateSpec.identity`."""
+    return {} if service.spec is None else service.spec.identity(service.version, observed)
 
 
 def converge(service: Service, observed: ObservedService | None) -> PlannedAction | NoAction:
@@ -96,7 +87,7 @@ def converge(service: Service, observed: ObservedService | None) -> PlannedActio
     bad = [one for one in observed.instances if one.status is InstanceStatus.DOWN]
     if observed.status is ServiceStatus.DOWN and not (bad and service.replicas == 0):
         return _repair(service, observed, bad)
-    if observed.total != service.replicas:
+    if observed.total != service.replicas and not service.count_as_found:
         return _count(service, observed, bad)
     if bad:
         return _repair(service, observed, bad)
@@ -122,6 +113,8 @@ def _towards_stopped(service: Service, observed: ObservedService) -> PlannedActi
 def _towards_started(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
     if service.replicas == 0:
         return _settled(service, "scaled_to_zero", "0 replicas, none started", service.count_wish)
+    if service.count_as_found and service.state_wish is None and observed.presence is Presence.STOPPED_BY_OTHER:
+        return NoAction(code="stopped", reason="stopped outside fleetwarden, and no replica count is declared")
     if (owned := not_ours(service, Kind.START)) is not None:
         return NoAction(code="count_not_ours", reason=owned)
     if held := versions.kept_from_start(service, versions.ran_last(observed), service.aside):
@@ -147,14 +140,25 @@ def _towards_started(service: Service, observed: ObservedService) -> PlannedActi
 def _repair(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> PlannedAction | NoAction:
     if service.replicas == 0 and observed.total == 0:
         return NoAction(code="scaled_to_zero", reason="0 replicas declared, none running")
+    if (grace_s := service.capabilities.self_healing_s) and (
+        observed.since is None or observed.observed_at - observed.since < grace_s * SECOND
+    ):
+        reason = f"{service.substrate} replaces failed replicas itself: no repair for the first {grace_s:g} s"
+        return NoAction(code="self_healing", reason=reason)
     if len(bad) == 1 or (bad and len(bad) < len(observed.instances)):
-        one = bad[0]
-        return PlannedAction(
-            kind=Kind.RESTART,
-            params={"replica": int(one.id)} if one.id.isdigit() else {},
-            reason=f"{service.name}#{one.id} is down{f' ({one.detail[:DETAIL_MAX]})' if one.detail else ''}",
-        )
+        return _restart(service, bad[0])
     return PlannedAction(kind=Kind.RESTART, params={}, reason=f"{service.name} is down{_because(observed)}")
+
+
+def _restart(service: Service, replica: ObservedInstance) -> PlannedAction:
+    """Restart one replica, or the whole service if the substrate cannot address it."""
+    params: dict[str, JsonValue] = {}
+    if service.capabilities.replica_restart:
+        params["replica"] = replica_param(replica.id)
+    elif replica.id.isdigit():
+        params["replica"] = int(replica.id)
+    detail = f" ({replica.detail[:DETAIL_MAX]})" if replica.detail else ""
+    return PlannedAction(kind=Kind.RESTART, params=params, reason=f"{service.name}#{replica.id} is down{detail}")
 
 
 def _count(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> PlannedAction | NoAction:
@@ -212,8 +216,7 @@ def _settled(service: Service, code: str, what: str, wish: Wish | None) -> NoAct
 
 def _rollout(service: Service, differs: str) -> PlannedAction:
     params: dict[str, JsonValue] = {"version": service.version}
-    spec = service.process
-    if spec is not None and service.version in spec.versions and spec.versions[service.version].irreversible:
+    if service.version in service.versions and service.versions[service.version].irreversible:
         params["irreversible"] = True
     return PlannedAction(kind=Kind.DEPLOY, params=params, reason=differs)
 
@@ -250,12 +253,16 @@ def undecidable(request: ActionRequest, observed: ObservedService | None) -> str
     return None
 
 
-def _only_placed_since(request: ActionRequest, service: Service) -> bool:
-    """Whether it is declared as when this was asked for, on a store that knew no hosts and was copied since."""
-    if not service.placed or service.process is None:
-        return False
-    declared = msgspec.structs.replace(service.process, host="")
-    return request.identity == identity(msgspec.structs.replace(service, process=declared))
+def _same_identity(request: ActionRequest, service: Service, observed: ObservedService | None) -> bool:
+    """A request made before its store was copied to PostgreSQL names no host; placement alone is no change."""
+    if request.identity == identity(service, observed):
+        return True
+    spec = service.spec
+    return (
+        service.placed
+        and spec is not None
+        and request.identity == spec.with_host("").identity(service.version, observed)
+    )
 
 
 def still_needed(request: ActionRequest, service: Service, observed: ObservedService | None) -> str | None:
@@ -264,8 +271,9 @@ def still_needed(request: ActionRequest, service: Service, observed: ObservedSer
     Asked of every request right before its side effect, and of a grant before it becomes work.  A person's own request
     is a wish, not a repair: only a controller's is measured against the fleet.
     """
-    if request.identity != identity(service) and not _only_placed_since(request, service):
-        return f"{service.name} is declared differently by now"
+    if not _same_identity(request, service, observed):
+        recreated = "was recreated or " if observed is not None and observed.uid else ""
+        return f"{service.name} {recreated}is declared differently by now"
     if service.mode is Mode.OBSERVE:
         return f"the mode of {service.name} is observe by now: it is looked at and left alone"
     if service.mode is Mode.DRY_RUN and not request.dry_run:
@@ -321,7 +329,7 @@ def _scale_still_needed(request: ActionRequest, service: Service, observed: Obse
 
 def _rollout_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
     if request.kind == Kind.ROLLBACK:
-        return _rollback_still_needed(request, observed)
+        return _rollback_still_needed(request, service, observed)
     if service.desired is DesiredState.STOPPED or observed.presence is not Presence.STARTED:
         return f"{service.name} is not running by now"
     if service.quarantined or service.rolled_back:
@@ -334,12 +342,12 @@ def _rollout_still_needed(request: ActionRequest, service: Service, observed: Ob
     return None
 
 
-def _rollback_still_needed(request: ActionRequest, observed: ObservedService) -> str | None:
+def _rollback_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
     """What a failed watch asks for is needed while anything else than the version to go back to runs."""
     wanted = request.params.get("version")
     if observed.presence is not Presence.STARTED:
         return f"{observed.name} is not running by now"
-    if list(versions.running(observed)) == [wanted]:
+    if list(versions.deployed(service, observed)) == [wanted]:
         return f"{observed.name} runs version {wanted} by now"
     return None
 
@@ -361,6 +369,9 @@ def _restart_still_needed(request: ActionRequest, service: Service, observed: Ob
 
 def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
     """The evidence that travels beside a request: small, JSON-ready, never digested."""
+    listed = observed.instances
+    if len(listed) > LISTED_MAX:  # keep the replicas that a repair is about; the counts cover all
+        listed = tuple(sorted(listed, key=lambda replica: replica.status is not InstanceStatus.DOWN)[:LISTED_MAX])
     return {
         "status": observed.status.value,
         "presence": observed.presence.value,
@@ -380,7 +391,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
                 "version": i.version,
                 "detail": i.detail[:DETAIL_MAX],
             }
-            for i in observed.instances[:20]  # bounded evidence; the counts above are of all
+            for i in listed
         ],
     }
 
@@ -388,21 +399,10 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
 OTHERS_MAX = 20
 
 
-def other_repairs(request: ActionRequest, observed: ObservedService) -> list[PlannedAction]:
+def other_repairs(request: ActionRequest, service: Service, observed: ObservedService) -> list[PlannedAction]:
     """Restarts of the other instances that are down, in their order; none unless one replica's restart is held."""
     held = request.params.get("replica")
     if request.kind != Kind.RESTART or held is None:
         return []
-    others = [
-        one
-        for one in observed.instances
-        if one.status is InstanceStatus.DOWN and one.id.isdigit() and int(one.id) != held
-    ]
-    return [
-        PlannedAction(
-            kind=Kind.RESTART,
-            params={"replica": int(one.id)},
-            reason=f"{observed.name}#{one.id} is down{f' ({one.detail[:DETAIL_MAX]})' if one.detail else ''}",
-        )
-        for one in others[:OTHERS_MAX]
-    ]
+    restarts = [_restart(service, replica) for replica in observed.instances if replica.status is InstanceStatus.DOWN]
+    return [restart for restart in restarts if restart.params.get("replica", held) != held][:OTHERS_MAX]

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.actions import Kind, OutboxRecord
-from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence
+from fleetwarden.domain.fleet import INJECTED, Capabilities, InstanceStatus, ObservedInstance, ObservedService, Presence
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -34,7 +34,7 @@ def after_horizon(record: OutboxRecord, at: Micros) -> bool:
     return record.horizon_at is not None and at > record.horizon_at
 
 
-def judge(record: OutboxRecord, observed: ObservedService | None) -> Judgement:
+def judge(record: OutboxRecord, observed: ObservedService | None, capabilities: Capabilities = INJECTED) -> Judgement:
     """What one observation says about one recovery_pending record."""
     if record.request.dry_run:
         return Judgement(done=False, code="simulation_lost", reason="a dry run was interrupted; it changes nothing")
@@ -42,7 +42,7 @@ def judge(record: OutboxRecord, observed: ObservedService | None) -> Judgement:
         return Judgement(done=None, reason=f"{record.request.target} cannot be observed now")
     if record.started_at is None or observed.observed_at < record.started_at:
         return Judgement(done=None, reason="the observation is older than the call")
-    done, partly, told = _seen(record, observed)
+    done, partly, told = _seen(record, observed, capabilities)
     evidence = {"observed_at": observed.observed_at, "seen_by": observed.source, "found": told}
     if done:
         return Judgement(done=True, reason=told, evidence=evidence)
@@ -56,15 +56,16 @@ def judge(record: OutboxRecord, observed: ObservedService | None) -> Judgement:
     return Judgement(done=False, code="partial" if partly else "not_done", reason=told, evidence=evidence)
 
 
-def _seen(record: OutboxRecord, observed: ObservedService) -> tuple[bool | None, bool, str]:
+def _seen(record: OutboxRecord, observed: ObservedService, capabilities: Capabilities) -> tuple[bool | None, bool, str]:
     """(done; None = evidence cannot tell, partly done, what was found)."""
     kind, params = record.request.kind, record.request.params
     before = record.request.evidence.facts
     if kind == Kind.STOP:
         return _stopped(record, observed)
     if kind in ROLLOUTS:
-        return _rolled_out(record, observed)
-    if kind == Kind.SCALE and int(params.get("replicas", -1)) <= int(before.get("total", 0)):
+        return _accepted(record, observed) if capabilities.async_rollout else _rolled_out(record, observed)
+    orchestrated = capabilities.self_healing_s > 0  # it starts replicas itself, so a new one proves nothing
+    if kind == Kind.SCALE and (orchestrated or int(params.get("replicas", -1)) <= int(before.get("total", 0))):
         wanted, had = int(params["replicas"]), int(before.get("total", 0))
         done = observed.total == wanted and had != wanted
         return done, observed.total != had, f"{observed.total} replicas, {had} before, {wanted} asked for"
@@ -72,6 +73,8 @@ def _seen(record: OutboxRecord, observed: ObservedService) -> tuple[bool | None,
     if known is None and not all(one.key for one in observed.instances):
         return None, False, "what runs carries no key, and what ran before is not known"
     made = [one for one in observed.instances if _made_by(one, record, known or frozenset())]
+    if kind == Kind.RESTART and orchestrated and any(not replica.key for replica in made):
+        return None, False, "a new replica carries no action key, and the substrate may have replaced it itself"
     if kind == Kind.RESTART and "replica" in params:
         done = any(one.id == str(params["replica"]) for one in made)
         return done, False, f"#{params['replica']} was {'' if done else 'not '}started by this action"
@@ -116,10 +119,18 @@ def _stopped(record: OutboxRecord, observed: ObservedService) -> tuple[bool, boo
     return done, partly, f"{observed.total} of {total} slots are left, {observed.existing} of {existing} instances live"
 
 
+def _accepted(record: OutboxRecord, observed: ObservedService) -> tuple[bool | None, bool, str]:
+    """An asynchronous rollout is done once the version is set; the watch decides whether it works."""
+    wanted, before = record.request.params.get("version"), record.request.evidence.facts.get("version")
+    if not observed.version:
+        return None, False, "the version that is set cannot be observed"
+    return observed.version == wanted != before, False, f"version {observed.version} is set, {before} was before"
+
+
 def _rolled_out(record: OutboxRecord, observed: ObservedService) -> tuple[bool | None, bool, str]:
     """A rollout is done where every replica runs the version; which it did not before, or which this action made."""
     wanted = str(record.request.params.get("version", ""))
-    slots = [one for one in observed.instances if "/" not in one.id]
+    slots = observed.instances
     if not slots or not all(one.version for one in slots):
         return None, False, "which version its replicas run cannot be seen"
     there = [one for one in slots if one.version == wanted and one.identity]  # a plan without a process is none
@@ -150,7 +161,10 @@ def _identities_before(record: OutboxRecord) -> frozenset[str] | None:
     """
     facts = record.request.evidence.facts
     listed = facts.get("instances")
-    if not isinstance(listed, list) or len(listed) < int(facts.get("total", 0)):
+    if not isinstance(listed, list):
+        return None
+    target = str(record.request.params.get("replica", ""))  # the restart of one replica needs only that one
+    if len(listed) < int(facts.get("total", 0)) and not any(replica.get("id") == target for replica in listed):
         return None
     return frozenset(str(one.get("identity", "")) for one in listed if isinstance(one, Mapping))
 

@@ -1,18 +1,12 @@
 """Parse fleet.yml and its override layer into one `Fleet`, and validate across services.
 
-Two kinds of mistake are told apart.  A wrong entry is rejected alone, named with its line, and its service is not acted
-upon; the others stand.  A wrong top level (or an override layer that cannot be read) makes the whole reading an error,
-from which nothing may be reconciled: a registry that cannot be understood is never a smaller fleet, and never an empty
-one.  A service is never guessed: of two entries with one name neither is taken, and of two that want the same port the
-later one is refused.
-
-A unit that breaks the contract is no reason to reject its service: it is repaired, restarted and deployed as before,
-and its count is held, with the reason where people look.  Nothing is corrected here.
+An invalid entry is rejected alone, with its line, and its service is not acted on.  An invalid top level or override
+layer fails the whole reading, so that a broken file never looks like a smaller fleet.  Entries with the same name are
+all rejected.  A service that violates the scaling contract is kept, but its replica count is pinned.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
 from collections.abc import Iterable, Mapping, Sequence
 
 from fleetwarden.domain.contract.authority import Catalogue, ContractProblem, check
@@ -24,6 +18,7 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, quoted, whole, word
 from fleetwarden.domain.reconciliation.dependencies import refuse_cycles, refuse_unknown
 from fleetwarden.domain.registry.service import Entry, Group, build_service, read_entry
+from fleetwarden.domain.registry.substrates import SubstrateParser
 
 __all__ = ["bounds_of", "contract_of", "failed_fleet", "read_fleet"]
 
@@ -83,12 +78,20 @@ MIN_HEALTHY_MAX = 1_000_000
 CONTRACT = ("pools", "workloads", "failure_domains")
 
 
-def read_fleet(registry: Node, override: Node | None, folder: str, digest: str, previous: Fleet | None = None) -> Fleet:
+def read_fleet(
+    registry: Node,
+    override: Node | None,
+    folder: str,
+    digest: str,
+    previous: Fleet | None = None,
+    *,
+    parsers: Mapping[str, SubstrateParser],
+) -> Fleet:
     """The fleet that both files declare.  Never raises: what is wrong is in it.
 
     `folder`: the absolute path of the configuration folder, from which relative paths of processes start.  `digest`: of
     the text of both files.  `previous`: the last good fleet, under whose scaling blocks a count is held when a block
-    has become invalid.
+    has become invalid.  `parsers`: the known substrates, by name.
     """
     top = Findings()
     keys = _top_level(top, registry, ("version", "groups", "services", *CONTRACT))
@@ -96,7 +99,7 @@ def read_fleet(registry: Node, override: Node | None, folder: str, digest: str, 
     layers: Sequence[Entry] = ()
     if override is not None:
         layer_keys = _top_level(top, override, ("version", "services"))
-        layers = [read_entry(node, override=True) for node in _entries(top, override, layer_keys)]
+        layers = [read_entry(node, parsers, override=True) for node in _entries(top, override, layer_keys)]
     groups_node = keys.get("groups")
     if groups_node is not None and groups_node.value is not None and not groups_node.mapping:
         top.problem(groups_node, f"groups: {quoted(groups_node)} is {groups_node.shape}, a mapping of names is needed")
@@ -105,7 +108,7 @@ def read_fleet(registry: Node, override: Node | None, folder: str, digest: str, 
     found = Findings()
     found.warnings += top.warnings
     groups = _groups(found, groups_node)
-    entries = [read_entry(node, override=False) for node in services]
+    entries = [read_entry(node, parsers, override=False) for node in services]
     _refuse_doubles(entries)
     _refuse_doubles(layers)
     by_name = _layers_by_name(found, entries, layers)
@@ -115,11 +118,11 @@ def read_fleet(registry: Node, override: Node | None, folder: str, digest: str, 
         layer = by_name.get(entry.name)
         if layer is not None:
             entry.findings.problems += layer.findings.problems
-        service, warnings = build_service(entry, layer, groups, folder=folder, held=held.get(entry.name))
+        service, warnings = build_service(entry, layer, groups, parsers, folder=folder, held=held.get(entry.name))
         if service is not None:
             services_by_name[entry.name] = service
             found.warnings += entry.said_by(warnings)
-    for name in _refuse_shared_ports(entries, services_by_name):
+    for name in _refuse_conflicts(entries, services_by_name, parsers):
         del services_by_name[name]
     for name in _refuse_dependencies(entries, services_by_name):
         del services_by_name[name]
@@ -240,30 +243,18 @@ def _layers_by_name(found: Findings, entries: Sequence[Entry], layers: Sequence[
     return by_name
 
 
-def _refuse_shared_ports(entries: Sequence[Entry], services: Mapping[str, Service]) -> list[str]:
-    """Names of services whose ports overlap those of an earlier one on the same host."""
-    taken: dict[str, list[tuple[int, int, str]]] = {}
-    refused = []
-    for entry in entries:
-        service = services.get(entry.name)
-        if service is None or service.process is None or service.process.port is None:
-            continue
-        most = max(service.replicas, 0 if service.scaling is None else service.scaling.max)
-        if most == 0:
-            continue
-        first, last = service.process.port, service.process.port + most - 1
-        ranges = taken.setdefault(service.process.host, [])
-        place = bisect_left(ranges, (first,))
-        near = ranges[max(place - 1, 0) : place + 1]
-        clash = next((one for one in near if one[0] <= last and first <= one[1]), None)
-        if clash is None:
-            insort(ranges, (first, last, service.name))
-            continue
-        other = services[clash[2]]
-        theirs = f"{other.name!r} ({_ports(clash[0], clash[1])}, {other.source})"
-        reason = f"{_ports(first, last)}: in use by {theirs} on the same host, so this service is not used"
-        entry.findings.problem(entry.keys["process"].get("port") or entry.node, reason)
-        refused.append(service.name)
+def _refuse_conflicts(
+    entries: Sequence[Entry], services: Mapping[str, Service], parsers: Mapping[str, SubstrateParser]
+) -> set[str]:
+    """Names of services that their substrate rejects, for example for overlapping ports."""
+    by_name = {entry.name: entry for entry in entries}
+    refused = set()
+    for name, parser in parsers.items():
+        for invalid in parser.validate([service for service in services.values() if service.substrate == name]):
+            entry = by_name[invalid.service]
+            node = entry.keys[name].get(invalid.key) if invalid.key else None
+            entry.findings.problem(node or entry.node, invalid.reason)
+            refused.add(invalid.service)
     return refused
 
 
@@ -282,7 +273,3 @@ def _refuse_dependencies(entries: Sequence[Entry], services: Mapping[str, Servic
         nodes[name].findings.problem(place, f"depends_on: these wait for each other: {ring}")
         refused.append(name)
     return list(dict.fromkeys(refused))
-
-
-def _ports(first: int, last: int) -> str:
-    return f"port {first}" if first == last else f"ports {first} to {last}"

@@ -8,29 +8,27 @@ layer's values, because that would act on something that nobody wrote.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.contract.parser import read_unit
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.events.matching import read_match
-from fleetwarden.domain.fleet import DesiredState, Mode, ScalingBlock, ScalingError, Service
+from fleetwarden.domain.fleet import INJECTED, DesiredState, Mode, ScalingBlock, ScalingError, Service, SubstrateSpec
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, quoted, text, whole, word
 from fleetwarden.domain.reconciliation.dependencies import read_depends_on
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.registry.process import check_version, read_process
+from fleetwarden.domain.registry.substrates import ParseContext, SubstrateParser
 from fleetwarden.domain.specs.watch import read_watch
 
 __all__ = ["OVERRIDABLE", "Entry", "Group", "build_service", "read_entry", "version_of"]
 
 OVERRIDABLE = ("replicas", "desired", "version", "scaling")
-DECLARED = ("name", "group", "owner", "mode", "depends_on", *OVERRIDABLE, "process", "unit", "match", "watch")
-LATER = ("docker", "kubernetes")
+DECLARED = ("name", "group", "owner", "mode", "depends_on", *OVERRIDABLE, "unit", "match", "watch")
+LATER = ("kubernetes",)  # reported as not supported yet, unless a plug-in provides it
 REGISTRY_ONLY = frozenset({*DECLARED, *LATER}) - {"name", *OVERRIDABLE}
-PROCESS_REPLICAS_MAX = 1_000
-REPLICAS_MAX = 100_000
 VERSION_CHARACTERS_MAX = 128
 _MEANT = {
     **dict.fromkeys(("on", "yes", "true", "up", "start", "started", "run", "enabled"), "running"),
@@ -64,16 +62,16 @@ class Entry:
         return [Problem(one.file, one.line, said + one.reason) for one in found]
 
 
-def read_entry(node: Node, *, override: bool) -> Entry:
+def read_entry(node: Node, substrates: Collection[str], *, override: bool) -> Entry:
     """An entry with its name ("" if it has none that can be used), its known keys, and findings for the others."""
     findings = Findings()
     if not node.mapping:
         findings.problem(node, f"a service is a mapping such as {{name: web}}, not {node.shape}")
         return Entry("", node, {}, findings)
     if override:
-        keys = findings.keys(_without_misplaced(findings, node), ("name", *OVERRIDABLE))
+        keys = findings.keys(_without_misplaced(findings, node, substrates), ("name", *OVERRIDABLE))
     else:
-        keys = findings.keys(node, DECLARED, LATER)
+        keys = findings.keys(node, (*DECLARED, *substrates), [name for name in LATER if name not in substrates])
     named = keys.get("name")
     if named is None:
         findings.problem(node, "a service without a name")
@@ -86,11 +84,11 @@ def read_entry(node: Node, *, override: bool) -> Entry:
     return Entry(named.value, node, keys, findings)
 
 
-def _without_misplaced(findings: Findings, node: Node) -> Node:
+def _without_misplaced(findings: Findings, node: Node, substrates: Collection[str]) -> Node:
     """An override entry without the keys that only the registry may hold, each of which is a finding."""
     kept = []
     for key, value in node.pairs():
-        if key.value in REGISTRY_ONLY:
+        if key.value in REGISTRY_ONLY or key.value in substrates:
             findings.problem(
                 key,
                 f"{key.value!r} cannot be overridden (only {', '.join(OVERRIDABLE)} can): declare it in the registry",
@@ -111,7 +109,13 @@ def version_of(findings: Findings, node: Node) -> str | None:
 
 
 def build_service(
-    entry: Entry, layer: Entry | None, groups: Mapping[str, Group], *, folder: str, held: ScalingBlock | None
+    entry: Entry,
+    layer: Entry | None,
+    groups: Mapping[str, Group],
+    parsers: Mapping[str, SubstrateParser],
+    *,
+    folder: str,
+    held: ScalingBlock | None,
 ) -> tuple[Service | None, tuple[Problem, ...]]:
     """The service that both layers together declare, with warnings; None where the entry has findings now.
 
@@ -122,7 +126,9 @@ def build_service(
     group, mode = _group_and_mode(findings, keys, groups)
     owner = _owner(findings, keys["owner"]) if "owner" in keys else ""
     depends_on = read_depends_on(findings, keys["depends_on"]) if "depends_on" in keys else ()
-    most = PROCESS_REPLICAS_MAX if "process" in keys else REPLICAS_MAX
+    parser = _parser(findings, keys, parsers)
+    capabilities = INJECTED if parser is None else parser.capabilities
+    most = capabilities.replicas_max
     replicas: int | None = 1
     for layered in (entry, layer) if layer is not None else (entry,):  # the overridden value has to be valid, too
         if "replicas" in layered.keys:
@@ -137,10 +143,11 @@ def build_service(
         DesiredState(keys["desired"].value) if "desired" in keys and not findings.problems else DesiredState.RUNNING
     )
     version = keys["version"].text if "version" in keys else ""
-    process = None
-    if "process" in keys:
-        process = read_process(findings, keys["process"], folder=folder, replicas=replicas or 1, version=version)
-        check_version(findings, keys.get("version", keys["process"]), process, version)
+    spec = None
+    if parser is not None:
+        block = keys[parser.name]
+        spec = parser.parse(block, findings, ParseContext(folder=folder, replicas=replicas or 1, version=version))
+        _check_version(findings, keys.get("version", block), spec, version)
     unit = read_unit(findings, keys["unit"]) if "unit" in keys else None
     match = read_match(findings, keys["match"]) if "match" in keys else ()
     watch = read_watch(findings, keys["watch"]) if "watch" in keys else None
@@ -158,7 +165,7 @@ def build_service(
         desired=desired,
         replicas=replicas,
         version=version,
-        process=process,
+        replicas_omitted=capabilities.adopts and "replicas" not in keys,
         unit=unit,
         match=match,
         watch=watch,
@@ -166,7 +173,29 @@ def build_service(
         scaling_error=scaling_error,
         source=entry.node.where if layer is None else f"{entry.node.where}, {layer.node.where}",
     )
-    return service, warnings
+    return service if spec is None else service.with_spec(spec), warnings
+
+
+def _parser(
+    findings: Findings, keys: Mapping[str, Node], parsers: Mapping[str, SubstrateParser]
+) -> SubstrateParser | None:
+    """The parser of the entry's substrate block, if it has one."""
+    blocks = [name for name in keys if name in parsers]
+    if len(blocks) > 1:
+        findings.problem(keys[blocks[1]], f"a service runs on one substrate: keep one of {' and '.join(blocks)}")
+    return parsers[blocks[0]] if blocks else None
+
+
+def _check_version(findings: Findings, node: Node, spec: SubstrateSpec | None, version: str) -> None:
+    """Where the block lists versions, the declared one must be among them."""
+    if spec is None or not spec.versions or version in spec.versions:
+        return
+    listed = ", ".join(spec.versions)
+    if version:
+        reason = f'version: "{version}" is none of the listed versions {listed}{close(version, spec.versions)}'
+    else:
+        reason = f"version is missing: the {spec.substrate} block lists versions ({listed}), and one has to run"
+    findings.problem(node, reason)
 
 
 def desired_of(findings: Findings, node: Node) -> DesiredState | None:

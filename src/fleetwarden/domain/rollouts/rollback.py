@@ -134,5 +134,5 @@ def _unfit(
 
 
 def _irreversible(service: Service, version: str) -> bool:
-    spec = None if service.process is None else service.process.versions.get(version)
+    spec = service.versions.get(version)
     return spec is not None and spec.irreversible

@@ -10,18 +10,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-import msgspec
-
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
-from fleetwarden.domain.identifiers import JsonValue, digest
+from fleetwarden.domain.identifiers import JsonValue
 
 __all__ = [
     "NOT_UP",
     "ROLLOUTS",
-    "as_version",
     "brought_back",
     "definition",
+    "deployed",
     "differing",
     "irreversible",
     "kept_from_start",
@@ -42,14 +40,12 @@ NOT_UP = "not_up"  # among the codes in `evidence["failures"]` of a roll-out's o
 
 def runnable(service: Service, version: str) -> bool:
     """Whether a replica of that version can be started: it is listed, or there is no list and one command for all."""
-    spec = service.process
-    return spec is None or not spec.versions or version in spec.versions
+    return not service.versions or version in service.versions
 
 
 def listed(service: Service) -> list[str]:
     """The versions that can be rolled out to.  Without a list only the declared version is known."""
-    spec = service.process
-    given = list(spec.versions) if spec is not None and spec.versions else [service.version]
+    given = list(service.versions) or [service.version]
     return [one for one in given if one]
 
 
@@ -61,25 +57,9 @@ def unknown_version(service: Service, version: str) -> str | None:
     return f"version {version!r} of {service.name} is not in the registry (known: {', '.join(known) or 'none'})"
 
 
-def as_version(service: Service, version: str) -> Service:
-    """The service as it would be declared with that version: the version's own command where it has one."""
-    spec = service.process
-    if spec is None:
-        return msgspec.structs.replace(service, version=version)
-    own = spec.versions.get(version)
-    command = own.command if own is not None and own.command else spec.command
-    return msgspec.structs.replace(service, version=version, process=msgspec.structs.replace(spec, command=command))
-
-
 def definition(service: Service, version: str) -> str:
-    """Digest of what a replica of that version is made from; "" for what is no local process.
-
-    How it is probed, stopped or counted is no part of it: that holds for what runs, too.
-    """
-    spec = as_version(service, version).process
-    if spec is None:
-        return ""
-    return digest([spec.command, spec.cwd, spec.env, spec.port])[:23]
+    """See `SubstrateSpec.definition`."""
+    return "" if service.spec is None else service.spec.definition(version)
 
 
 def irreversible(request: ActionRequest, service: Service | None) -> str:
@@ -87,9 +67,9 @@ def irreversible(request: ActionRequest, service: Service | None) -> str:
 
     Asked of the registry and not of the request, which whoever asks has written.
     """
-    if service is None or service.process is None:
+    if service is None:
         return ""
-    marked = {name for name, one in service.process.versions.items() if one.irreversible}
+    marked = {name for name, one in service.versions.items() if one.irreversible}
     if not marked:
         return ""
     ran = [one for one in ran_by(request.evidence.facts) if one]
@@ -108,6 +88,11 @@ def running(observed: ObservedService) -> Sequence[str]:
     told = [one.version for one in observed.instances if one.version]
     there = bool(observed.existing or observed.total)
     return list(dict.fromkeys(told or ([observed.version] if observed.version and there else [])))
+
+
+def deployed(service: Service, observed: ObservedService) -> Sequence[str]:
+    """The versions that a rollout would change.  An orchestrator that has accepted one needs no second request."""
+    return [observed.version] if service.capabilities.async_rollout and observed.version else running(observed)
 
 
 def brought_back(service: Service, ran: Sequence[str]) -> Sequence[str]:
@@ -163,7 +148,7 @@ def differing(service: Service, observed: ObservedService) -> str | None:
     """What runs instead of the declared version, in words, or None."""
     if not service.version:
         return None
-    others = [one for one in running(observed) if one != service.version]
+    others = [version for version in deployed(service, observed) if version != service.version]
     if not others:
         return None
     return f"version {', '.join(others)} runs, {service.version} is declared"

@@ -206,6 +206,8 @@ def _sight(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str]:
         return _of_replica(watch, one)
     told = running(observed)
     if watch.changes_version and watch.version and told and watch.version not in told:
+        if observed.version == watch.version:  # an orchestrator accepted it and has not started a replica yet
+            return Sight.DEGRADED, f"rollout pending, version {', '.join(told)} runs"
         return Sight.AWAY, f"version {', '.join(told)} runs"
     ours = _of_version(watch, observed)
     if ours and all(one.status is InstanceStatus.DOWN for one in ours):

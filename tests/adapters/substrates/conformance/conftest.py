@@ -1,17 +1,43 @@
-"""The bench that every test of the suite is asked of, one for each actuator."""
+"""Run every conformance test on every substrate, and a test that takes `kind` for every kind that it supports."""
 
-from __future__ import annotations
-
-from collections.abc import Iterator
-from pathlib import Path
+from contextlib import closing
 
 import pytest
 
-from tests.adapters.substrates.conformance.benches import BENCHES, Bench
+from fleetwarden.adapters.deadlines import DeadlineActuator
+from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
+from fleetwarden.adapters.substrates.dry_run import DryRunActuator
+from fleetwarden.domain.actions import ACTUATED_KINDS
+from tests.adapters.substrates.conformance.benches import DockerBench, OrchestratorBench, ProcessBench
+from tests.adapters.substrates.orchestrator import Orchestrator
+
+KINDS = {
+    "process": ACTUATED_KINDS,
+    "process, bounded": ACTUATED_KINDS,
+    "dry run": ACTUATED_KINDS,
+    "docker": DockerActuator.kinds,
+    "orchestrator": Orchestrator.kinds,
+}
+MARKS = {"docker": pytest.mark.needs("docker")}
 
 
-@pytest.fixture(params=list(BENCHES))
-def bench(request, tmp_path: Path) -> Iterator[Bench]:
-    made = Bench(tmp_path, BENCHES[request.param])
-    yield made
-    made.close()
+def pytest_generate_tests(metafunc):
+    if "kind" in metafunc.fixturenames:
+        cases = [pytest.param(name, kind, marks=MARKS.get(name, ())) for name in KINDS for kind in sorted(KINDS[name])]
+        metafunc.parametrize(("bench", "kind"), cases, indirect=["bench"])
+    elif "bench" in metafunc.fixturenames:
+        metafunc.parametrize("bench", [pytest.param(name, marks=MARKS.get(name, ())) for name in KINDS], indirect=True)
+
+
+@pytest.fixture
+def bench(request, tmp_path):
+    if request.param == "docker":
+        made = DockerBench(tmp_path, request.getfixturevalue("rig"))
+    else:
+        made = OrchestratorBench(tmp_path) if request.param == "orchestrator" else ProcessBench(tmp_path)
+    if request.param == "dry run":
+        made.actuator = DryRunActuator(made.clock)
+    elif request.param == "process, bounded":
+        made.actuator = DeadlineActuator(made.clock, made.actuator)
+    with closing(made):
+        yield made

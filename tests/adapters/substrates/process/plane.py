@@ -15,8 +15,10 @@ from pathlib import Path
 
 import msgspec
 
-from fleetwarden.adapters.substrates.process import PosixSignaller, PosixSpawner, ProcessSubstrate, SpawnOrder
 from fleetwarden.adapters.substrates.process.proc import Stat
+from fleetwarden.adapters.substrates.process.signalling import PosixSignaller
+from fleetwarden.adapters.substrates.process.spawning import PosixSpawner, SpawnOrder
+from fleetwarden.adapters.substrates.process.substrate import ProcessSubstrate
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.fleet import Service

@@ -342,7 +342,7 @@ def test_a_plane_that_was_started_from_inside_an_instance_knows_it(yard: Yard) -
     code = """
 import os, sys
 from pathlib import Path
-from fleetwarden.adapters.substrates.process import ProcessSubstrate
+from fleetwarden.adapters.substrates.process.substrate import ProcessSubstrate
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.fleet import ProcessSpec, Service

@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleetwarden.adapters.substrates.process.health import ProbeHistory, ProbeResult, judge, roll_up
+from fleetwarden.adapters.substrates.process.health import ProbeHistory, ProbeResult, judge
+from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, InstanceStatus, ObservedInstance, Presence, ServiceStatus
 
 CHECK = HealthCheck(kind=HealthKind.HTTP, http="http://x/", failures=2, start_grace_s=30)

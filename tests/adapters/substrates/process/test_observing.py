@@ -306,7 +306,7 @@ def test_an_adopted_instance_wakes_whoever_listens_too(yard: Yard) -> None:
 
 
 def test_while_an_instance_is_being_made_it_starts_and_is_not_down(yard: Yard) -> None:
-    from fleetwarden.adapters.substrates.process import PosixSpawner, SpawnOrder
+    from fleetwarden.adapters.substrates.process.spawning import PosixSpawner, SpawnOrder
 
     inside, go_on = threading.Event(), threading.Event()
 

@@ -13,9 +13,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from fleetwarden.adapters.substrates.process import ProcessSubstrate
 from fleetwarden.adapters.substrates.process.proc import scan, stat_of
 from fleetwarden.adapters.substrates.process.slots import SlotFiles, SlotRecord
+from fleetwarden.adapters.substrates.process.substrate import ProcessSubstrate
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.fleet import HealthCheck, ObservedService, ProcessSpec, Service

@@ -243,7 +243,7 @@ class ProcessActuator:
     def _roll_out(self, job: _Job) -> str:
         """One replica after the other, each in its own slot; the next only once the one before has come up."""
         version = str(job.call.request.params["version"])
-        service, name = versions.as_version(job.service, version), job.service.name
+        service, name = _as_version(job.service, version), job.service.name
         slots = job.census.counted
         if not slots:
             reason = f"{name} is not started, so there is nothing to replace"
@@ -278,7 +278,7 @@ class ProcessActuator:
         if not known:
             emptied = self._supervisor.slots.read(job.service.name).emptied
             known = [emptied.version] if isinstance(emptied, Emptied) else []
-        return versions.as_version(job.service, versions.brought_back(job.service, known)[0])
+        return _as_version(job.service, versions.brought_back(job.service, known)[0])
 
     def _check(self, service: Service, index: int) -> None:
         assert service.process is not None
@@ -427,3 +427,10 @@ def _at_once(spec: ProcessSpec, count: int) -> int:
     """How many instances a restart of `count` ends at the same time: one, unless that could outlast any deadline."""
     rounds = max(1, math.floor((_DEADLINE_MAX_S - _SLACK_S - count * _LAUNCH_S) / _ending_s(spec)))
     return max(1, math.ceil(count / rounds))
+
+
+def _as_version(service: Service, version: str) -> Service:
+    """The service as if declared with that version and its command."""
+    assert service.process is not None
+    spec = msgspec.structs.replace(service.process, command=service.process.command_of(version))
+    return msgspec.structs.replace(service, version=version, process=spec)

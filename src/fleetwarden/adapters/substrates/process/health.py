@@ -1,21 +1,17 @@
-"""Is it well?  Probe results in a row become the status of an instance, instances the status of a service.
+"""Derive the status of a process from consecutive probe results.
 
-Pure and careful in one direction: nothing is called down that may only be starting, or that nobody looked at often
-enough.  An instance that was well is down after so many failed probes in a row; a fresh one has its grace time; one
-that is older than that and was never seen well by this plane is unknown until enough probes have failed.  A service is
-down only if none of its instances lives or may yet become ready.
+A healthy process is down after the configured number of consecutive failures.  A new one has its start grace.  An older
+one that this plane has never seen healthy is unknown until enough probes have failed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 import msgspec
 
-from fleetwarden.domain.fleet import HealthCheck, InstanceStatus, ObservedInstance, Presence, ServiceStatus
+from fleetwarden.domain.fleet import HealthCheck, InstanceStatus
 from fleetwarden.domain.identifiers import Micros
 
-__all__ = ["ProbeHistory", "ProbeResult", "judge", "roll_up"]
+__all__ = ["ProbeHistory", "ProbeResult", "judge"]
 
 
 class ProbeResult(msgspec.Struct, frozen=True):
@@ -67,41 +63,3 @@ def judge(check: HealthCheck, memory: ProbeHistory, age_s: float) -> tuple[Insta
             f"not seen well by this plane, and its {check.start_grace_s:g} s to start are over: {count}",
         )
     return InstanceStatus.UNKNOWN, count
-
-
-def roll_up(
-    instances: Sequence[ObservedInstance], *, total: int, wanted: int, presence: Presence
-) -> tuple[ServiceStatus, str]:
-    """Status of a service from the instance of each of its `total` slots.  `wanted`: replicas asked for."""
-    if total == 0:
-        return _empty(wanted, presence)
-    states = [one.status for one in instances]
-    ready = states.count(InstanceStatus.UP)
-    told = "; ".join(f"#{one.id} {one.detail or one.status.value}" for one in _worst(instances))
-    if ready == total:
-        return ServiceStatus.UP, told
-    if all(state is InstanceStatus.UNKNOWN for state in states):
-        return ServiceStatus.UNKNOWN, told
-    if ready or any(state in (InstanceStatus.STARTING, InstanceStatus.UNKNOWN) for state in states):
-        return ServiceStatus.DEGRADED, told
-    return ServiceStatus.DOWN, told
-
-
-def _empty(wanted: int, presence: Presence) -> tuple[ServiceStatus, str]:
-    match presence:
-        case Presence.STARTED:
-            return ServiceStatus.UP, "scaled to zero"
-        case Presence.STOPPED_BY_US:
-            detail = "stopped"
-        case Presence.NOT_SINCE_BOOT:
-            detail = "not started since the machine booted"
-        case _:
-            detail = "never started"
-    return (ServiceStatus.UP if wanted == 0 else ServiceStatus.DOWN), detail
-
-
-def _worst(instances: Sequence[ObservedInstance]) -> list[ObservedInstance]:
-    """Those that have something to say, at most three, the dead ones first."""
-    order = [InstanceStatus.DOWN, InstanceStatus.UNKNOWN, InstanceStatus.STARTING, InstanceStatus.UP]
-    telling = [one for one in instances if one.detail or one.status is not InstanceStatus.UP]
-    return sorted(telling, key=lambda one: order.index(one.status))[:3]

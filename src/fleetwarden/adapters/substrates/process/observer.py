@@ -20,6 +20,7 @@ from fleetwarden.adapters.substrates.process.proc import ProcessId, Stat, age_s
 from fleetwarden.adapters.substrates.process.readiness import Prober
 from fleetwarden.adapters.substrates.process.slots import SlotRecord, SlotState, Unreadable
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
+from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.fleet import (
     HealthKind,
     InstanceStatus,
@@ -139,7 +140,7 @@ class ProcessObserver:
             further += self._others(slot)
             oldest = min(oldest, read_at)
         total = len(first)
-        status, detail = health.roll_up(first, total=total, wanted=service.wanted, presence=census.presence)
+        status, detail = roll_up(first, total=total, wanted=service.wanted, presence=census.presence)
         if census.doubt:
             status, detail = ServiceStatus.UNKNOWN, census.doubt
         if stray := _leftovers_of_no_slot(census):

@@ -20,10 +20,10 @@ from typing import Protocol
 import msgspec
 import psutil
 
+from fleetwarden.adapters.substrates.process.placeholders import expand
 from fleetwarden.adapters.substrates.process.proc import MARKER_VARIABLE, Marker, command_of
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import ProcessSpec, Service
-from fleetwarden.domain.registry.placeholders import expand
 
 __all__ = [
     "PosixSpawner",

@@ -10,6 +10,8 @@ import os
 from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 
+import msgspec
+
 from fleetwarden.adapters.substrates.process.actuator import ProcessActuator
 from fleetwarden.adapters.substrates.process.capture import ProcessEvidence
 from fleetwarden.adapters.substrates.process.logs import Logs
@@ -17,6 +19,10 @@ from fleetwarden.adapters.substrates.process.observer import ProcessObserver
 from fleetwarden.adapters.substrates.process.signalling import PosixSignaller, Signaller
 from fleetwarden.adapters.substrates.process.spawning import PosixSpawner, Spawner
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
+from fleetwarden.domain.actions import OutboxRecord
+from fleetwarden.domain.fleet import ObservedService, ProcessSpec
+from fleetwarden.domain.reconciliation import recovery
+from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.ports.system import Clock
 
 __all__ = ["ProcessSubstrate"]
@@ -57,7 +63,14 @@ class ProcessSubstrate:
             self.supervisor, spawner or PosixSpawner(), signaller or PosixSignaller(), self.logs, inherited
         )
 
-    def running_besides(self, known: Collection[str]) -> dict[str, int]:
+    def judge(self, record: OutboxRecord, observed: ObservedService) -> recovery.Judgement:
+        """See `Substrate`.  Surplus processes of a slot (id `SLOT/PID`) are no part of a rollout."""
+        if record.request.kind in ROLLOUTS:
+            slots = tuple(instance for instance in observed.instances if instance.id.isdigit())
+            observed = msgspec.structs.replace(observed, instances=slots)
+        return recovery.judge(record, observed, ProcessSpec.capabilities)
+
+    def unmanaged(self, known: Collection[str]) -> dict[str, int]:
         """Services with live instances of ours that are not among `known`, and how many live: they are unmanaged."""
         others = [name for name in self.supervisor.slots.services() if name not in known]
         if not others:

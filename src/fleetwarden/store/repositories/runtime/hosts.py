@@ -72,6 +72,15 @@ def _host(row: Row) -> Host:
     return Host(host=host, folder=folder, holder=holder, looked_at=looked_at)
 
 
+def _encoded(observed: ObservedService) -> str:
+    """Planes of 0.1.0 on the same store reject unknown fields, so newer ones are written only when set."""
+    body = msgspec.to_builtins(msgspec.structs.replace(observed, observed_at=0))
+    for field in ("uid", "generation", "precondition"):
+        if body[field] in ("", None):
+            del body[field]
+    return document("sight", body)
+
+
 @columns.reading("sight of")
 def _observed(row: Row) -> ObservedService:
     _service, observed_at, body = row
@@ -126,7 +135,7 @@ class StoredHosts:
         stored = {row[0]: (row[1], row[2]) for row in self._session.rows(_OF_HOST, host=host)}
         changed = False
         for name, one in sorted(seen.items()):
-            body = document("sight", msgspec.to_builtins(msgspec.structs.replace(one, observed_at=0)))
+            body = _encoded(one)
             date = None if one.observed_at == looked_at else one.observed_at
             before = stored.pop(name, None)
             if before != (date, body):

@@ -1,12 +1,8 @@
 """Parse the `process:` block of a service: command, health check, versions and port range.
 
-Read after the override layer is applied, because what fits depends on it: the last replica's port must exist, and a
-placeholder must have something to stand for.  Everything that would only fail when the process is started (a
-placeholder that nothing fills, a number where the environment needs text) is refused here, with its line.  Whether the
-command exists on the disk is not asked: that is the substrate's to see.
-
-A service with such a list can run what stands in it and nothing else, so that neither a deploy nor a rollback can go to
-something that nobody wrote down.  Whether a version is any good is not asked here.
+It is parsed after the override layer is applied, because the replica count decides which ports are needed.  Errors that
+would otherwise appear at start (an unknown placeholder, a number in the environment) are reported here with their line.
+Whether the command exists is checked when it is started.
 """
 
 from __future__ import annotations
@@ -15,19 +11,16 @@ import posixpath  # text only: joining two paths looks at no disk
 import re
 from collections.abc import Callable, Mapping
 
-from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.fleet import Fleet, HealthCheck, HealthKind, ProcessSpec, Service, VersionSpec
+from fleetwarden.adapters.substrates.process.placeholders import KNOWN, placeholders
+from fleetwarden.domain.fleet import HealthCheck, HealthKind, ProcessSpec, VersionSpec
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, number, quoted, text, texts, whole
-from fleetwarden.domain.registry.placeholders import KNOWN, placeholders
+from fleetwarden.domain.registry.substrates import read_host
 
 __all__ = [
     "PORT_MAX",
     "STOP_GRACE_S_MAX",
     "VERSIONS_MAX",
-    "check_ports",
-    "check_version",
-    "host_problem",
     "read_process",
     "read_versions",
 ]
@@ -92,18 +85,6 @@ def _one(findings: Findings, name: str, node: Node, check: Check) -> VersionSpec
     return VersionSpec(command=command, irreversible=marked is not None and bool(marked.value))
 
 
-def check_version(findings: Findings, node: Node, process: ProcessSpec | None, version: str) -> None:
-    """A finding at `node`, which says the service's version, if that is none of the versions that are listed."""
-    if process is None or not process.versions or version in process.versions:
-        return
-    listed = ", ".join(process.versions)
-    if not version:
-        findings.problem(node, f"version is missing: the process block lists versions ({listed}), and one has to run")
-    else:
-        told = f'version: "{version}" is none of the listed versions {listed}{close(version, process.versions)}'
-        findings.problem(node, told)
-
-
 PORT_MAX = 65_535
 STOP_GRACE_S = 10.0
 STOP_GRACE_S_MAX = 300.0
@@ -111,7 +92,6 @@ _KNOWN_KEYS = ("command", "port", "cwd", "env", "host", "health", "stop_grace_s"
 _HEALTH_KINDS = ("http", "tcp", "command")
 _HEALTH_OPTIONS = ("timeout_s", "failures", "start_grace_s")
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_HOST = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,251}[A-Za-z0-9])?")
 _URL = re.compile(r"https?://[^\s/?#]+(?:[/?][^\s#]*)?")
 OWN_VARIABLES = "FLEETWARDEN_"  # the marker by which a plane finds its processes again
 
@@ -138,7 +118,7 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
         findings.problem(node, "process: command is missing" + (f" (version {missing[0]} has none)" if missing else ""))
     cwd = _cwd(findings, keys.get("cwd"), folder, filled)
     env = _env(findings, keys.get("env"), filled)
-    host = _host(findings, keys.get("host"))
+    host = read_host(findings, keys.get("host"))
     health = _health(findings, keys.get("health"), filled)
     grace: float | None = STOP_GRACE_S
     if "stop_grace_s" in keys:
@@ -224,20 +204,6 @@ def _env(findings: Findings, node: Node | None, filled: _Filled) -> dict[str, st
     return env
 
 
-def host_problem(name: str) -> str | None:
-    """Why `name` cannot be a machine's name, or None if it can."""
-    return None if _HOST.fullmatch(name) else f"{name[:80]!r} is no host name"
-
-
-def _host(findings: Findings, node: Node | None) -> str:
-    if node is None:
-        return ""
-    host = text(findings, "host", node)
-    if host is not None and (problem := host_problem(host)):
-        findings.problem(node, f"host: {problem}")
-    return host or ""
-
-
 def _health(findings: Findings, node: Node | None, filled: _Filled) -> HealthCheck:
     if node is None or node.value == HealthKind.ALIVE.value:
         return HealthCheck()
@@ -295,21 +261,3 @@ _PROBES: Mapping[str, Callable[[Findings, Node, _Filled], str | tuple[str, ...] 
     "tcp": _tcp,
     "command": _command,
 }
-
-
-def check_ports(service: Service, count: object, fleet: Fleet) -> None:
-    """Raises Misconfigured where so many replicas need a port that does not exist, or is another service's."""
-    spec = service.process
-    if spec is None or spec.port is None or type(count) is not int or count <= service.replicas:
-        return
-    limits = [(PORT_MAX + 1, "does not exist")]
-    for other in fleet.services.values():
-        theirs = other.process
-        if theirs is not None and theirs.host == spec.host and theirs.port is not None and theirs.port > spec.port:
-            limits += [(theirs.port, f"belongs to {other.name}")] if other.replicas or other.scaling else []
-    port, why = min(limits)
-    if spec.port + count > port:
-        raise Misconfigured(
-            f"{count} replicas of {service.name} need port {port}, which {why}",
-            hint=f"ask for at most {port - spec.port}, or declare another first port",
-        )

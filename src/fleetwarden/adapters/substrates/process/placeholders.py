@@ -11,7 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-__all__ = ["KNOWN", "expand", "placeholders", "unknown_placeholders"]
+__all__ = ["KNOWN", "expand", "placeholders"]
 
 KNOWN = ("port", "index", "version", "name")
 _PATTERN = re.compile(r"\{\{(?P<literal>[A-Za-z_][A-Za-z0-9_]*)\}\}|(?<!\$)\{(?P<name>[A-Za-z_][A-Za-z0-9_]*)\}")
@@ -22,11 +22,6 @@ def placeholders(text: str) -> tuple[str, ...]:
     if "{" not in text:
         return ()
     return tuple(found["name"] for found in _PATTERN.finditer(text) if found["name"])
-
-
-def unknown_placeholders(text: str) -> tuple[str, ...]:
-    """The names in `text` that nothing can fill."""
-    return tuple(name for name in placeholders(text) if name not in KNOWN)
 
 
 def expand(text: str, values: Mapping[str, str | int]) -> str:

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleetwarden.domain.registry.placeholders import KNOWN, expand, placeholders, unknown_placeholders
+from fleetwarden.adapters.substrates.process.placeholders import KNOWN, expand, placeholders
 
 VALUES: dict[str, str | int] = {"port": 9101, "index": 1, "version": "1.10", "name": "web"}
 
@@ -55,3 +55,7 @@ def test_a_text_without_unknown_words_can_always_be_filled(text: str) -> None:
     if not unknown_placeholders(text):
         assert set(placeholders(text)) <= set(KNOWN)
         expand(text, VALUES)
+
+
+def unknown_placeholders(text):
+    return tuple(name for name in placeholders(text) if name not in KNOWN)

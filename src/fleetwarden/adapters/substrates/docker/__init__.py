@@ -1,0 +1,1 @@
+"""Docker containers and Compose services on the local engine: observation and restart."""

@@ -1,0 +1,53 @@
+"""The interface through which the registry parses and validates substrate blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from fleetwarden.domain.fleet import Capabilities, Service, SubstrateSpec
+from fleetwarden.domain.identifiers import host_problem
+from fleetwarden.domain.parsing.nodes import Findings, Node
+from fleetwarden.domain.parsing.values import text
+from fleetwarden.domain.records import Record
+
+__all__ = ["InvalidService", "ParseContext", "SubstrateParser", "read_host"]
+
+
+class ParseContext(Record):
+    """The service around a block, with the override layer applied."""
+
+    folder: str  # absolute path of the configuration folder
+    replicas: int
+    version: str
+
+
+class InvalidService(Record):
+    """A service to reject.  `key` is the key of its block whose line is reported; "" reports the entry's."""
+
+    service: str
+    reason: str
+    key: str = ""
+
+
+class SubstrateParser(Protocol):
+    """The part of a substrate provider that does no I/O."""
+
+    name: str  # the fleet.yml key, the FLEET_ACTUATOR value and the policy selector
+    capabilities: Capabilities
+
+    def parse(self, node: Node, findings: Findings, context: ParseContext, /) -> SubstrateSpec | None:
+        """Parse one block, or record at least one problem and return None."""
+
+    def validate(self, services: Sequence[Service], /) -> Sequence[InvalidService]:
+        """Check this substrate's services, given in file order, against each other."""
+
+
+def read_host(findings: Findings, node: Node | None) -> str:
+    """Parse the optional `host:` key of a block."""
+    if node is None:
+        return ""
+    host = text(findings, "host", node)
+    if host is not None and (problem := host_problem(host)):
+        findings.problem(node, f"host: {problem}")
+    return host or ""

@@ -1,0 +1,77 @@
+"""The substrate seam: everything that the plane needs in order to manage one kind of workload.
+
+A provider is built in or registered in the entry-point group `fleetwarden.substrates`.  Every command that reads
+fleet.yml imports every provider, so a provider imports its client library no earlier than `open`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
+
+from fleetwarden.domain.actions import OutboxRecord
+from fleetwarden.domain.fleet import Fleet, ObservedService, Service
+from fleetwarden.domain.reconciliation.recovery import Judgement
+from fleetwarden.domain.registry.substrates import SubstrateParser
+from fleetwarden.ports.actuation import FleetActuator
+from fleetwarden.ports.evidence import EvidenceSource
+from fleetwarden.ports.observation import FleetObserver
+from fleetwarden.ports.system import Clock
+
+__all__ = ["Substrate", "SubstrateContext", "SubstrateProvider"]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SubstrateContext:
+    """The plane that opens a substrate."""
+
+    clock: Clock
+    fleet_id: str  # stable across restarts
+    host: str
+    data_dir: Path
+    environment: Mapping[str, str]  # holds the substrate's own settings, such as DOCKER_HOST
+    acting: bool  # FLEET_ACTUATOR names this substrate
+    on_change: Callable[[str], None]  # call from any thread with a service's name when a replica may have failed
+
+
+class Substrate(Protocol):
+    """An open substrate.  Calls come from several threads at once."""
+
+    @property
+    def observer(self) -> FleetObserver: ...
+
+    @property
+    def actuator(self) -> FleetActuator: ...
+
+    @property
+    def evidence(self) -> EvidenceSource | None: ...
+
+    def judge(self, record: OutboxRecord, observed: ObservedService, /) -> Judgement:
+        """Decide from an observation whether an action with an unknown outcome took effect.
+
+        `fleetwarden.substrates.judge` implements the rules that all substrates share.
+        """
+
+    def unmanaged(self, known: Collection[str], /) -> Mapping[str, int]:
+        """Count the live replicas that this fleet started for services not in `known`."""
+
+    def close(self) -> None:
+        """Release threads and connections.  Workloads keep running."""
+
+
+class SubstrateProvider(SubstrateParser, Protocol):
+    """Parses, checks and opens one substrate."""
+
+    def check_count(self, service: Service, count: int, fleet: Fleet, /) -> None:
+        """Raise Misconfigured if a manually requested replica count cannot work."""
+
+    def diagnose(self, services: Sequence[Service], environment: Mapping[str, str], /) -> Sequence[str]:
+        """For `doctor`: the problems that would keep a plane on this machine from managing these services."""
+
+    def open(self, context: SubstrateContext, /) -> Substrate:
+        """Build the substrate without contacting it: an outage is for the observer to report.
+
+        Raises Misconfigured if it cannot work on this machine; the plane then warns and falls back to a dry run.
+        """

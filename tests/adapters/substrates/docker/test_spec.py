@@ -1,0 +1,48 @@
+"""The `docker:` block."""
+
+import pytest
+
+from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.app.plugins.substrates import BUILT_IN
+from fleetwarden.domain.registry.parser import read_fleet
+
+
+def fleet_with(fields):
+    text = f"version: 1\nservices:\n  - {{name: db, docker: {{container: db}}}}\n  - {{name: web, {fields}}}\n"
+    return read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "", parsers=BUILT_IN)
+
+
+@pytest.mark.parametrize(
+    ("block", "selector", "host"),
+    [
+        ("{container: /web, endpoint: local}", "container web", ""),
+        ("{container: db, host: h2}", "container db", "h2"),
+        ("{compose: {project: shop, service: web}}", "Compose service shop/web", ""),
+    ],
+)
+def test_a_block_selects_containers_and_leaves_their_count_as_found(block, selector, host):
+    service = fleet_with(f"docker: {block}").services["web"]
+    assert (service.spec.selector, service.host, service.count_as_found) == (selector, host, True)
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ("docker: {}", "expected either {container: NAME} or"),
+        ("docker: {container: a, compose: {project: p, service: s}}", "expected either"),
+        ("docker: {contianer: a}", "did you mean 'container'"),
+        ("docker: {container: 'web-*'}", "invalid docker container"),
+        ("docker: {compose: shop}", "expected {project: NAME, service: NAME}"),
+        ("docker: {compose: {service: web}}", "expected {project: NAME, service: NAME}"),
+        ("docker: {container: a, endpoint: remote}", "local"),
+        ("docker: {container: db}", "already belongs to 'db'"),
+        ("docker: {container: a}, replicas: 2", "one replica"),
+        ("docker: {container: a}, process: {command: [x]}", "keep one of docker and process"),
+        ("docker: {container: a}, scaling: {min: 1, max: 2, signal: cpu, target: 50}", "remove the scaling block"),
+    ],
+)
+def test_an_invalid_entry_is_rejected_alone_with_its_line(fields, message):
+    fleet = fleet_with(fields)
+    [problem] = fleet.problems
+    assert (list(fleet.services), problem.line) == (["db"], 4)
+    assert message in problem.reason

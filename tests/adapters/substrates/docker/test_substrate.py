@@ -1,0 +1,154 @@
+"""Docker-specific behaviour on a real engine; the conformance suite covers the rest."""
+
+from contextlib import closing
+
+import docker
+import pytest
+
+from fleetwarden.adapters.substrates.docker import actuator
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.errors import NotCalled
+from fleetwarden.domain.fleet import Presence, ServiceStatus
+from fleetwarden.domain.reconciliation.planner import converge, still_needed
+from tests.acceptance.cli.world import eventually
+from tests.adapters.substrates.conformance.benches import DockerBench
+from tests.docker_rig import IMAGE
+
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("ACT-3")]
+
+
+@pytest.fixture
+def bench(tmp_path, rig):
+    with closing(DockerBench(tmp_path, rig)) as made:
+        yield made
+
+
+def container(bench, *options, script=None):
+    command = ["sh", "-c", script] if script else []
+    bench.rig.docker("run", "--detach", "--name=app", "--network=none", "--stop-timeout=1", *options, IMAGE, *command)
+    return bench.service(docker={"container": "app"})
+
+
+@pytest.mark.parametrize("verb", ["stop", "kill", "pause"])
+def test_a_manual_stop_is_left_alone_whatever_the_exit_code_and_health(bench, rig, verb):
+    service = container(bench, "--health-cmd=true", script="trap 'exit 1' TERM; sleep 600 & wait")
+    call = bench.call(Kind.RESTART, service)
+    rig.docker(verb, "app")
+    eventually(lambda: bench.see(service).presence is Presence.STOPPED_BY_OTHER)
+    assert converge(service, bench.see(service)).code == "stopped"
+    assert bench.actuator.actuate(call).code == "not_running"
+    assert rig.inspect(".State.Status", "app") != ["running"]
+
+
+def test_an_exit_whose_events_are_lost_is_left_alone(bench, rig):
+    service = container(bench)
+    rig.docker("kill", "app")
+    rig.script("stop-engine")
+    rig.script("start-engine")
+    assert "exited with code 137; not known to be a crash" in converge(service, bench.see(service)).reason
+
+
+def test_a_crash_after_a_reload_signal_is_still_a_crash(bench, rig):
+    service = container(bench)
+    bench.see(service)
+    rig.docker("kill", "--signal=HUP", "app")
+    rig.crash("app")
+    eventually(lambda: "web" in bench.changes and bench.see(service).status is ServiceStatus.DOWN)
+    assert converge(service, bench.see(service)).params == {"replica": "app"}
+
+
+@pytest.mark.req("REC-11")
+def test_the_restart_policy_goes_first_until_it_crash_loops(bench, rig):
+    service = container(bench, "--restart=always", script="exit 3")
+    eventually(lambda: bench.see(service).status is ServiceStatus.DOWN)
+    assert int(*rig.inspect(".RestartCount", "app")) > 3
+
+
+def test_a_restart_by_the_restart_policy_does_not_settle_our_action(bench, rig):
+    service = container(bench, "--restart=always")
+    call, before = bench.call(Kind.RESTART, service, replica="app"), rig.started("app")
+    rig.crash("app")
+    eventually(lambda: rig.started("app") != before)
+    assert (bench.judge(call).done, bench.judge(call).by_person) == (None, True)
+
+
+def test_a_recreated_container_voids_the_request(bench, rig):
+    service = container(bench)
+    call = bench.call(Kind.RESTART, service)
+    rig.clear()
+    assert "container app not found" in converge(service, bench.see(service)).reason
+    container(bench)
+    before = rig.started("app")
+    assert "recreated" in still_needed(call.request, service, bench.see(service))
+    assert bench.actuator.actuate(call).code == "target_changed"
+    assert rig.started("app") == before
+
+
+@pytest.mark.req("REC-10")
+def test_a_rolling_restart_stops_at_a_replica_that_does_not_recover(bench, rig):
+    _, names = rig.compose("web")
+    service, before = bench.service(), rig.started(*names)
+    rig.docker("exec", names[2], "touch", "/tmp/broken")
+    eventually(lambda: bench.see(service).ready == 2)
+    outcome = bench.act(Kind.RESTART, service)
+    assert (outcome.code, rig.started(*names[:2])) == ("partial", before[:2])
+    assert f"{names[2]} did not become healthy" in outcome.detail
+
+
+def test_a_restart_that_cannot_start_the_container_is_not_taken_for_a_manual_stop(bench, rig):
+    service = container(bench)
+    rig.docker("exec", "app", "rm", "/bin/sh")
+    assert bench.act(Kind.RESTART, service).code == "engine_error"
+    assert converge(service, bench.see(service)).kind is Kind.RESTART
+
+
+def test_a_lost_response_is_an_unknown_outcome_that_evidence_settles(bench, monkeypatch):
+    restart = docker.APIClient.restart
+
+    def lose_response(*arguments, **options):
+        restart(*arguments, **options)
+        raise ConnectionResetError
+
+    monkeypatch.setattr(docker.APIClient, "restart", lose_response)
+    call = bench.call(Kind.RESTART, container(bench), replica="app")
+    assert bench.actuator.actuate(call).unknown_outcome
+    assert bench.judge(call).done is True
+
+
+def test_an_engine_that_is_unreachable_before_the_call_is_not_an_unknown_outcome(bench, rig, tmp_path):
+    call = bench.call(Kind.RESTART, container(bench))
+    with (
+        closing(DockerBench(tmp_path, rig, f"unix://{rig.folder}/none")) as cut_off,
+        pytest.raises(NotCalled, match="cannot reach"),
+    ):
+        cut_off.actuator.actuate(call)
+
+
+@pytest.mark.req("ACT-7")
+def test_the_plane_does_not_restart_its_own_container(bench, rig, tmp_path, monkeypatch):
+    service = container(bench)
+    (tmp_path / "mountinfo").write_text(rig.docker("exec", "app", "cat", "/proc/self/mountinfo"))
+    monkeypatch.setattr(actuator, "MOUNTS", tmp_path / "mountinfo")
+    assert bench.act(Kind.RESTART, service).code == "self_target"
+
+
+def test_one_off_containers_and_other_hosts_are_not_observed(bench):
+    container(
+        bench, *(f"--label=com.docker.compose.{label}" for label in ("project=web", "service=web", "oneoff=True"))
+    )
+    assert bench.see(bench.service()).total == 0
+    elsewhere = bench.service(docker={"container": "app", "host": "h2"})
+    assert bench.see(elsewhere) is None
+    assert bench.act(Kind.RESTART, elsewhere).code == "wrong_host"
+
+
+@pytest.mark.req("ACT-6")
+def test_secrets_of_the_container_are_masked_in_logs_and_probe_output(bench):
+    probe = ["--health-cmd=echo denied $DB_PASSWORD; false", "--health-interval=200ms", "--health-retries=1"]
+    service = container(
+        bench, "--env=DB_PASSWORD=plum-orchard", *probe, script="seq 5; echo using $DB_PASSWORD; sleep 600"
+    )
+    eventually(lambda: "denied" in bench.see(service).detail)
+    [captured] = bench.substrate.evidence.capture(service, None, lines_max=2, bytes_max=1000)
+    assert (captured.lines[0], captured.lines[1][:5], captured.cut) == ("5", "using", True)
+    assert "plum-orchard" not in repr((captured, bench.see(service)))

@@ -1,0 +1,76 @@
+"""A private Docker engine, driven and inspected through the docker CLI and never through the product."""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import uuid
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.acceptance.cli.world import eventually
+
+SCRIPT = Path(__file__).resolve().parents[1] / "scripts" / "rigs" / "docker.sh"
+IMAGE = "localhost/busybox:1"
+# The image writes index.html when it starts: deleting the file breaks the service until the next restart.
+# /tmp/broken survives a restart.
+PROBE = "test ! -e /tmp/broken && timeout 20 wget -qO- http://127.0.0.1:8080/"
+
+
+class Rig:
+    def __init__(self, folder):
+        self.folder = folder
+        self.address = f"unix://{folder}/state/docker.sock"
+
+    def script(self, verb, *words, stdin=""):
+        env = {"RIG_TOOLS": f"{sys.prefix}/rig-tools", **os.environ}
+        command = [SCRIPT, verb, self.folder, *words]
+        done = subprocess.run(command, env=env, input=stdin, capture_output=True, text=True, timeout=600, check=False)
+        assert done.returncode == 0, (words, done.stdout, done.stderr)
+        return done.stdout.strip()
+
+    def docker(self, *words, stdin=""):
+        return self.script("run", "docker", *words, stdin=stdin)
+
+    def compose(self, project=None, *, replicas=3, probe=True, **fields):
+        """Bring up the service `web` of a project; returns the project's name and its containers' names."""
+        project = project or f"p{uuid.uuid4().hex[:8]}"
+        web = {"image": IMAGE, "network_mode": "none", "scale": replicas, **fields}
+        if probe:
+            web["healthcheck"] = {"test": PROBE, "interval": "500ms", "retries": 2, "start_period": "3s"}
+        self.docker("compose", "-p", project, "-f", "-", "up", "--detach", stdin=json.dumps({"services": {"web": web}}))
+        names = [f"{project}-web-{number + 1}" for number in range(replicas)]
+        if probe:
+            eventually(lambda: set(self.inspect(".State.Health.Status", *names)) == {"healthy"})
+        return project, names
+
+    def inspect(self, field, *names):
+        return self.docker("inspect", "--format", "{{" + field + "}}", *names).split()
+
+    def started(self, *names):
+        return self.inspect(".State.StartedAt", *names)
+
+    def make_unhealthy(self, name):
+        self.docker("exec", name, "rm", "/tmp/index.html")
+
+    def crash(self, name):
+        self.docker("exec", "--detach", name, "killall", "-9", "httpd")
+
+    def answers(self, name):
+        return self.docker("exec", name, "sh", "-c", f"{PROBE} || true") == "1"
+
+    def clear(self):
+        if containers := self.docker("ps", "--all", "--quiet").split():
+            self.docker("rm", "--force", *containers)
+
+
+@contextmanager
+def private_engine():
+    with tempfile.TemporaryDirectory(prefix="fw-docker-", dir="/tmp") as folder:  # socket paths must be short
+        rig = Rig(folder)
+        try:
+            rig.script("up")
+            yield rig
+        finally:
+            rig.script("down")
