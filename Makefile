@@ -2,16 +2,17 @@
 # PYTHON names the interpreter to build it with; by default the newest of 3.13, 3.12, 3.11 that works (scripts/find-python).
 PYTHON ?=
 CONFIG ?= examples/01-quickstart
-PYTEST_WORKERS ?= 2
+# Three workers for two cores: many tests wait for processes of their own.
+PYTEST_WORKERS ?= 3
 ARGS ?=
 BIN := .venv/bin
 UV ?= uv
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test lint format types contracts bench bench-deps lock clean venv venv-dev
+.PHONY: help up down test test-integration test-deep lint format types contracts bench bench-deps lock clean venv venv-dev
 
 help: ## this list
-	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 12
+	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
 
 up: venv ## run the quickstart fleet under a control plane, in the foreground (CONFIG=folder for another)
 	@PATH="$(CURDIR)/$(BIN):$$PATH" exec $(BIN)/fleetwarden up --config $(CONFIG)
@@ -19,8 +20,14 @@ up: venv ## run the quickstart fleet under a control plane, in the foreground (C
 down: venv ## end that control plane and the services that it started
 	@exec $(BIN)/fleetwarden down --services --config $(CONFIG)
 
-test: venv-dev ## everything this machine can run; pytest's summary comes last (ARGS="-k words" selects)
-	@PYTEST_WORKERS=$(PYTEST_WORKERS) scripts/test $(ARGS)
+test: venv-dev ## lint, types, contracts and the fast tests (ARGS="-k words" selects)
+	@PYTEST_WORKERS=$(PYTEST_WORKERS) scripts/test fast $(ARGS)
+
+test-integration: venv-dev ## the remaining tests: real servers and engines, the crash matrix, planted faults
+	@PYTEST_WORKERS=$(PYTEST_WORKERS) scripts/test integration $(ARGS)
+
+test-deep: venv-dev ## every test at full depth: 10,000 histories, mass mutations, long fuzzing
+	@PYTEST_WORKERS=$(PYTEST_WORKERS) scripts/test deep $(ARGS)
 
 lint: venv-dev ## ruff: rules and format
 	@$(BIN)/ruff check --quiet .

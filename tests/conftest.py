@@ -1,4 +1,4 @@
-"""What every suite shares: the two depths of generated tests, and real components that may be missing."""
+"""Shared by all suites: test tiers, the depth of generated tests, and real components that may be missing."""
 
 from __future__ import annotations
 
@@ -26,6 +26,25 @@ settings.register_profile("explore", _UNHURRIED, max_examples=2_000, derandomize
 settings.load_profile(DEPTH)
 
 _LACKING = "needs "
+
+
+def pytest_addoption(parser):
+    parser.addoption("--tier", choices=["fast", "integration"], help="run only this tier (default: both)")
+
+
+def tier_of(item):
+    marks = {marker.name for marker in item.iter_markers()}
+    if "deep" in marks:
+        return "deep"
+    heavy = marks & {"slow", "needs"} or item.nodeid.startswith("tests/acceptance/")
+    return "integration" if heavy and "smoke" not in marks else "fast"
+
+
+def pytest_collection_modifyitems(config, items):
+    chosen = config.getoption("--tier", None)
+    tiers = {chosen} if chosen else {"fast", "integration", *(["deep"] if DEPTH == "full" else [])}
+    config.hook.pytest_deselected(items=[item for item in items if tier_of(item) not in tiers])
+    items[:] = [item for item in items if tier_of(item) in tiers]
 
 
 def pytest_collection_finish() -> None:

@@ -39,6 +39,7 @@ PLANTED = {
 }
 
 
+@pytest.mark.slow
 def test_the_import_contracts_hold() -> None:
     linter = Path(sys.executable).with_name("lint-imports")
     found = subprocess.run([linter, "--no-cache"], cwd=ROOT, capture_output=True, text=True, check=False)
@@ -46,6 +47,7 @@ def test_the_import_contracts_hold() -> None:
 
 
 @pytest.mark.req("CON-2")
+@pytest.mark.slow
 def test_each_contract_notices_what_it_forbids(tmp_path: Path) -> None:
     """All faults are planted at once in a copy; each contract then has to be reported as broken."""
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]

@@ -1,7 +1,7 @@
 """Seeded histories of the real controllers over the real store keep every promise.
 
-`make test` runs a fixed small set; with FLEETWARDEN_TEST_DEPTH=full it is ten thousand, in blocks that run side by
-side.  FLEETWARDEN_HISTORIES names another number.
+`make test` runs 20, `make test-integration` 180 more, and `make test-deep` 10,000, in parallel blocks.
+FLEETWARDEN_HISTORIES names another number.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from tests.simulation.history import run
 from tests.simulation.telling import told
 
 FULL = os.environ.get("FLEETWARDEN_TEST_DEPTH", "quick") == "full"
-HISTORIES = int(os.environ.get("FLEETWARDEN_HISTORIES") or (10_000 if FULL else 120))
+HISTORIES = int(os.environ.get("FLEETWARDEN_HISTORIES") or (10_000 if FULL else 200))
 BLOCK = 100 if FULL else 20
 SHOWN = 3  # failing histories that one block tells in full
 
@@ -26,7 +26,9 @@ SHOWN = 3  # failing histories that one block tells in full
     "POL-3", "POL-6", "POL-7", "POL-8", "POL-12", "POL-21", "RUN-1",
     "EVT-1", "EVT-2", "EVT-5", "PLB-1", "PLB-2", "PLB-3", "PLB-4", "PLB-5", "PLB-7",
 )  # fmt: skip
-@pytest.mark.parametrize("first", range(0, HISTORIES, BLOCK))
+@pytest.mark.parametrize(
+    "first", [0, *(pytest.param(first, marks=pytest.mark.slow) for first in range(BLOCK, HISTORIES, BLOCK))]
+)
 def test_every_promise_holds_in_every_history(first: int) -> None:
     failed = [verdict for seed in range(first, first + BLOCK) if (verdict := run(seed)).findings]
     assert not failed, "\n\n".join(told(verdict) for verdict in failed[:SHOWN])

@@ -84,6 +84,7 @@ BEGIN_AT = {
     "EVT-5", "PLB-1", "PLB-2", "PLB-3", "PLB-4", "PLB-5",
 )  # fmt: skip
 @pytest.mark.parametrize("fault", ALL, ids=lambda fault: fault.__name__)
+@pytest.mark.slow
 def test_the_missing_fence_is_caught(fault) -> None:
     begin = BEGIN_AT.get(fault.__name__, 0)
     for seed in range(begin, begin + HISTORIES_MAX):

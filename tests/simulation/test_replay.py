@@ -21,16 +21,19 @@ print(run({seed}).digest)
 
 
 @pytest.mark.parametrize("seed", [3, 7, 8, 12])
+@pytest.mark.slow
 def test_a_seed_repeats_exactly(seed: int) -> None:
     first = run(seed)
     run(seed + 1)
     assert run(seed).digest == first.digest
 
 
+@pytest.mark.slow
 def test_seeds_differ() -> None:
     assert len({run(seed).digest for seed in range(5)}) == 5
 
 
+@pytest.mark.slow
 def test_a_seed_repeats_in_another_process_whatever_its_hashes_are() -> None:
     digests = [
         subprocess.run(
@@ -46,6 +49,7 @@ def test_a_seed_repeats_in_another_process_whatever_its_hashes_are() -> None:
     assert digests == [run(7).digest] * 2
 
 
+@pytest.mark.slow
 def test_a_replay_tells_the_whole_history() -> None:
     told = subprocess.run(
         [sys.executable, "-m", "tests.simulation", "--seed", "3"], cwd=ROOT, capture_output=True, text=True, check=True

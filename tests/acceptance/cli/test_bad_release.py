@@ -23,6 +23,7 @@ services:
         "3.0": {{command: ["false"]}}
     watch: {{window_s: {window}, poll_s: 1, grace_s: 1}}
   - name: worker
+    owner: window-{window}  # shows which file the plane has loaded
     process: {{command: [sleep, "1000"], stop_grace_s: 2}}
 """
 ROLLBACK_ASKS = """\
@@ -40,7 +41,7 @@ class Broken:
     def __init__(self, world: World) -> None:
         self.world = world
         self.trigger = world.folder / "trigger"
-        self.window_s = 8
+        self.window_s = 3
         self.declare("1.0")
 
     def declare(self, version: str) -> None:
@@ -55,11 +56,17 @@ class Broken:
         """1.0 is deployed, watched to its end, and found well."""
         self.world.up()
         eventually(lambda: any(one["status"] == "success" for one in self.watches()))
+        self.window_s = 3600  # later watches end by what the test does, however slowly it runs
 
-    def breaks(self) -> None:
+    def breaks(self, rollback_window_s: int = 0) -> None:
         """2.0 is declared, comes up everywhere, and falls over."""
         self.declare("2.0")
         eventually(lambda: any(one["version"] == "2.0" for one in self.watches()))
+        if rollback_window_s:  # a watch keeps the window that it had at its first probe
+            eventually(lambda: self.watches()[0]["probes"])
+            self.window_s = rollback_window_s
+            self.declare("2.0")
+            eventually(lambda: self.world.ask("/services/worker")["owner"] == f"window-{rollback_window_s}")
         self.trigger.touch()
         eventually(lambda: any(one["status"] == "failed" for one in self.watches()))
 
@@ -83,7 +90,7 @@ def broken(world: World) -> Broken:
 def test_a_broken_version_goes_back_to_the_verified_one_and_stays_away(broken: Broken, world: World) -> None:
     broken.verified()
     others = world.pids("worker")
-    broken.breaks()
+    broken.breaks(rollback_window_s=3)
     eventually(lambda: broken.running() == ["1.0"] and len(world.pids("web")) == 2)
     shown = world.run("quarantine", "list")
     assert (shown.code, "web" in shown.out, "2.0" in shown.out) == (0, True, True), shown
@@ -94,6 +101,7 @@ def test_a_broken_version_goes_back_to_the_verified_one_and_stays_away(broken: B
 
 
 @pytest.mark.req("DWH-2", "DWH-7")
+@pytest.mark.smoke
 def test_a_version_that_never_comes_up_stops_at_its_first_replica_and_goes_back(broken: Broken, world: World) -> None:
     broken.verified()
     kept = world.pids("web")
@@ -128,9 +136,7 @@ def test_without_a_verified_version_nothing_is_rolled_back_and_people_are_told(b
     world.up()
     eventually(lambda: broken.running() == ["1.0"])
     broken.breaks()
-    eventually(
-        lambda: "no other version of web was verified" in world.run("journal", "list").out, world.run("journal", "list")
-    )
+    eventually(lambda: "no other version of web was verified" in world.run("journal", "list").out)
     assert broken.asked("rollback_service") == []
 
 
@@ -148,7 +154,7 @@ def test_a_person_who_names_no_version_goes_back_to_the_verified_one_and_no_furt
     propose = ("action", "propose", "rollback", "web", "--reason", "orders fail", "--key", "once")
     asked = world.run(*propose, "--wait")
     assert asked.code == 0, asked
-    assert broken.running() == ["1.0"]
+    eventually(lambda: broken.running() == ["1.0"])
     [decided] = broken.asked("rollback_service")
     assert decided["params"] == {"version": "1.0"}
     assert world.run(*propose).code == 0  # the same request, answered as before

@@ -80,6 +80,7 @@ def follows_its_queue(world: World) -> None:
 
 
 @pytest.mark.req("RUN-1", "RUN-5", "REC-3", "ACT-3", "AUT-2", "ASC-12", "SIG-8")
+@pytest.mark.smoke
 def test_the_quickstart_starts_from_nothing_repairs_a_killed_replica_and_follows_its_load(world: World) -> None:
     ports = bring(world, "01-quickstart")
     hurried(world)
@@ -168,6 +169,7 @@ def test_make_up_runs_it_and_what_it_prints_works_as_pasted_into_another_termina
 
 
 @pytest.mark.req("POL-4", "POL-7", "POL-8")
+@pytest.mark.smoke
 def test_the_approvals_example_asks_once_and_restarts_once(world: World) -> None:
     bring(world, "02-approvals")
     world.up(until="Try:")

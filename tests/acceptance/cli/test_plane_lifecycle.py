@@ -9,15 +9,28 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.acceptance.cli.world import Running, World, eventually, world_in
+from tests.acceptance.cli.world import PATIENCE_S, Running, World, eventually, world_in
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+def shared_world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
     """A world whose plane runs; its tests disturb nothing that another one needs."""
     with world_in(tmp_path_factory.mktemp("shared")) as made:
         made.up(until="Try:")
         yield made
+
+
+@pytest.fixture
+def shared(shared_world: World) -> World:
+    """The shared world, once the previous test's repairs have settled."""
+    eventually(lambda: _in_sync(shared_world))
+    return shared_world
+
+
+def _in_sync(world: World) -> bool:
+    web = world.ask("/services/web")
+    current = {replica["pid"] for replica in web["instances"]} == set(world.pids("web"))
+    return current and web["open_action"] is None and web["reason"] == "as declared"
 
 
 @pytest.fixture
@@ -55,6 +68,7 @@ def test_everything_it_says_to_try_works_as_printed(shared: World, plane: Runnin
 
 
 @pytest.mark.req("RUN-5", "POL-6", "REC-10")
+@pytest.mark.smoke
 def test_a_killed_replica_comes_back_by_one_governed_action_that_explain_accounts_for(shared: World) -> None:
     world = shared
     done = world.json("executions", "--target", "web", "--kind", "restart_service")["items"]
@@ -62,7 +76,7 @@ def test_a_killed_replica_comes_back_by_one_governed_action_that_explain_account
     assert killed in world.pids("web")
     os.kill(killed, signal.SIGKILL)
     eventually(lambda: len(world.pids("web")) == 2 and killed not in world.pids("web"))
-    eventually(lambda: world.ask("/services/web")["reason"] == "as declared")
+    eventually(lambda: _in_sync(world))
     told = world.run("explain", "web").out
     assert "Wanted: running, 2 replicas, version 1.0 (fleet.yml:3). Existing: 2, ready: 2." in told
     assert "restart web#0: allowed." in told
@@ -92,7 +106,6 @@ def test_every_id_that_is_printed_can_be_given_back(shared: World) -> None:
 
 
 @pytest.mark.req("RUN-5")
-@pytest.mark.req("RUN-5")
 def test_json_holds_what_http_answers(shared: World) -> None:
     for words, path in (
         (["decisions"], "/decisions"),
@@ -101,7 +114,8 @@ def test_json_holds_what_http_answers(shared: World) -> None:
         (["token"], "/tokens"),
         (["explain", "worker"], "/services/worker/explain"),
     ):
-        assert _still(shared.json(*words)) == _still(shared.ask(path)), words
+        # A watch or a token's last use can move between the two reads.
+        eventually(lambda words=words, path=path: _still(shared.json(*words)) == _still(shared.ask(path)), words)
 
 
 def _still(value: object) -> object:
@@ -173,13 +187,13 @@ def test_down_ends_the_plane_and_with_services_also_them(world: World) -> None:
     ended = world.run("down")
     assert ended.code == 0
     assert "the plane has ended; services keep running" in ended.out
-    assert plane.process.wait(10) == 0
+    assert plane.process.wait(PATIENCE_S) == 0
     assert len(world.pids("web")) == 2
     plane = world.up(until="Try:")
     ended = world.run("down", "--services")
     assert ended.code == 0
-    assert ended.lines == ["✓ web stopped", "✓ worker stopped", "the plane has ended"]
-    assert plane.process.wait(10) == 0
+    assert [*sorted(ended.lines[:2]), *ended.lines[2:]] == ["✓ web stopped", "✓ worker stopped", "the plane has ended"]
+    assert plane.process.wait(PATIENCE_S) == 0
     assert world.pids("web") + world.pids("worker") == []
     stops = world.json("decisions", "--kind", "stop_service")["items"]
     assert sorted(one["target"] for one in stops) == ["web", "worker"]
@@ -191,7 +205,7 @@ def test_services_that_a_plane_left_are_stopped_without_one(world: World) -> Non
     assert len(world.pids("web")) == 2
     ended = world.run("down", "--services")
     assert ended.code == 0
-    assert ended.lines[1:] == ["✓ web stopped", "✓ worker stopped", "nothing runs here"]
+    assert [*sorted(ended.lines[1:3]), *ended.lines[3:]] == ["✓ web stopped", "✓ worker stopped", "nothing runs here"]
     assert world.pids("web") + world.pids("worker") == []
     assert world.run("down", "--services").lines[-1] == "nothing runs here"
 

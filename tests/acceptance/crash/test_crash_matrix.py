@@ -15,7 +15,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.acceptance.crash.audit import gather
-from tests.acceptance.crash.depth import FULL, KINDS, TWICE, full_only, on
+from tests.acceptance.crash.depth import FULL, KINDS, TWICE, on
 from tests.acceptance.crash.judging import checked
 from tests.acceptance.crash.scenarios import ANYWHERE, SCENARIOS, Scenario, stage
 from tests.acceptance.crash.world import NeverCame, World
@@ -119,7 +119,7 @@ def test_every_step_of_a_story_is_a_kill_point_of_the_matrix(
     checked(world, scenario)
 
 
-@full_only("dies at every passing of every step")
+@pytest.mark.deep
 @PROMISES
 @pytest.mark.slow
 @pytest.mark.parametrize(("scenario", "database"), on_databases())

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.acceptance.crash.audit import audit, gather
-from tests.acceptance.crash.depth import KINDS, ON_BOTH_IN_FULL, full_only, on
+from tests.acceptance.crash.depth import KINDS, ON_BOTH_IN_FULL, on
 from tests.acceptance.crash.scenarios import QUEUE, SCENARIOS, stage
 from tests.acceptance.crash.world import Service, World
 
@@ -27,7 +27,7 @@ DEATHS = (
 
 def deaths() -> list[object]:
     """All on both databases; in the quick depth every second one, on alternating databases."""
-    later = full_only("dies each of these deaths on both databases")
+    later = pytest.mark.deep
     return [
         pytest.param(story, kill, kind, marks=[*on(kind), *([] if number % 4 == 2 * place else [later])])
         for place, kind in enumerate(KINDS)

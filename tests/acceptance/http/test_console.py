@@ -41,6 +41,7 @@ class Seen(HTMLParser):
 
 
 @pytest.mark.req("RUN-3", "RUN-4")
+@pytest.mark.smoke
 def test_without_a_session_there_is_a_form_for_a_token_and_nothing_of_the_fleet(world: World) -> None:
     world.ask_for_restart()
     shown = world.bare.get("/")

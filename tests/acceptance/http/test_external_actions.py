@@ -45,6 +45,7 @@ def state(world: World, said: Any) -> str:
 
 
 @pytest.mark.req("POL-11", "POL-13", "POL-20")
+@pytest.mark.smoke
 def test_what_is_allowed_is_claimed_and_ended_once_and_stands_in_the_ledger(free: World) -> None:
     said = ask(free, params={"version": "7", "risk": "low"}).json()
     assert (said["decision"], said["state"], said["approval_id"]) == ("allow", "authorised", None)

@@ -58,6 +58,7 @@ def tell(world: World) -> None:
 
 
 @pytest.mark.req("PLB-5", "RUN-14")
+@pytest.mark.smoke
 def test_what_was_sent_and_what_waits_can_be_seen_and_no_address(world: World) -> None:
     tell(world)
     client = world.client(Role.VIEWER)

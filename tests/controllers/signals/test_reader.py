@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import json
-import os
 import tracemalloc
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -37,7 +36,6 @@ from fleetwarden.domain.signals.query import (
 from fleetwarden.ports.signal_pages import SourcePage
 
 NOW = 1_800_000_000 * SECOND
-FULL = os.environ.get("FLEETWARDEN_TEST_DEPTH", "quick") == "full"
 
 
 def sent(**over: Any) -> SentSample:
@@ -193,7 +191,7 @@ def test_memory_is_flat_whatever_the_catalogue_holds() -> None:
 
 @pytest.mark.slow
 @pytest.mark.req("SIG-3", "SIG-9")
-@pytest.mark.skipif(not FULL, reason="FLEETWARDEN_TEST_DEPTH=full walks a million")
+@pytest.mark.deep
 def test_a_million_resources_take_no_more_memory_than_ten_thousand() -> None:
     process = psutil.Process()
 

@@ -94,6 +94,7 @@ def folder_of(tmp_path: Path) -> Path:
 
 @pytest.mark.req("RUN-13")
 @pytest.mark.parametrize("where", ["20", "commit"])
+@pytest.mark.slow
 def test_on_sqlite_a_killed_migration_leaves_the_store_and_the_backup_whole(tmp_path: Path, where: str) -> None:
     folder = folder_of(tmp_path)
     path = folder / "data" / FILE
@@ -115,6 +116,7 @@ def test_on_sqlite_a_killed_migration_leaves_the_store_and_the_backup_whole(tmp_
 @pytest.mark.req("RUN-13")
 @pytest.mark.needs("postgresql")
 @pytest.mark.parametrize("where", ["20", "commit"])
+@pytest.mark.slow
 def test_on_postgresql_a_killed_migration_leaves_the_store_and_the_backup_whole(tmp_path, postgresql, where):
     folder, url = folder_of(tmp_path), postgresql.url(postgresql.empty_database())
     migrated_postgresql(url, OLD)
@@ -129,6 +131,7 @@ def test_on_postgresql_a_killed_migration_leaves_the_store_and_the_backup_whole(
 
 
 @pytest.mark.req("RUN-13")
+@pytest.mark.slow
 def test_a_process_killed_while_it_writes_the_backup_has_changed_nothing_and_the_torso_is_no_backup(tmp_path) -> None:
     folder = folder_of(tmp_path)
     path = folder / "data" / FILE
