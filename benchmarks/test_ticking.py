@@ -20,7 +20,7 @@ import httpx2
 import pytest
 from pytest_benchmark.fixture import BenchmarkFixture
 
-from fleetwarden.adapters.files.signals import SignalsFile
+from fleetwarden.adapters.files.reloading import SignalsFile
 from fleetwarden.adapters.signal_sources.prometheus import expression
 from fleetwarden.app.autoscaling.signal_sources import DefinedSignals
 from fleetwarden.controllers.autoscaler.controller import CADENCE, Autoscaler

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from fleetwarden.adapters.files import yaml_tree
 from fleetwarden.adapters.files.documents import read_document, read_tree
-from fleetwarden.adapters.files.signals import SIGNALS
+from fleetwarden.adapters.files.reloading import SIGNALS
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.errors import Misconfigured, Problem

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from fleetwarden.adapters.files import yaml_tree
-from fleetwarden.adapters.files.events import EventsFile
+from fleetwarden.adapters.files.reloading import EventsFile
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.events.parser import EventsDocument, Polling, read_events_file
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from fleetwarden.adapters.files.notify import NotifyFile
+from fleetwarden.adapters.files.reloading import NotifyFile
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.notifications.parser import NotifyDocument, Route, Target, read_notify_file

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from fleetwarden.adapters.files import yaml_tree
-from fleetwarden.adapters.files.playbooks import PlaybooksFile
+from fleetwarden.adapters.files.reloading import PlaybooksFile
 from fleetwarden.app.events.playbooks import register_playbook, registered, reset
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.playbooks.model import PlaybookEntry, PlaybookStep, StepKind, When

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from fleetwarden.adapters.files.signals import SignalsFile
+from fleetwarden.adapters.files.reloading import SignalsFile
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.signals.parser import SignalsDocument, read_signals_file

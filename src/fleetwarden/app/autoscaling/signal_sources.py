@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from threading import Lock
 
-from fleetwarden.adapters.files.signals import SignalsFile
+from fleetwarden.adapters.files.reloading import SignalsFile
 from fleetwarden.adapters.signal_sources.attestation import KeyedAuthenticator
 from fleetwarden.adapters.signal_sources.prometheus import PrometheusSource, read_all
 from fleetwarden.adapters.signal_sources.sequential import as_provider

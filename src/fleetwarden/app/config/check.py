@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from fleetwarden.adapters.files.documents import read_document, read_tree
-from fleetwarden.adapters.files.notify import NOTIFY, NotifyFile
+from fleetwarden.adapters.files.reloading import NOTIFY, NotifyFile
 from fleetwarden.adapters.notifications.apprise_channel import library_problem
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.substrates import providers

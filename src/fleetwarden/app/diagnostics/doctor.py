@@ -12,10 +12,7 @@ import stat
 from collections.abc import Mapping
 from pathlib import Path
 
-from fleetwarden.adapters.files.events import EVENTS, EventsFile
-from fleetwarden.adapters.files.notify import NOTIFY
-from fleetwarden.adapters.files.playbooks import PLAYBOOKS
-from fleetwarden.adapters.files.signals import SIGNALS, SignalsFile
+from fleetwarden.adapters.files.reloading import EVENTS, NOTIFY, PLAYBOOKS, SIGNALS, EventsFile, SignalsFile
 from fleetwarden.app.config.check import check_notify, check_playbooks
 from fleetwarden.app.diagnostics.checks import Finding, Level, examine_store, store_unreachable
 from fleetwarden.app.events.playbooks import with_installed

@@ -13,7 +13,7 @@ from threading import Lock
 
 import msgspec
 
-from fleetwarden.adapters.files.playbooks import PLAYBOOKS, PlaybooksFile
+from fleetwarden.adapters.files.reloading import PLAYBOOKS, PlaybooksFile
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.context import Parts
 from fleetwarden.app.plugins import discovery

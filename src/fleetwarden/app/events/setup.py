@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fleetwarden.adapters.files.events import EventsFile
+from fleetwarden.adapters.files.reloading import EventsFile
 from fleetwarden.adapters.ingress.polling import PolledSources
 from fleetwarden.app.context import Parts
 from fleetwarden.app.events.operations import EventOperations

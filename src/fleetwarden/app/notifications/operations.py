@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fleetwarden.adapters.files.notify import NOTIFY, NotifyFile
+from fleetwarden.adapters.files.reloading import NOTIFY, NotifyFile
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.config.check import notify_warnings
 from fleetwarden.domain.errors import FleetError, NotFound

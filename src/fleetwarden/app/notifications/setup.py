@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from fleetwarden.adapters.deadlines import DeadlineChannel, DeadlineNotifier
-from fleetwarden.adapters.files.notify import NotifyFile
+from fleetwarden.adapters.files.reloading import NotifyFile
 from fleetwarden.adapters.notifications.apprise_channel import AppriseChannel
 from fleetwarden.app.context import Parts
 from fleetwarden.app.notifications.operations import NotificationOperations

@@ -1,0 +1,138 @@
+"""Optional configuration files that are reloaded when they change.  An invalid edit keeps the last good content."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from pathlib import Path
+from typing import Generic, TypeVar
+
+import structlog
+
+from fleetwarden.adapters.files.documents import Document, read_document
+from fleetwarden.domain.errors import Misconfigured, Problem
+from fleetwarden.domain.events.parser import EventsDocument, read_events_file
+from fleetwarden.domain.notifications.parser import NotifyDocument, read_notify_file
+from fleetwarden.domain.playbooks.model import PlaybookEntry
+from fleetwarden.domain.playbooks.parser import read_playbooks_file
+from fleetwarden.domain.signals.parser import SignalsDocument, read_signals_file, without_a_file
+
+__all__ = [
+    "EVENTS",
+    "NOTIFY",
+    "PLAYBOOKS",
+    "SIGNALS",
+    "EventsFile",
+    "NotifyFile",
+    "PlaybooksFile",
+    "ReloadingFile",
+    "SignalsFile",
+]
+
+EVENTS, NOTIFY, PLAYBOOKS, SIGNALS = "events.yml", "notify.yml", "playbooks.yml", "signals.yml"
+LAST_GOOD = "the last good one stays in force"
+T = TypeVar("T")
+log = structlog.get_logger(__name__)
+
+
+class ReloadingFile(Generic[T]):
+    """`empty` applies if the file is invalid from the start; `missing` (default: the same) if it does not exist."""
+
+    def __init__(
+        self,
+        path: Path,
+        parse: Callable[[Document], T],
+        empty: T,
+        *,
+        missing: T | None = None,
+        log_problems: bool = True,
+    ) -> None:
+        self.folder = path.parent
+        self.exists = False
+        self.unreadable = True  # every reading so far was rejected
+        self.problems: tuple[Problem, ...] = ()
+        self._path = path
+        self._parse = parse
+        self._current = empty
+        self._missing = empty if missing is None else missing
+        self._from_file = False
+        self._log_problems = log_problems
+        self._fingerprint: object = None
+        self._lock = threading.Lock()
+        self.refresh()
+
+    def current(self) -> T:
+        """The content in force."""
+        return self._current
+
+    @property
+    def stays(self) -> str:
+        """Describe the fallback that applies while the file is rejected."""
+        return "none is in force" if self.unreadable else LAST_GOOD
+
+    def refresh(self) -> bool:
+        """Reload the file if it changed; returns whether the content in force did."""
+        with self._lock:
+            document = read_document(self._path, self._path.name)
+            if document.fingerprint == self._fingerprint:
+                return False
+            self._fingerprint, self.exists = document.fingerprint, document.exists
+            try:
+                fresh = self._parse(document) if document.exists else self._missing
+            except Misconfigured as error:
+                self.problems = error.problems
+                if self._log_problems:
+                    message = f"{self._path.name} is rejected"
+                    log.warning(message, reason=str(error), now=self.stays)
+                return False
+            changed = fresh != self._current
+            self.problems, self._current, self._from_file, self.unreadable = (), fresh, document.exists, False
+            return changed
+
+
+class EventsFile(ReloadingFile[EventsDocument]):
+    """Without a valid events.yml no sender is known by name, and every sender needs a token."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(
+            folder / EVENTS, lambda file: read_events_file(file.tree(), digest=file.fingerprint), EventsDocument()
+        )
+
+
+class PlaybooksFile(ReloadingFile[tuple[PlaybookEntry, ...]]):
+    """Without a valid playbooks.yml only the built-in playbooks apply."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder / PLAYBOOKS, lambda file: read_playbooks_file(file.tree()), ())
+
+
+class NotifyFile(ReloadingFile[NotifyDocument]):
+    """A `NotifySource`.  While notify.yml is `unreadable`, notifications wait, so that a typo loses none."""
+
+    def __init__(self, folder: Path, *, log_problems: bool = True) -> None:
+        def parse(file: Document) -> NotifyDocument:
+            return read_notify_file(file.tree(), digest=file.fingerprint)
+
+        super().__init__(folder / NOTIFY, parse, NotifyDocument(), log_problems=log_problems)
+
+    @property
+    def stays(self) -> str:
+        return "none is in force: notices wait in the journal until it can be used" if self.unreadable else LAST_GOOD
+
+
+class SignalsFile(ReloadingFile[SignalsDocument]):
+    """If signals.yml is invalid from the start, nothing scales.  `default_url`: the settings' Prometheus, or ""."""
+
+    def __init__(self, folder: Path, *, default_url: str = "") -> None:
+        def parse(file: Document) -> SignalsDocument:
+            return read_signals_file(file.tree(), digest=file.fingerprint, default_url=default_url)
+
+        super().__init__(folder / SIGNALS, parse, SignalsDocument(), missing=without_a_file(default_url))
+
+    @property
+    def stays(self) -> str:
+        if self._from_file:
+            return LAST_GOOD
+        if self._current.sources:
+            return "none is in force: only the shipped signals answer"
+        return "none is in force: no signal is declared, and nothing scales"
