@@ -21,13 +21,14 @@ from fleetwarden.app.actions.administration import Administration
 from fleetwarden.app.actions.approvals import ApprovalOperations
 from fleetwarden.app.actions.proposals import ProposalOperations
 from fleetwarden.app.assembly import substrates
-from fleetwarden.app.assembly.components import Remedies
+from fleetwarden.app.assembly.components import Components
 from fleetwarden.app.assembly.observe_only import OBSERVATION, ObserveOnlyMode
 from fleetwarden.app.assembly.options import executor_limits, fleet_id, plane_facts
 from fleetwarden.app.auth import initial_token
 from fleetwarden.app.auth.identity import Caller, authenticate, authenticate_digest
 from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
 from fleetwarden.app.cluster import cluster_peers_of
+from fleetwarden.app.context import ComponentContext
 from fleetwarden.app.diagnostics.checks import Diagnosis
 from fleetwarden.app.diagnostics.metrics import Metrics
 from fleetwarden.app.fleet.circuit_breaker import condition_of
@@ -246,14 +247,16 @@ class Plane:
         )
         self.provider: ScalingSignalProvider = self.autoscaling.sources.provider
         self.signals, self.lineages, self.shadows = self.autoscaling.operations()
-        self.remedies = Remedies(self)
+        self.push = ReconcileTrigger(self.clock, self.reconciler, self.wakes, self._reconciler_lease)
+        self.remedies = Components(self._context(self.push))
         self.messages = self.remedies.telling.views
         self.events = self.remedies.events.operations
-        handlers = {APPROVED_ACTION: self.readiness.gated(self.desk.carry_out), **self.remedies.handlers()}
+        handlers = {APPROVED_ACTION: self.readiness.gated(self.desk.carry_out)}
+        for component in self.remedies.all:
+            handlers.update(component.handlers())
         self.worker = Worker(store, handlers, holder=self.holder, lease_s=settings.fleet_lease_ttl_s * 4)
         self.checkpoints = CheckpointFile(settings.fleet_data_dir)
         self.sealer = Sealer(store, self.checkpoints)
-        self.push = ReconcileTrigger(self.clock, self.reconciler, self.wakes, lambda: self.loop.lease(RECONCILER))
         self.loop: Loop = Loop(
             self.clock,
             self.ids,
@@ -265,6 +268,32 @@ class Plane:
             lease_ttl_s=settings.fleet_lease_ttl_s,
             heartbeat=None if shared is None else shared.heartbeat,
         )
+
+    def _context(self, trigger: ReconcileTrigger) -> ComponentContext:
+        return ComponentContext(
+            settings=self.settings,
+            clock=self.clock,
+            ids=self.ids,
+            store=self.store,
+            configuration=self.configuration,
+            sightings=self.sightings,
+            readiness=self.readiness,
+            gate=self.gate,
+            restraint=self.restraint,
+            wakes=self.wakes,
+            provider=self.provider,
+            notifier=self.notifier,
+            acting=self.acting,
+            holder=self.holder,
+            reconciler=self.reconciler,
+            by_hand=self.by_hand,
+            refusal=self.refusal,
+            push=trigger,
+            reconciler_lease=self._reconciler_lease,
+        )
+
+    def _reconciler_lease(self) -> LeaseFence | None:
+        return self.loop.lease(RECONCILER)
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
         """Why nothing here carries this out, or None; what belongs to another host is for that host's plane to say."""
@@ -280,7 +309,7 @@ class Plane:
             ),
             Subscription(name="worker", interval_s=1.0, run=lambda _: self.worker.run(), leased=False),
             Subscription(name="configuration", interval_s=settings.fleet_config_poll_s, run=self._reread, leased=False),
-            *self.remedies.subscriptions(),
+            *(subscription for component in self.remedies.all for subscription in component.subscriptions()),
             Subscription(name=EXPIRY, interval_s=5.0, run=self.expiry.run, vital=False),
             Subscription(name=SEALER, interval_s=1.0, run=self.sealer.run, vital=False),
             Subscription(name="supervision", interval_s=5.0, run=self._supervise, leased=False),
@@ -330,7 +359,8 @@ class Plane:
 
     def _reread(self, _: LeaseFence | None) -> bool:
         self.autoscaling.sources.file.refresh()
-        self.remedies.refresh()
+        for component in self.remedies.all:
+            component.refresh()
         changed = self.configuration.refresh()
         if changed:
             log.info("configuration changed")
@@ -383,7 +413,7 @@ class Plane:
             self.loop.states,
             facts,
             self._substrates.unmanaged,
-            lambda: self.remedies.warnings() + silent(),
+            lambda: [warning for component in self.remedies.all for warning in component.warnings()] + silent(),
             scaling=self.autoscaling.views,
         )
         self.metrics = Metrics(
@@ -450,7 +480,8 @@ class Plane:
         self._ending = self.reconciler.paused = True
         ended = self.loop.stop(timeout_s)
         self.pool.shutdown(wait=ended, cancel_futures=True)
-        self.remedies.close(wait=ended)
+        for component in self.remedies.all:
+            component.close(wait=ended)
         self._substrates.close()
         self.autoscaling.sources.close()
         if self.neighbours is not None:

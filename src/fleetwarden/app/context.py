@@ -1,11 +1,9 @@
-"""What the composition root has built so far, for the compositions that stand on it.
-
-One parameter instead of a dozen, and no import of the root.  Nothing is built, decided or kept here.
-"""
+"""The interface between a plane and its components: the context they are built from, and their lifecycle."""
 
 from __future__ import annotations
 
-from typing import Protocol
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 
 from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.admission.gate import Gate
@@ -14,23 +12,22 @@ from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import Reconciler
 from fleetwarden.controllers.reconciler.trigger import ReconcileTrigger
 from fleetwarden.controllers.runtime.readiness import Readiness
-from fleetwarden.controllers.runtime.scheduler import Loop
+from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.controllers.runtime.wakeups import Wakeups
-from fleetwarden.domain.actions import ActionRequest
+from fleetwarden.controllers.runtime.worker import Handler
+from fleetwarden.domain.actions import ActionRequest, LeaseFence
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import ScalingSignalProvider
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock, IdSource, Notifier
 
-__all__ = ["Parts"]
+__all__ = ["Component", "ComponentContext"]
 
 
-class Parts(Protocol):
-    """A plane's parts, as a plane has them.  `acting`: the substrates that really act; `provider`: of signals.
-
-    `by_hand`: passes are run by a test, on its own thread.  The loop is there only once everything is built.
-    """
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ComponentContext:
+    """The shared parts of a plane, complete before any component is built."""
 
     settings: Settings
     clock: Clock
@@ -43,13 +40,33 @@ class Parts(Protocol):
     restraint: ProposalFilter
     wakes: Wakeups
     provider: ScalingSignalProvider
-    push: ReconcileTrigger | None
+    push: ReconcileTrigger
     notifier: Notifier
-    acting: frozenset[str]
+    acting: frozenset[str]  # the substrates that really act
     holder: str
     reconciler: Reconciler
-    loop: Loop
-    by_hand: bool
+    by_hand: bool  # the caller runs the passes, on its own thread
+    reconciler_lease: Callable[[], LeaseFence | None]  # for use within a pass
+    refusal: Callable[[ActionRequest, Service], str | None]  # why no actuator here can execute a request
 
-    def refusal(self, request: ActionRequest, service: Service) -> str | None:
-        """Why nothing here carries out a request, or None."""
+
+class Component:
+    """A feature of the plane.  It overrides the hooks that it needs."""
+
+    def subscriptions(self) -> Sequence[Subscription]:
+        """Its periodic passes."""
+        return ()
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """Its work queue handlers, by kind of work."""
+        return {}
+
+    def warnings(self) -> Sequence[str]:
+        """Its lines in `status`."""
+        return ()
+
+    def refresh(self) -> None:
+        """Reload its configuration file."""
+
+    def close(self, *, wait: bool) -> None:
+        """Release its threads; with `wait`, after the work in flight."""

@@ -13,7 +13,7 @@ import msgspec
 from fleetwarden.app import serializers
 from fleetwarden.app.actions.idempotency import check_request_fields, key_of, other_body
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
-from fleetwarden.app.context import Parts
+from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, evaluate_policy
 from fleetwarden.controllers.external.claims import ClaimService, ExternalAction, read_external
 from fleetwarden.controllers.runtime.scheduler import Subscription
@@ -32,7 +32,7 @@ CODE_MAX = 64
 SWEEP_S = 10.0
 
 
-def limits_of(parts: Parts) -> ExternalLimits:
+def limits_of(parts: ComponentContext) -> ExternalLimits:
     """How long a claim may wait and take, by the settings."""
     settings = parts.settings
     return ExternalLimits(
@@ -41,7 +41,7 @@ def limits_of(parts: Parts) -> ExternalLimits:
 
 
 def request_of(
-    parts: Parts,
+    parts: ComponentContext,
     caller: Caller,
     *,
     kind: str,
@@ -91,10 +91,10 @@ def _refuse_unless_live(service: Service | None) -> None:
         )
 
 
-class ExternalOperations:
+class ExternalOperations(Component):
     """The outside actions of one plane."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: ComponentContext) -> None:
         self._parts = parts
         self.desk = ClaimService(parts.store, parts.configuration, parts.gate.texts, limits=limits_of(parts))
 

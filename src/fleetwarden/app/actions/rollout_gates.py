@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from fleetwarden.app.actions.external import request_of
 from fleetwarden.app.auth.identity import Caller, Role, require_somewhere
-from fleetwarden.app.context import Parts
+from fleetwarden.app.context import ComponentContext
 from fleetwarden.controllers.external.claims import ClaimService
 from fleetwarden.controllers.external.rollout_gate import RolloutGate
 from fleetwarden.domain.errors import Misconfigured
@@ -43,7 +43,7 @@ def token_of(metadata: Mapping[str, str]) -> str:
 class RolloutGates:
     """The gates of one plane."""
 
-    def __init__(self, parts: Parts, desk: ClaimService) -> None:
+    def __init__(self, parts: ComponentContext, desk: ClaimService) -> None:
         self._parts = parts
         settings = parts.settings
         self._gate = RolloutGate(

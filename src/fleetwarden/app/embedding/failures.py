@@ -5,7 +5,7 @@ For code of a deployment that counts failures of its own; the plane does it by i
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from fleetwarden.controllers.admission.escalation import escalate_for_approval
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source
@@ -14,9 +14,21 @@ from fleetwarden.domain.playbooks.model import FAILURES_MAX
 from fleetwarden.ports.stores import Tx
 
 if TYPE_CHECKING:
-    from fleetwarden.app.context import Parts
+    from fleetwarden.controllers.admission.gate import Gate
+    from fleetwarden.ports.configuration import ConfigurationSource
+    from fleetwarden.ports.stores import Store
+    from fleetwarden.ports.system import IdSource
 
 __all__ = ["escalate_repeated_failure"]
+
+
+class Parts(Protocol):
+    """The attributes of a `Plane` that an escalation uses."""
+
+    ids: IdSource
+    store: Store
+    configuration: ConfigurationSource
+    gate: Gate
 
 
 def escalate_repeated_failure(plane: Parts, service: str, *, failures: int, reason: str, source: str) -> str | None:

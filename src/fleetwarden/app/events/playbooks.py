@@ -15,7 +15,7 @@ import msgspec
 
 from fleetwarden.adapters.files.reloading import PLAYBOOKS, PlaybooksFile
 from fleetwarden.app.auth.identity import Caller, Role, require
-from fleetwarden.app.context import Parts
+from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.plugins import discovery
 from fleetwarden.controllers.playbooks.runner import TRIAGE, PlaybookRunner
 from fleetwarden.controllers.playbooks.steps import PlaybookSteps
@@ -110,10 +110,10 @@ def with_installed(chosen: Sequence[str]) -> tuple[tuple[PlaybookEntry, ...], Ma
     return tuple(entries), written
 
 
-class Playbooks:
+class Playbooks(Component):
     """The playbooks of one plane."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: ComponentContext) -> None:
         self._put, self._written = with_installed(parts.settings.fleet_playbooks)
         self.file = PlaybooksFile(parts.settings.config_dir)
         steps = PlaybookSteps(
@@ -147,6 +147,9 @@ class Playbooks:
     def warnings(self) -> list[str]:
         """What an operator should know: a newer file that is not in force."""
         return [f"{PLAYBOOKS} is rejected, the last good one stays in force: {one}" for one in self.file.problems]
+
+    def refresh(self) -> None:
+        self.file.refresh()
 
     def listed(self, caller: Caller) -> dict[str, JsonValue]:
         """`{items: [{name, on, class, services, steps, where}], problems}`: this deployment's, then shipped ones."""

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from fleetwarden.adapters.files.reloading import EventsFile
 from fleetwarden.adapters.ingress.polling import PolledSources
-from fleetwarden.app.context import Parts
+from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.events.operations import EventOperations
 from fleetwarden.controllers.events.matching import EventMatcher
 from fleetwarden.controllers.events.queue import IngestQueue
@@ -26,10 +26,10 @@ WORKER = "worker"
 DAY_S = 86_400
 
 
-class EventIntake:
+class EventIntake(Component):
     """The events of one plane."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: ComponentContext) -> None:
         self.parts = parts
         settings = parts.settings
         self.file = EventsFile(settings.config_dir)

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from fleetwarden.adapters.deadlines import DeadlineChannel, DeadlineNotifier
 from fleetwarden.adapters.files.reloading import NotifyFile
 from fleetwarden.adapters.notifications.apprise_channel import AppriseChannel
-from fleetwarden.app.context import Parts
+from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.notifications.operations import NotificationOperations
 from fleetwarden.app.plugins import discovery
 from fleetwarden.controllers.notifications import blocked_repairs
@@ -20,7 +20,6 @@ from fleetwarden.controllers.notifications.blocked_repairs import BlockedRepairs
 from fleetwarden.controllers.notifications.delivery import NotificationSender
 from fleetwarden.controllers.notifications.relay import CADENCE, NotificationRelay
 from fleetwarden.controllers.notifications.routing import NotificationRouter
-from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import SECOND
@@ -33,10 +32,10 @@ MESSAGES = "messages"
 EVERY_S = 5.0
 
 
-class Notifications:
+class Notifications(Component):
     """What tells people for one plane.  Under a clock that is moved by hand everything runs on the caller's thread."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: ComponentContext) -> None:
         self._parts = parts
         self._pool: ThreadPoolExecutor | None = None
         by_hand = parts.by_hand
@@ -54,7 +53,7 @@ class Notifications:
             parts.configuration,
             standings=parts.reconciler.standings,
             seen=parts.sightings.last,
-            lease=lambda: parts.loop.lease(RECONCILER),
+            lease=parts.reconciler_lease,
             after=int(parts.settings.blocked_page_s * SECOND),
         )
         self.views = NotificationOperations(parts.store, self.file, self.channel, parts.settings.fleet_host)
@@ -76,6 +75,12 @@ class Notifications:
                 )
             )
         return every
+
+    def warnings(self) -> Sequence[str]:
+        return self.views.warnings()
+
+    def refresh(self) -> None:
+        self.file.refresh()
 
     def _messages(self, fence: LeaseFence | None) -> int:
         return self.spreading.run(fence) + self.delivering.run(fence)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fleetwarden.app.autoscaling.setup import approval_validity_of
-from fleetwarden.app.context import Parts
+from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.rollouts import watcher
 from fleetwarden.controllers.rollouts.rollback import WatchFollowUp
@@ -18,10 +18,10 @@ __all__ = ["Rollouts"]
 STEP_S = 1.0  # how often due steps are looked for
 
 
-class Rollouts:
+class Rollouts(Component):
     """The watches of one plane."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: ComponentContext) -> None:
         self.parts = parts
         settings = parts.settings
         self.follow_up = WatchFollowUp(

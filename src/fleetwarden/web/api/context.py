@@ -15,7 +15,7 @@ from fastapi import Request
 from fleetwarden.app.actions.administration import Administration
 from fleetwarden.app.actions.approvals import ApprovalOperations
 from fleetwarden.app.actions.proposals import ProposalOperations
-from fleetwarden.app.assembly.components import Remedies
+from fleetwarden.app.assembly.components import Components
 from fleetwarden.app.auth.identity import Caller
 from fleetwarden.app.autoscaling.intents import Lineages
 from fleetwarden.app.autoscaling.shadow import ShadowReports
@@ -68,7 +68,7 @@ class ServedPlane(Protocol):
     events: EventOperations
     metrics: Metrics
     diagnosis: Diagnosis
-    remedies: Remedies
+    remedies: Components
     messages: NotificationOperations
 
     def authenticate(self, secret: str) -> Caller:
