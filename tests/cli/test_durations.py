@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleetwarden.cli.formatting import span_s, spelled
+from fleetwarden.cli.durations import span_s
+from fleetwarden.presentation.times import spelled
 
 
 @pytest.mark.parametrize(

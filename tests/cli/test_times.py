@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from fleetwarden.cli.formatting import ago, localised, parsed, shown, since_of
+from fleetwarden.cli.durations import since_of
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.presentation.times import ago, localised, parsed, shown
 
 NOW = parsed("2026-12-02T12:00:00.000000Z")  # 14:00 on the wall of these tests
 

@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import Any, Protocol
 
 from fleetwarden.cli.client import PlaneClient, quoted
-from fleetwarden.cli.formatting import instant_of
+from fleetwarden.presentation.times import instant_of
 
 __all__ = ["Backend", "LocalBackend", "RemoteBackend", "opened"]
 

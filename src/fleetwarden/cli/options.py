@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import typer
 from typer.core import TyperGroup
 
-from fleetwarden.cli.formatting import span_s
+from fleetwarden.cli.durations import span_s
 
 if TYPE_CHECKING:
     from typer._click import Context

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.cli.formatting import parsed
 from fleetwarden.cli.render.approvals import changes, show_approval, show_approvals
+from fleetwarden.presentation.times import parsed
 from tests.cli.answers import AT, approval
 from tests.cli.conftest import Paper
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.cli.formatting import parsed
 from fleetwarden.cli.invocation import pasteable
 from fleetwarden.cli.render.explain import limit_rows, show_explanation
+from fleetwarden.presentation.times import parsed
 from tests.cli.answers import AT, action, approval, decision, down, execution, service
 from tests.cli.conftest import Paper
 

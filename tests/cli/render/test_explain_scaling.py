@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.cli.formatting import parsed
 from fleetwarden.cli.render.explain import show_scaling
+from fleetwarden.presentation.times import parsed
 from tests.cli.conftest import Paper
 
 NOW = "2026-12-02T12:00:00Z"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fleetwarden.cli.formatting import parsed
 from fleetwarden.cli.render.plan import override_words, show_history, show_overrides, show_plan
+from fleetwarden.presentation.times import parsed
 from tests.cli.answers import AT
 from tests.cli.conftest import Paper
 

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.cli.formatting import parsed
 from fleetwarden.cli.render.shadow import show_report, show_reports
+from fleetwarden.presentation.times import parsed
 from tests.cli.answers import AT
 from tests.cli.conftest import Paper
 

@@ -11,8 +11,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from fleetwarden.cli.render.status import first_line
 from fleetwarden.domain.actions import ExecutionState, Kind
 from fleetwarden.domain.lifecycles import OutboxState
+from fleetwarden.presentation.labels import asked_for, done_words
+from fleetwarden.presentation.times import spelled
 from fleetwarden.web.console import formatting
 
 NOW = "2027-01-15T12:00:00.000000Z"
@@ -44,12 +47,12 @@ def in_berlin(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     ],
 )
 def test_a_span_is_said_in_its_two_largest_units(seconds: float, said: str) -> None:
-    assert formatting.spelled(seconds) == said
+    assert spelled(seconds) == said
 
 
 @given(st.floats(0, 1e9))
 def test_every_span_can_be_said(seconds: float) -> None:
-    assert formatting.spelled(seconds).split(" ")[1] in {"s", "min", "h", "d"}
+    assert spelled(seconds).split(" ")[1] in {"s", "min", "h", "d"}
 
 
 @pytest.mark.parametrize(
@@ -96,7 +99,7 @@ def a_request(kind: str = "restart_service", *, dry_run: bool = False, **params:
     ],
 )
 def test_a_request_reads_as_what_it_would_do(request_: dict[str, Any], said: str) -> None:
-    assert formatting.asked(request_) == said
+    assert asked_for(request_) == said
 
 
 @pytest.mark.parametrize("kind", list(Kind))
@@ -104,7 +107,7 @@ def test_a_request_reads_as_what_it_would_do(request_: dict[str, Any], said: str
 @pytest.mark.parametrize("dry_run", [True, False])
 def test_every_end_of_every_kind_has_words(kind: Kind, state: ExecutionState, dry_run: bool) -> None:
     ok = state in (ExecutionState.EXECUTED, ExecutionState.SIMULATED)
-    said = formatting.execution_in_words({"kind": kind.value, "state": state.value, "ok": ok, "dry_run": dry_run})
+    said = done_words({"kind": kind.value, "state": state.value, "ok": ok, "dry_run": dry_run})
     assert "recovery_pending" not in said
     if dry_run or state is ExecutionState.SIMULATED:
         assert said.startswith("would ")
@@ -226,3 +229,10 @@ def an_action(state: str, started_at: str | None = "2027-01-15T11:59:48.000000Z"
 )
 def test_the_last_action_is_the_open_one_or_the_last_that_ended(service: dict[str, Any], said: str) -> None:
     assert formatting.last_action(service) == said
+
+
+def test_console_and_cli_agree_on_a_stopped_service_with_dead_replicas_and_on_an_injected_actuator():
+    dead = a_service(desired={"state": "stopped", "replicas": 2}, status="down", observed={"existing": 0, "total": 2})
+    status = a_status(services=[dead], services_total=1, services_by_status={"down": 1}, acting_on=[""])
+    for line in (" · ".join(formatting.status_facts(status)), first_line(status)):
+        assert line.startswith("1 service · 1 stopped · acting on injected substrates")

@@ -77,8 +77,7 @@ class EventIntake(Component):
             tx.after_commit(lambda: self._look(sorted(named)))
 
     def _look(self, services: Sequence[str]) -> None:
-        push = self.parts.push
-        if push is None or not self.parts.settings.fleet_reconciler:
+        if not self.parts.settings.fleet_reconciler:
             return
         for name in services:
-            push.told(name)
+            self.parts.push.told(name)

@@ -13,8 +13,8 @@ import typer
 
 from fleetwarden.cli.client import PlaneClient, quoted
 from fleetwarden.cli.context import Call, connected
-from fleetwarden.cli.formatting import asked_for, status_word
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.presentation.labels import asked_for, status_word
 
 __all__ = ["action"]
 

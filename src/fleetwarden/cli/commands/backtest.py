@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from fleetwarden.cli.context import Call, unconnected
-from fleetwarden.cli.formatting import parsed
 from fleetwarden.cli.options import Duration
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros, instant
+from fleetwarden.presentation.times import parsed
 
 if TYPE_CHECKING:
     from fleetwarden.domain.signals.model import Aggregation

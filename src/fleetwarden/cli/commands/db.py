@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from fleetwarden.cli.context import Call, connected
-from fleetwarden.cli.formatting import counted
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.presentation.labels import counted
 
 if TYPE_CHECKING:
     from fleetwarden.app.storage.operations import Storage

@@ -11,8 +11,8 @@ from typing import Any
 import typer
 
 from fleetwarden.cli.context import Call, connected
-from fleetwarden.cli.formatting import counted
 from fleetwarden.domain.errors import FleetError
+from fleetwarden.presentation.labels import counted
 
 __all__ = ["doctor"]
 

@@ -20,8 +20,9 @@ import typer
 
 from fleetwarden.cli.client import PlaneClient, Unreachable
 from fleetwarden.cli.context import Call, connected
-from fleetwarden.cli.formatting import counted, localised
 from fleetwarden.domain.errors import FleetError, Retryable
+from fleetwarden.presentation.labels import counted
+from fleetwarden.presentation.times import localised
 
 if TYPE_CHECKING:
     from fleetwarden.cli.context import Call

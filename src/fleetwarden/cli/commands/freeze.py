@@ -12,9 +12,10 @@ from typing import Annotated, Any
 import typer
 
 from fleetwarden.cli.context import Call, connected
-from fleetwarden.cli.formatting import asked_for, freeze_words, shown
 from fleetwarden.cli.options import Duration, group
 from fleetwarden.domain.errors import Misconfigured, StoreUnavailable
+from fleetwarden.presentation.labels import asked_for, freeze_words
+from fleetwarden.presentation.times import shown
 
 __all__ = ["freeze"]
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import typer
 
 from fleetwarden.cli.context import Call, unconnected
-from fleetwarden.cli.formatting import spelled
+from fleetwarden.presentation.times import spelled
 
 __all__ = ["lab"]
 

@@ -8,7 +8,7 @@ import typer
 
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
-from fleetwarden.cli.formatting import since_of
+from fleetwarden.cli.durations import since_of
 
 __all__ = ["history", "plan"]
 

@@ -11,9 +11,9 @@ from typing import Annotated
 import typer
 
 from fleetwarden.cli.context import Call, connected, unconnected
-from fleetwarden.cli.formatting import counted
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.presentation.labels import counted
 
 __all__ = ["playbooks"]
 

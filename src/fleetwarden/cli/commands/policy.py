@@ -13,9 +13,9 @@ import typer
 
 from fleetwarden.cli.commands import policy_test
 from fleetwarden.cli.context import Call, connected
-from fleetwarden.cli.formatting import counted
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.domain.errors import FleetError
+from fleetwarden.presentation.labels import counted
 
 if TYPE_CHECKING:
     from fleetwarden.app.config.check import PolicyFindings

@@ -13,7 +13,7 @@ import typer
 from fleetwarden.cli.commands.events import add_send
 from fleetwarden.cli.commands.quarantine import add_clear
 from fleetwarden.cli.context import Call, connected
-from fleetwarden.cli.formatting import since_of
+from fleetwarden.cli.durations import since_of
 from fleetwarden.cli.options import group
 
 __all__ = ["GROUPS"]

@@ -10,9 +10,10 @@ from typing import Annotated
 import typer
 
 from fleetwarden.cli.context import Call, connected
-from fleetwarden.cli.formatting import ago, asked_for, localised, parsed, shown, status_word
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.presentation.labels import asked_for, status_word
+from fleetwarden.presentation.times import ago, localised, parsed, shown
 
 __all__ = ["recover"]
 

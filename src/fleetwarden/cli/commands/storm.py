@@ -11,8 +11,8 @@ from typing import Annotated, Any
 import typer
 
 from fleetwarden.cli.context import Call, connected
-from fleetwarden.cli.formatting import shown
 from fleetwarden.cli.options import group
+from fleetwarden.presentation.times import shown
 
 __all__ = ["storm"]
 

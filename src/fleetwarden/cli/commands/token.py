@@ -13,10 +13,10 @@ from typing import Annotated, Any
 import typer
 
 from fleetwarden.cli.context import Call, connected
-from fleetwarden.cli.formatting import ago, parsed, shown
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.options import Duration, group
 from fleetwarden.domain.errors import Misconfigured, Refused
+from fleetwarden.presentation.times import ago, parsed, shown
 
 __all__ = ["tokens"]
 

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from fleetwarden.cli.formatting import ago, counted, localised, shown, status_word
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.presentation.labels import counted, status_word
+from fleetwarden.presentation.times import ago, localised, shown
 
 __all__ = ["changes", "show_approval", "show_approvals"]
 

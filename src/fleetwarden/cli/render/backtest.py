@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import numpy as np
 
-from fleetwarden.cli.formatting import instant_of, shown
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.lab.backtest import Backtest
 from fleetwarden.lab.comparison import Comparison
 from fleetwarden.lab.report import lines, span_words
+from fleetwarden.presentation.times import instant_of, shown
 
 __all__ = ["show"]
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from fleetwarden.cli.formatting import localised, shown
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.presentation.times import localised, shown
 
 __all__ = ["show_captured", "show_output", "show_versions"]
 

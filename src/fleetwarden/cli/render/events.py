@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from fleetwarden.cli.formatting import TONES, act, localised, shown, spelled
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.presentation.labels import TONES, act
+from fleetwarden.presentation.times import localised, shown, spelled
 
 __all__ = ["show_log"]
 

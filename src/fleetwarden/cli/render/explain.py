@@ -11,19 +11,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from fleetwarden.cli.formatting import (
-    ago,
-    asked_for,
-    counted,
-    done_words,
-    localised,
-    parsed,
-    shown,
-    state_of,
-    status_word,
-    verdict_word,
-)
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.presentation.labels import asked_for, counted, done_words, state_of, status_word, verdict_word
+from fleetwarden.presentation.times import ago, localised, parsed, shown
 
 __all__ = ["limit_rows", "show_explanation", "show_scaling"]
 

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from fleetwarden.cli.formatting import TONES, asked_for, counted, localised, parsed, shown
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.presentation.labels import TONES, asked_for, counted
+from fleetwarden.presentation.times import localised, parsed, shown
 
 __all__ = ["override_words", "show_history", "show_overrides", "show_plan"]
 

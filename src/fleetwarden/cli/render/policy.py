@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.context import Call
-from fleetwarden.cli.formatting import counted, verdict_word
 from fleetwarden.domain.identifiers import plain
+from fleetwarden.presentation.labels import counted, verdict_word
 
 if TYPE_CHECKING:
     from fleetwarden.app.config.policy_test import Tried

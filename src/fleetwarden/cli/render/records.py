@@ -8,20 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from fleetwarden.cli.formatting import (
-    TONES,
-    ago,
-    asked_for,
-    done_words,
-    localised,
-    parsed,
-    shown,
-    status_word,
-    work_kind,
-)
 from fleetwarden.cli.render.captures import show_captured
 from fleetwarden.cli.render.events import show_log
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.presentation.labels import TONES, asked_for, done_words, status_word, work_kind
+from fleetwarden.presentation.times import ago, localised, parsed, shown
 
 __all__ = ["LAYOUTS", "Layout", "show_list", "show_record"]
 

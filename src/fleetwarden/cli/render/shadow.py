@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from fleetwarden.cli.formatting import counted, shown, spelled
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.presentation.labels import counted
+from fleetwarden.presentation.times import shown, spelled
 
 __all__ = ["show_report", "show_reports"]
 

@@ -9,20 +9,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from fleetwarden.cli.formatting import (
+from fleetwarden.cli.terminal import Screen
+from fleetwarden.presentation.labels import (
     TONES,
-    ago,
+    acting_on,
     asked_for,
     counted,
     done_words,
     freeze_words,
-    localised,
-    parsed,
-    shown,
-    spelled,
+    state_counts,
     state_of,
 )
-from fleetwarden.cli.terminal import Screen
+from fleetwarden.presentation.times import ago, localised, parsed, shown, spelled
 
 __all__ = ["first_line", "last_action", "pid_of", "show_one", "show_status", "why"]
 
@@ -50,14 +48,11 @@ def show_status(screen: Screen, body: Item) -> None:
 
 def first_line(body: Item) -> str:
     """What is on, off, frozen and dry run, and what waits."""
-    counts = dict(body.get("services_by_status") or {})
-    stopped = [one for one in body.get("services") or () if state_of(one) == "stopped"]
-    if stopped and counts.get("up", 0) >= len(stopped):
-        counts |= {"up": counts["up"] - len(stopped), "stopped": len(stopped)}
+    counts = state_counts(body)
     parts = [counted(int(body.get("services_total", 0)), "service")]
     parts += [f"{counts[state]} {state}" for state in _STATES if counts.get(state)]
-    acting = body.get("acting_on") or []
-    parts.append(f"acting on {', '.join(acting)}" if acting else "dry run: nothing will change")
+    acting = acting_on(body)
+    parts.append(f"acting on {acting}" if acting else "dry run: nothing will change")
     if body.get("reconciler") != "on":
         parts.append("reconciler off")
     parts.append(f"autoscaler {body.get('autoscaler', 'off')}")

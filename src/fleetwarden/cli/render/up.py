@@ -10,9 +10,10 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from fleetwarden.cli.formatting import act, counted, localised, parsed
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.presentation.labels import act, acting_on, counted
+from fleetwarden.presentation.times import localised, parsed
 
 __all__ = ["LINES_MAX", "outcome_of", "settled", "show_banner", "show_console", "show_outcome", "show_tries"]
 
@@ -25,7 +26,7 @@ _WILL_NOT_MOVE = frozenset({"host_silent", "denied", "repeated", "refused", "obs
 
 def show_banner(screen: Screen, body: Item) -> None:
     """The first line: version, store, what may act, which policy."""
-    acting = ", ".join(body["acting_on"]) or "nothing (dry run)"
+    acting = acting_on(body) or "nothing (dry run)"
     policy = body["policy"]
     parts = [
         f"fleetwarden {body['version']}",

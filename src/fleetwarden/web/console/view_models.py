@@ -11,6 +11,7 @@ from typing import Any
 
 from fleetwarden.app.auth.identity import Caller, Role
 from fleetwarden.ports.stores import Page
+from fleetwarden.presentation.labels import asked_for
 from fleetwarden.web.api.context import ServedPlane
 from fleetwarden.web.console import formatting
 
@@ -122,7 +123,7 @@ def read_page(plane: ServedPlane, caller: Caller, *, still: bool | None) -> Flee
         frozen_by_file=frozen["freeze_file"] is not None,
         liftable=any(one["scope"] == "all" for one in frozen["freezes"]),
         freezes=_freezes(frozen, now),
-        in_flight=[f"{formatting.asked(one)} ({one['id']})" for one in frozen["in_flight_actions"]],
+        in_flight=[f"{asked_for(one)} ({one['id']})" for one in frozen["in_flight_actions"]],
         services=[_service(one) for one in status["services"]],
         approvals=[_approval(one, now) for one in waiting["items"]],
         more_approvals=waiting["next"] is not None,
@@ -168,7 +169,7 @@ def _approval(one: formatting.Item, now: str) -> ApprovalCard:
     return ApprovalCard(
         job_id=one["job_id"],
         short_id=one["short_id"],
-        what=formatting.asked(one),
+        what=asked_for(one),
         facts=formatting.approval_facts(one, now),
         why=formatting.localised(one["request_reason"], now),
         needs_person=formatting.localised(one["reason"], now),
@@ -179,7 +180,7 @@ def _approval(one: formatting.Item, now: str) -> ApprovalCard:
 def _unknown(one: formatting.Item, now: str) -> UnknownRow:
     return UnknownRow(
         id=one["id"],
-        what=formatting.asked(one),
+        what=asked_for(one),
         since=formatting.ago(one["started_at"] or one["at"], now),
         detail=formatting.localised(one["detail"] or one["note"], now),
     )
@@ -191,7 +192,7 @@ def _action(one: formatting.Item, now: str) -> ActionRow:
         id=one["id"],
         at=formatting.clock_time(when, now),
         age=formatting.ago(when, now),
-        what=formatting.asked(one),
+        what=asked_for(one),
         outcome=formatting.outcome_in_words(one),
         tone={"succeeded": "good", "failed": "bad", "recovery_pending": "warn"}.get(one["state"], "quiet"),
         detail=formatting.localised(one["detail"] or one["note"], now),

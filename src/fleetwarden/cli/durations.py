@@ -1,0 +1,49 @@
+"""Parse durations and `--since` values.  A number without a unit is rejected: 2 could mean seconds or hours."""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC
+
+from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.identifiers import SECOND, rfc3339
+from fleetwarden.presentation.times import parsed
+
+__all__ = ["since_of", "span_s"]
+
+_UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
+_FORM = re.compile(r"(?P<number>\d{1,9}(?:\.\d{1,6})?)(?P<unit>[smhd])", re.ASCII)
+_EXPECTED = "write a number and a unit, such as 90s, 10m, 2h or 7d"
+
+
+def span_s(text: str) -> float:
+    """Seconds of a duration, more than 0.  Raises ValueError with what is wrong and what is expected."""
+    said = text.strip()
+    found = _FORM.fullmatch(said)
+    if found is None:
+        if re.fullmatch(r"\d+(?:\.\d+)?", said, re.ASCII):
+            raise ValueError(f"{text!r} has no unit: {_EXPECTED}")
+        raise ValueError(f"{text!r} is no duration: {_EXPECTED}")
+    seconds = float(found["number"]) * _UNITS[found["unit"]]
+    if seconds <= 0:
+        raise ValueError(f"{text!r} is no time at all: {_EXPECTED}")
+    return seconds
+
+
+def since_of(text: object, now_micros: int) -> str | None:
+    """A moment that somebody typed as the API wants it: `2h` (that long ago), or RFC 3339 with a zone.
+
+    None stays None.  Raises Misconfigured.
+    """
+    if text is None:
+        return None
+    said = str(text).strip()
+    when = parsed(said.replace("z", "Z"))
+    if when is not None:
+        return when.astimezone(UTC).isoformat().replace("+00:00", "Z")
+    try:
+        return rfc3339(now_micros - int(span_s(said) * SECOND))
+    except ValueError as error:
+        raise Misconfigured(
+            f"--since {said!r} is no time", hint="a span such as 2h, or a time with its zone: 2027-01-31T12:00:00Z"
+        ) from error
