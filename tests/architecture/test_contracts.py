@@ -23,6 +23,13 @@ ALSO_FOR_THE_DOMAIN = {"fleetwarden", "msgspec", "numpy"}
 # For each contract, by id: a module and an import in it that has to break this contract.
 PLANTED = {
     "layers": ("ports/planted.py", "import fleetwarden.store"),
+    "domain-order": ("domain/globs.py", "import fleetwarden.domain.registry"),
+    "store-order": ("store/schema.py", "import fleetwarden.store.backup"),
+    "controllers-order": ("controllers/state/desired.py", "import fleetwarden.controllers.reconciler"),
+    "app-order": ("app/logs.py", "import fleetwarden.app.fleet"),
+    "web-order": ("web/api/auth.py", "import fleetwarden.web.routes"),
+    "cli-order": ("cli/client.py", "import fleetwarden.cli.commands"),
+    "adapters-order": ("adapters/system.py", "import fleetwarden.adapters.files"),
     "acyclic": ("domain/planted.py", "import fleetwarden.domain.planted_too"),
     "domain-is-pure": ("domain/planted.py", "import time"),
     "controllers-reach-through-ports": ("controllers/planted.py", "import fleetwarden.adapters"),
@@ -79,3 +86,10 @@ def test_the_domain_imports_only_what_cannot_touch_the_world() -> None:
                 continue
             found += [f"{name_of(path)}:{node.lineno} {name}" for name in names if name.split(".")[0] not in allowed]
     assert found == []
+
+
+def test_presentation_imports_only_the_standard_library() -> None:
+    nodes = [node for path in (PACKAGE / "presentation").glob("*.py") for node in ast.walk(parsed(path))]
+    names = [alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names]
+    names += [node.module for node in nodes if isinstance(node, ast.ImportFrom)]
+    assert {name.partition(".")[0] for name in names} <= sys.stdlib_module_names
