@@ -1,3 +1,7 @@
 """fleetwarden: a control plane where every change to a running fleet is a governed action."""
 
+from fleetwarden import _compat
+
 __version__ = "0.1.0"
+
+_compat.install()

@@ -5,6 +5,8 @@ Thin names over the layers.  Give an actuator of your own to `fleetwarden.wiring
 
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
 from fleetwarden.domain.actions import ActionExecution, Outcome
+from fleetwarden.domain.errors import NotCalled
+from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
 
-__all__ = ["ActionExecution", "ActuationCall", "DryRunActuator", "FleetActuator", "Outcome"]
+__all__ = ["ActionExecution", "ActuationCall", "DryRunActuator", "FleetActuator", "NotCalled", "Outcome", "Service"]

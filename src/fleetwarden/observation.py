@@ -3,7 +3,17 @@
 Thin names over the layers.  Give an observer of your own to `fleetwarden.wiring.set_fleet_observer`.
 """
 
-from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, ServiceStatus
+from fleetwarden.domain.errors import Retryable
+from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.ports.observation import FleetObserver
 
-__all__ = ["FleetObserver", "InstanceStatus", "ObservedInstance", "ObservedService", "Presence", "ServiceStatus"]
+__all__ = [
+    "FleetObserver",
+    "InstanceStatus",
+    "ObservedInstance",
+    "ObservedService",
+    "Presence",
+    "Retryable",
+    "Service",
+    "ServiceStatus",
+]
