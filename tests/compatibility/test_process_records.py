@@ -18,7 +18,7 @@ WEB = Service(
 
 
 def test_the_identity_digest_is_unchanged_so_pending_approvals_survive_an_upgrade():
-    assert identity(WEB, an_observation(WEB)) == {
+    assert identity(WEB, an_observation(WEB, at=1)) == {
         "host": "h1",
         "spec": "sha256:58e72d6d03a45e885b53941dae16fa0d6d4c200d16b59cf56ba702cc3e0fc280",
     }
@@ -29,7 +29,7 @@ def test_the_definition_digest_is_unchanged_so_rollback_targets_survive_an_upgra
 
 
 def test_a_published_observation_has_only_fields_that_released_planes_can_read():
-    assert list(json.loads(hosts._encoded(an_observation(WEB)))) == [
+    assert list(json.loads(hosts._encoded(an_observation(WEB, at=1)))) == [
         "name",
         "observed_at",
         "source",

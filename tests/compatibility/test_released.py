@@ -1,0 +1,44 @@
+"""The recorded interfaces and data of 0.1.0 (commit 84207a2).  On a failure, fix the product, never the recording."""
+
+import gzip
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.compatibility import stored, surface
+
+HERE = Path(__file__).resolve().parent
+
+
+def check(module, recording, *options):
+    command = [sys.executable, "-m", f"tests.compatibility.{module}", "check", HERE / recording, *options]
+    done = subprocess.run(command, cwd=HERE.parents[1], capture_output=True, text=True, timeout=600, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def test_released_interfaces_still_work():
+    assert "0 breaks in" in check("surface", "84207a2.json")
+
+
+def test_the_released_sqlite_store_backup_and_ledger_export_open_whole():
+    assert "0 losses in" in check("stored", "84207a2")
+
+
+@pytest.mark.needs("postgresql")
+def test_the_released_postgresql_store_opens_whole(postgresql):
+    """The dump is `pg_dump --inserts --no-owner` of the recorded store after the release's own `db copy`."""
+    database = postgresql.empty_database()
+    with postgresql.connect(database) as connection:
+        connection.execute(gzip.decompress((HERE / "84207a2-postgresql.sql.gz").read_bytes()))
+    assert "0 losses in" in check("stored", "84207a2", "--postgresql", postgresql.url(database))
+
+
+def test_the_checks_report_a_removal_a_new_requirement_and_a_lost_row():
+    assert list(surface.breaks({"f": {}, "g": {}}, {"f": {}, "f > (x)": {"required": True}})) == [
+        "f > (x): new and required",
+        "g: removed",
+    ]
+    assert list(stored.losses([{"id": 1}, {"id": 2}], [{"id": 1, "new": True}], "rows")) == ["rows 2: gone"]

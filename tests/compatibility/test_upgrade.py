@@ -1,0 +1,92 @@
+"""Upgrade from the released code while replicas run, an outcome is unknown and an approval is pending."""
+
+import signal
+import subprocess
+import sys
+import urllib.request
+from pathlib import Path
+
+import pytest
+
+from tests.acceptance.cli.world import eventually, world_in
+from tests.adapters.substrates.process.yard import free_ports
+
+REGISTRY = """\
+version: 1
+services:
+  - name: web
+    replicas: 2
+    process: {command: ["%s", -m, http.server, --bind, 127.0.0.1, "{port}"], port: %d}
+  - {name: worker, process: {command: [sleep, "1000"]}}
+"""
+# The released plane loses the acknowledgement of a restart, and does not get to settle it.
+RELEASED_PLANE = """
+from fleetwarden import cli
+from fleetwarden.adapters.substrates.process import ProcessActuator
+from fleetwarden.controllers.recovery import Recovery
+
+def actuate(self, call, real=ProcessActuator.actuate):
+    outcome = real(self, call)
+    if call.request.kind == "restart_service":
+        raise TimeoutError
+    return outcome
+
+ProcessActuator.actuate = actuate
+Recovery._settle = lambda *_: 0
+cli.main()
+"""
+
+
+@pytest.fixture(scope="module")
+def released_source(tmp_path_factory):
+    archive = subprocess.run(
+        ["git", "archive", "84207a2", "src"], cwd=Path(__file__).parents[2], capture_output=True, check=False
+    )
+    if archive.returncode != 0:
+        pytest.skip("the released commit is not in this checkout: git fetch --unshallow")
+    folder = tmp_path_factory.mktemp("released")
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    return folder / "src"
+
+
+def answers(port):
+    try:
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=30) as response:
+            return response.status == 200
+    except OSError:
+        return False
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("database", ["sqlite", pytest.param("postgresql", marks=pytest.mark.needs("postgresql"))])
+def test_replicas_keep_running_the_outcome_is_settled_and_the_approval_holds(
+    request, tmp_path, released_source, database
+):
+    with world_in(tmp_path) as world:
+        if database == "postgresql":
+            cluster = request.getfixturevalue("postgresql")
+            world.env["FLEET_STORE_URL"] = cluster.url(cluster.empty_database())
+        port = free_ports(2)
+        world.write("fleet.yml", REGISTRY % (sys.executable, port))
+        world.write("policy.yml", 'version: 1\nrules: [{kind: "*_service", target: web, tier: auto}]\n')
+
+        def states(kind):
+            return [action["state"] for action in world.ask(f"/actions?target=web&kind={kind}")["items"]]
+
+        released = world.start(
+            [sys.executable, "-c", RELEASED_PLANE, "up"], until="Console ", PYTHONPATH=str(released_source)
+        )
+        eventually(lambda: states("start_service") == ["succeeded"])
+        world.json("action", "propose", "restart", "web", "--param", "replica=1", "--reason", "test")
+        eventually(lambda: states("restart_service") == ["recovery_pending"] and answers(port) and answers(port + 1))
+        pids, pending = world.pids("web"), world.ask("/services/worker")["approval"]["short_id"]
+        assert released.ends(signal.SIGTERM) == 0
+
+        world.up()
+        eventually(lambda: states("restart_service") == ["succeeded"])
+        assert world.run("approvals", "grant", pending).code == 0
+        eventually(lambda: world.pids("worker"))
+        assert [action["approval_id"] for action in world.ask("/actions?target=worker")["items"]] == [pending]
+        assert (world.pids("web"), answers(port), answers(port + 1)) == (pids, True, True)
+        assert (states("start_service"), states("restart_service")) == (["succeeded"], ["succeeded"])
+        assert world.run("ledger", "verify").code == 0
