@@ -30,8 +30,9 @@ import os, sys
 from pathlib import Path
 import sqlalchemy as sa
 from fleetwarden.app.settings import load_settings
-from fleetwarden.app.storage import Storage
-from fleetwarden.store import backups, revisions
+from fleetwarden.app.storage.operations import Storage
+from fleetwarden.store import migrate as revisions
+from fleetwarden.store.backup import archive as backups
 from fleetwarden.testing.system import FakeClock
 
 folder, url, where = Path(sys.argv[1]), sys.argv[2], sys.argv[3]

@@ -231,8 +231,8 @@ def test_a_process_killed_while_it_makes_the_schema_leaves_an_empty_database_tha
     path = tmp_path / "fleet.db"
     script = f"""
 import os, sys
-from fleetwarden.store import revisions
-from fleetwarden.store.opening import open_store
+from fleetwarden.store import migrate as revisions
+from fleetwarden.store.factory import open_store
 from fleetwarden.testing.system import FakeClock
 real = revisions.creation
 def creation(dialect):

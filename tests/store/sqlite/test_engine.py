@@ -364,7 +364,7 @@ def test_code_that_swallows_a_failed_statement_is_not_committed_either(store):
 IO_ERROR = """
 import os, resource, signal, sys
 from fleetwarden.domain.errors import StoreUnavailable
-from fleetwarden.store.opening import open_store
+from fleetwarden.store.factory import open_store
 from fleetwarden.testing.system import FakeClock
 
 signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
@@ -575,7 +575,7 @@ def test_opening_an_up_to_date_database_loads_nothing_of_alembic(tmp_path):
     path = tmp_path / "fleet.db"
     open_store(str(path), FakeClock()).close()
     script = (
-        "import sys; from fleetwarden.store.opening import open_store;"
+        "import sys; from fleetwarden.store.factory import open_store;"
         "from fleetwarden.testing.system import FakeClock;"
         "open_store(sys.argv[1], FakeClock()).close();"
         "print([name for name in ('alembic', 'psycopg') if name in sys.modules])"

@@ -21,7 +21,7 @@ ROOT = Path(__file__).resolve().parents[3]
 OWNER = """
 import sys, threading
 from fleetwarden.adapters.system import SystemClock
-from fleetwarden.store.opening import open_store
+from fleetwarden.store.factory import open_store
 store = open_store(sys.argv[1], SystemClock())
 store.announce("http://127.0.0.1:8800")
 print("open", flush=True)
