@@ -1,9 +1,7 @@
 """Explain a service's state: the rule, numbers and evidence behind it, and what would unblock an action.
 
-It asks the same gate rules again on what was last seen, in a read transaction that writes nothing, so that the answer
-is about now; and it shows the last decision as it stands in the ledger.  Every refusal ends with what would satisfy it.
-
-It decides nothing: whether a need waits is the restraint's to say.
+It evaluates the gate's rules on the last observation in a read-only transaction, and shows the last decision from the
+ledger.  Every refusal ends with its remedy.
 """
 
 from __future__ import annotations

@@ -1,10 +1,8 @@
 """`down`: stop the plane of a data folder; with `--services`, first stop its services through policy.
 
-The plane is ended by a signal to the process that the kernel says holds the lock, or over HTTP where it was named by
-its address.  It drains before it ends, and nothing is done twice if it has to be killed.
-
-A plane does it; where none runs, one is run for just that, with its reconciler off, so that it starts nothing again.
-What policy denies or wants a person for is named with the command that helps, and stays running.
+The plane is stopped by a signal to the holder of the store's lock, or over HTTP if `--url` names it, and drains first.
+If no plane runs, a temporary one with the reconciler off stops the services.  A service whose stop is denied or needs
+approval is reported and keeps running.
 """
 
 from __future__ import annotations

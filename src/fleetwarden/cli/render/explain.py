@@ -1,9 +1,6 @@
 """Render `explain`: observed and desired state, the deciding rule, autoscaling and blockers.
 
-Pure: an answer of the plane in, lines out.  Every refusal ends with what would satisfy it, and every id that is shown
-can be given back to a command.
-
-Pure: an explanation in, lines out.  A signal without a value says why; it is never shown as 0.
+Every id shown is accepted by a command.  A signal without a value shows the reason, never 0.
 """
 
 from __future__ import annotations

@@ -1,10 +1,7 @@
 """Escalate to an operator with one pending approval and one notification, also after repeated failures.
 
-It only proposes.  A grant of such a proposal means that a person took it up; nothing is ever carried out for it.
-
-A person is asked once about a kind of action on a target, however many events say so.  What policy forbids or what is
-malformed is never asked about, since a grant could not be carried out: people are told, and that is all.  Nothing here
-acts, and nothing here answers yes.
+There is one approval per kind and target, however many events lead to it.  A forbidden or malformed request is only
+notified, because a grant could not be executed.  Granting a failure-gap proposal acknowledges it and executes nothing.
 """
 
 from __future__ import annotations

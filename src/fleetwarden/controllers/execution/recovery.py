@@ -1,11 +1,8 @@
 """Recover actions with an unknown outcome from evidence, with backoff.  They are never replayed.
 
-A running record whose lease is older than ours, or that is under our own lease and no thread of ours carries out, is
-marked `recovery_pending`.  A pending one is settled by one fresh observation where the domain can judge it, and waits
-for a person where it cannot.  Settlement needs no old token: whoever holds the newest lease may settle.
-
-Kept in memory: after a restart everything is looked at once more.  It never says that something is over; whoever has to
-wait is looked at again at the latest after WAIT_MAX_S, and at once when what was declared has changed.
+A running record that no thread executes under the current lease is marked `recovery_pending`.  The holder of the newest
+lease settles it from a fresh observation, or leaves it for manual settlement.  Such records are rechecked with in-
+memory exponential backoff up to WAIT_MAX_S, and at once when the registry changes.
 """
 
 from __future__ import annotations

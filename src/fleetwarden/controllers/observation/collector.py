@@ -1,14 +1,10 @@
 """Collect observations stamped with store time; for services without an observer, derive them from alerts.
 
-The time of an observation is read from the store before any observer is asked, so that it can be compared with
-commits.  A failing observer leaves its services unobserved; it never makes them down.  The last look is kept in memory
-for people (status, explain); no rule reads it.
+The timestamp is read before any observer is called, so that it can be compared with commits.  A failing observer makes
+its services unobserved, never down, and alerts do not replace it.  The latest observation is cached for display only.
 
-An alert counts as evidence as of its last delivery, and only as long as other evidence would.  Any direct observation
-outranks it, whatever it says: an alert that fired twenty minutes ago must not outvote a probe.  Where an observer is
-there and does not answer, events do not take its place.  Alerts are told apart by their fingerprints: one that ended
-does not end another.  Events know no counts and no versions, so what they say is never evidence of those;
-`Observation.told` keeps it apart for that reason.
+An alert is evidence as of its last delivery, ages like any other, and is tracked by fingerprint.  Alerts carry no
+counts or versions, so `Observation.told` keeps them apart.
 """
 
 from __future__ import annotations

@@ -1,12 +1,7 @@
 """Pin a manual stop, start or scale as an override, and as an intent revision if the service is autoscaled.
 
-Without it the next pass would put the service back to what the files say.  It is written in commit 1's transaction, so
-that no pass can come between, and only for what really acts: a dry run holds nothing.  It has no end; whoever wants
-the files to rule again clears it.
-
-Part of the transaction that writes the override: whatever waited to be carried out is superseded by it, and nobody's
-older read can be put over it.  What is being carried out at that moment runs to its own end; the override is converged
-to after it.
+Without the override, the next pass would revert the change.  It is written in commit 1, never for a dry run, and lasts
+until it is cleared.  Its revision supersedes waiting intents; an action that is already running finishes first.
 """
 
 from __future__ import annotations

@@ -1,9 +1,7 @@
 """Version history of a service: rollouts, watch verdicts and quarantines, from which rollbacks are chosen.
 
-Read in one transaction, so that whoever goes back, a watch or a person, rests on the same.  It never writes.
-
-A version that a person rolled back from is not deployed again by the reconciler only because the files still name it:
-that stands until the files name another, or a person deploys it.  Nothing here proposes or decides anything else.
+After a manual rollback, the reconciler does not redeploy the version that was left until the registry names another or
+an operator deploys it.
 """
 
 from __future__ import annotations

@@ -1,11 +1,8 @@
 """Start a watch in the transaction that settles its action, and retry rollbacks that had no effect.
 
-Whoever ends such a record, by evidence or at the last check, puts the follow-up of its watch back in the same
-transaction.  Each attempt has a key of its own, derived from the watch's, and there are few: then people are told.
-
-The look that led to a repair is evidence for the watch that ran until then: where that shows what was watched down, it
-has failed, and the repair does not hide it.  A repair while a version is on trial does not end the trial either: the
-new watch takes it over.  Nothing is looked at here, and nothing is proposed.
+If the observation behind a repair shows the watched replicas down, the running watch fails; otherwise the new watch
+takes over a version under evaluation.  A rollback without effect is requeued under a new key a few times, then
+notified.
 """
 
 from __future__ import annotations

@@ -1,12 +1,7 @@
 """A loaded policy (indexed rules, defaults, options, digest), and the text of the built-in policy.
 
-A policy is replaced whole or not at all; nothing in it ever changes.  Also here: the policy that ships, which decides
-wherever no other can, and the order of sources that finds the one rule for a request.  Nothing here is read from text
-(see `policy_file`) and nothing here is decided (see `policy`).
-
-It stands here as a constant because the decision to fall back on it may not depend on a file that can be missing.  The
-same bytes ship as `data/action-policy.default.yml` for people to read and copy; a test compares the two, and another
-one that `policy.SHIPPED` is what this text says.
+A policy is immutable and replaced whole.  The built-in one is a constant, so that the fallback depends on no file; a
+test compares it with the copy in `data/action-policy.default.yml`.
 """
 
 from __future__ import annotations

@@ -1,10 +1,7 @@
 """Post-action health watch: its record, the evaluation of each observation, and the verdict.
 
-Pure.  A watch fails as soon as anything it watches is down after the grace period; it succeeds at its deadline, and
-not before, if it was seen healthy and never down; where nothing usable was seen it ends as unobserved, which is
-neither.  Old evidence, a service that is not there to be judged and a signal that nobody measured count for nothing.
-
-And a quarantine: what is left of a version whose watch failed.  Facts only; `deploy_watch_verdict` says what they mean.
+A watch fails as soon as its target is down after the grace period.  It succeeds at its deadline if the target was seen
+healthy and never down.  Without usable evidence it ends as unobserved.  A `Quarantine` records a version that failed.
 """
 
 from __future__ import annotations

@@ -1,12 +1,8 @@
 """Bulk signal queries with their digests, page cursors and global size limits.
 
-Whatever a read asks for is in the record: text, scope, window, time, sizes, snapshot.  Every page that answers it and
-every cursor names the digest, so that an answer to another question cannot be taken for this one's.  A cursor says
-where to go on and nothing else; it grants nothing, so that its own digest guards it against damage and mix-ups, and
-needs no key.  A query never carries credentials: its text is kept as evidence.
-
-A cap bounds time and memory whatever a source holds.  A looser one is a finding with its file and line; it is never
-taken, and never cut down in silence to what is allowed.
+Every page and cursor carries its query's digest, so that responses cannot be mixed up.  A cursor grants nothing and
+needs no key.  A query is stored as evidence and so holds no credentials.  A deployment may tighten the limits; a looser
+one is an error.
 """
 
 from __future__ import annotations

@@ -1,13 +1,8 @@
 """Validate samples: plausibility, freshness, reuse, and confusion of percent with fraction.
 
-A unit that is held against itself shows nothing: the file says percent, and so does the sample.  What gives the mistake
-away is the target, and what is measured.  Nothing is corrected here; what is doubtful moves nothing, and says so.
-
-A sample is judged by what it says of itself, by what the deployment declared, and by the last one that was used.  A
-sample that is not believed is a reason, never a number.
-
-One rule for a running plane and for a replay, so that both count the same samples.  It never judges whether a sample is
-believed; `signal_rules` does.
+A sample is checked against its own metadata, the declared definition and the last sample used.  A doubtful one yields a
+reason and is never corrected.  A live plane and a backtest share these rules.  Unit confusion shows only in the target
+and the values, because file and sample name the same unit.
 """
 
 from __future__ import annotations

@@ -1,12 +1,8 @@
 """Maintenance windows: the hours, days and time zone in which automatic tiers may act, and their parser.
 
-A window that cannot be understood is refused, because both ways of guessing are wrong: always open acts at noon, never
-open stops every repair.  That includes hours that end where they begin, which some read as always and some as never.
-
-A window is read off the clock on the wall of its zone: it is open whenever that clock shows a time in [start, end) that
-belongs to an opening day.  So an hour that daylight saving skips never opens, and one that it repeats is open twice;
-no rule about offsets is needed and none can be got wrong.  Days and exceptions name the day on which the window opens,
-also where it closes after midnight.  Parsing lives in `policy_file`; a window that exists is a valid one.
+A window is open while the local time of its zone is in [start, end).  An hour that daylight saving skips never opens,
+and a repeated one opens twice.  Days and exceptions refer to the day on which it opens.  An ambiguous window, such as
+one that ends where it starts, is rejected: neither always nor never is a safe guess.
 """
 
 from __future__ import annotations

@@ -1,14 +1,9 @@
 """Exclusive ownership of a SQLite database: one process, on a local file system.
 
-Beside the database lies a lock file.  Who owns the database holds a `flock` on it, open, for as long as it lives; the
-kernel frees it however the process ends, so that nothing has to be cleaned up after a kill and no leftover file can
-keep anybody out.  The file's content only tells people who that is and where it answers.
-
-Looking must not disturb: a glance that took the lock for a moment would refuse a plane that starts in that moment.  So
-the owner also holds a record lock of its open file, which others can ask the kernel about without taking anything.
-
-On a network file system locks and shared memory do not mean what SQLite relies on, and two machines would each believe
-that they own the database.  Linux says what each mount is; where nothing says it, nothing is refused.
+The owner holds a `flock` on a file beside the database, which the kernel releases however the process ends.  The file's
+content only identifies the owner.  It also holds a record lock, which others can query without taking it and so without
+blocking a plane that is starting.  Mounts that Linux reports as network file systems are refused, because SQLite's
+locking is unreliable there.
 """
 
 from __future__ import annotations

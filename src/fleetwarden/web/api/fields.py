@@ -1,10 +1,7 @@
 """Constrained request fields: names, ids, and free text without control characters.
 
-Line breaks and tabs are text.  Half a surrogate pair is none: no database keeps it.
-
-The patterns of ids only describe: what reads an id says better what is wrong with it, and takes a little more (`d-12`,
-blanks around it).  So does that of names, where a name is looked up among those that there are; `KeptName` is for a
-service that may be gone, and is held to the pattern.
+Line breaks and tabs are allowed; lone surrogates are not.  The patterns of ids and names are for documentation only, as
+their parsers accept more and give better errors.  `KeptName`, for a service that may be gone, is enforced.
 """
 
 from __future__ import annotations

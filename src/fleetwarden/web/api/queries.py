@@ -1,9 +1,7 @@
 """Parse query strings strictly, so that a misspelt filter is an error and not an unfiltered list.
 
-Its cursors are opaque text that is bound to what is declared, not numbers of rows, and a page may be larger.
-
-Each list says which filters it takes; an unknown or doubled parameter, an unknown state, a time without a zone and a
-page size out of range are refused and named.
+An unknown or repeated parameter, an unknown state, a time without a zone and a page size out of range are errors.  The
+list of signals has opaque cursors and larger pages.
 """
 
 from __future__ import annotations

@@ -1,10 +1,8 @@
 """Replica recommendation for one service, limited by the HPA-style rates of `behavior:`.
 
-The same evaluation as a tick's, for whoever wants to ask about one block and one set of numbers: the public
-`recommend`, backtests, explanations.  No store, no clock; a block that is not valid never comes here.
-
-Source of the formulas: the autoscaling/v2 scaling rules as published.  A percent upwards rounds up, one downwards
-rounds the count that is left down.  Both are exact here: 10 percent of 100 is 10, where HPA's floating point makes 11.
+This is a tick's evaluation for a single valid block, used by `recommend`, backtests and `explain`.  The rates follow
+autoscaling/v2: a percent increase rounds up, and a decrease rounds the remaining count down.  The arithmetic is exact:
+10 percent of 100 is 10, where HPA's floating point gives 11.
 """
 
 from __future__ import annotations

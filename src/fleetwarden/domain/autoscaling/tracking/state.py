@@ -1,12 +1,10 @@
 """State that target tracking keeps between ticks: streaks, stabilization windows and series counts.
 
-Columns again, so that a million services are remembered in a few arrays.  Recommendations are kept only for rows that
-have a window.  However fast ticks follow each other, their number grows with the logarithm of the longest window only:
-what is old is merged, in a way that can hold a count longer by a small part of its age, and never lets it go earlier.
+State is columnar.  Old recommendations are merged, so their number grows with the logarithm of the longest window;
+merging may keep a count slightly longer, never shorter.
 
-A total falls when the load falls, and also when some of what is measured is lost.  The number of series tells the two
-apart: a sample made of fewer series than before is no reason for fewer replicas, until the lower number has lasted.
-Fewer series after a change to fewer replicas are explained by it.  Nothing here reads a value or judges a load.
+A total also falls when series are lost.  A sample with fewer series than before therefore justifies no scale-down until
+the lower number has lasted, or a scale-down explains it.
 """
 
 from __future__ import annotations
