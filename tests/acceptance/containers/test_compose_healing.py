@@ -57,7 +57,7 @@ def test_only_the_unhealthy_replica_is_restarted_once_and_explain_says_why(world
     for expected in (f"web#{names[1]} is down", "health check failed", "404", "policy.yml"):
         assert expected in explained
     assert len(actions(world)) == 1
-    assert world.run("down", "--services").code == 0
+    assert "web keeps running" in world.run("down", "--services").out
     assert all(rig.answers(name) for name in names)
 
 

@@ -82,14 +82,18 @@ class FleetShutdown:
         services = [
             one
             for one in self._configuration.current().last_good_fleet.services.values()
-            if one.spec is not None and one.substrate in self._stoppable and self._here(one)
+            if one.spec is not None and self._here(one)
         ]
         look = self._sightings.look(services)
         requests = []
         running = []
+        unsupported = []
         for service in services:
             seen = look.seen.get(service.name)
             if seen is None or seen.existing == 0 or service.mode is not Mode.LIVE or service.substrate not in acting:
+                continue
+            if service.substrate not in self._stoppable:
+                unsupported.append(service.name)
                 continue
             running.append(service.name)
             need = PlannedAction(kind=Kind.STOP, params={}, direction="down", reason=reason)
@@ -113,6 +117,7 @@ class FleetShutdown:
             self._until, self._reconciler.paused = 0.0, False
         return {
             "running": sorted(running),
+            "unsupported": sorted(unsupported),
             "asked": [_told(one) for one in answers],
             "blocked": [one.request.target for one in blocked],
         }

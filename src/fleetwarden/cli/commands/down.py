@@ -82,6 +82,8 @@ def stop_services(call: Call, ask: Ask, clock: Clock) -> list[str]:
             _show_blocked(call, body)
             raise typer.Exit(1)
         if not running:
+            for name in body.get("unsupported", ()):
+                call.progress(f"{name} keeps running: its substrate does not support stop")
             return stopped
         if clock.monotonic() - moved_at > STALLED_AFTER_S:
             raise FleetError(

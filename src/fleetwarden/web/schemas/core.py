@@ -499,6 +499,7 @@ class Stopping(BaseModel):
     running: list[str] = []
     asked: list[Asked] = []
     blocked: list[str] = []
+    unsupported: list[str] = []
 
 
 class Proposed(BaseModel):

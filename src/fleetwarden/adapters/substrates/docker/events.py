@@ -114,6 +114,6 @@ class EventWatcher:
             self._stops[container_id] = event["timeNano"] // 1000
         elif action == "die":
             self._exits[container_id] = event["timeNano"] // 1000
-        if action == "health_status: unhealthy" or (action == "die" and container_id not in self._stops):
+        if action.startswith("health_status") or (action == "die" and container_id not in self._stops):
             for selector in self._services.keys() & selectors_of(attributes.get("name", ""), attributes):
                 self._on_change(self._services[selector])
