@@ -14,7 +14,8 @@ from typing import TypeAlias
 import msgspec
 import structlog
 
-from fleetwarden.controllers.admission.gate import Gate, busy_reason, evaluate_policy, request_approval, stale_reason
+from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.gate import Gate, busy_reason, request_approval, stale_reason
 from fleetwarden.controllers.execution.preflight import end_approval
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.runtime.wakeups import Wakeups

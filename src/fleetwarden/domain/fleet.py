@@ -212,6 +212,7 @@ class Service(Record):
     unit: UnitSpec | None = None  # its `unit:` as written; what follows from it is in the fleet's catalogue
     # What follows is layered on at run time, never declared: see `domain.reconciliation.overrides`.
     override: str = ""  # the id of the operator's override that holds
+    declared_replicas: int | None = None  # the count underneath an override or held drift
     count_wish: Wish | None = None  # somebody asked for this count: it outranks a scaling block
     state_wish: Wish | None = None
     placed: bool = False  # its host is not declared: it is the one that the store has on record

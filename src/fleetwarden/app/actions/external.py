@@ -14,7 +14,8 @@ from fleetwarden.app import serializers
 from fleetwarden.app.actions.idempotency import check_request_fields, key_of, other_body
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
 from fleetwarden.app.context import Component, ComponentContext
-from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, evaluate_policy
+from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.gate import Admission, AdmissionResult
 from fleetwarden.controllers.external.claims import ClaimService, ExternalAction, read_external
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import ActionDecision, ActionRequest, Evidence, Outcome, Source, Verdict

@@ -16,8 +16,8 @@ from fleetwarden.app import serializers
 from fleetwarden.app.actions.idempotency import check_request_fields, key_of, other_body
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
 from fleetwarden.app.plugins.substrates import check_count
+from fleetwarden.controllers.admission.evaluation import evaluate_policy
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
-from fleetwarden.controllers.admission.implied_kinds import EQUIVOCAL, refuse_bypass
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.state.desired import effective_configuration
@@ -27,6 +27,7 @@ from fleetwarden.domain.actions import ACTUATED_KINDS, ActionDecision, ActionReq
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.policy.effects import IMPLIED_KIND
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.rollback import way_back
@@ -37,6 +38,12 @@ from fleetwarden.ports.system import IdSource
 __all__ = ["ProposalOperations"]
 
 COMPLETED = {Kind.START.value: "replicas", Kind.ROLLBACK.value: "version"}  # what may be left to the plane
+
+# Where the rules of the implied kind are stricter, the caller is pointed to that kind.
+_OTHER_KIND: Mapping[str, tuple[Kind, str]] = {
+    Kind.START: (Kind.SCALE, "propose scale_service for another count, or restart_service for what is down"),
+    Kind.ROLLBACK: (Kind.DEPLOY, "declare the version, or roll back to one that ran: fleetwarden versions {}"),
+}
 
 
 class ProposalOperations:
@@ -189,9 +196,14 @@ class ProposalOperations:
         request = msgspec.structs.replace(request, holds=True, break_glass=break_glass)
         if (why := self._refusal(request, service)) is not None:
             raise Refused(f"nothing was proposed: {why}", code="not_served")
-        if kind in EQUIVOCAL:
+        if kind in _OTHER_KIND:
             files, freeze_file = self._configuration.current(), self._configuration.freeze_file()
-            self._store.read(lambda tx: refuse_bypass(tx, files, freeze_file, request, service, seen))
+            ruling = self._store.read(lambda tx: evaluate_policy(tx, files, freeze_file, request))
+            other, hint = _OTHER_KIND[kind]
+            if ruling.numbers.get(IMPLIED_KIND) == other:
+                raise Refused(
+                    f"nothing was proposed: {ruling.reason}", code="other_kind", hint=hint.format(service.name)
+                )
         return request
 
     def _admitted(self, admission: Admission) -> dict[str, JsonValue]:

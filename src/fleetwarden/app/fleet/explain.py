@@ -10,7 +10,7 @@ from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.fleet.status import FleetViews
 from fleetwarden.app.ledger.rule_texts import rule_text
-from fleetwarden.controllers.admission.gate import evaluate_policy
+from fleetwarden.controllers.admission.evaluation import evaluate_policy
 from fleetwarden.controllers.reconciler.backoff import Deferral, ProposalFilter
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.state.desired import effective_configuration

@@ -10,7 +10,8 @@ from collections.abc import Sequence
 
 import msgspec
 
-from fleetwarden.controllers.admission.gate import draft_of, evaluate_policy, request_approval
+from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.gate import draft_of, request_approval
 from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Verdict
 from fleetwarden.domain.events.model import StoredEvent

@@ -10,17 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from enum import StrEnum
-from functools import partial
 
-import msgspec
-
-from fleetwarden.controllers.admission import implied_scale
 from fleetwarden.controllers.admission.context import PolicyContext
-from fleetwarden.controllers.observation.group_health import shortfall
+from fleetwarden.controllers.admission.evaluation import evaluate_policy
 from fleetwarden.controllers.runtime.preview import preview_transaction
 from fleetwarden.controllers.runtime.wakeups import Wakeups
-from fleetwarden.controllers.state import quarantine
-from fleetwarden.controllers.state.capacity import unit_refusal
 from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.controllers.state.intents import approval_withdrawn
 from fleetwarden.domain.actions import (
@@ -33,17 +27,14 @@ from fleetwarden.domain.actions import (
     OutboxRecord,
     Source,
     Verdict,
-    stands_for_intent,
 )
-from fleetwarden.domain.errors import Misconfigured, OutboxConflict
+from fleetwarden.domain.errors import OutboxConflict
 from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, seconds
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, needed_for
 from fleetwarden.domain.policy.external import executed_externally
-from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts import versions
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import ApprovalDraft, DecisionDraft, OutboxDraft, Store, Tx
 
@@ -55,13 +46,11 @@ __all__ = [
     "Gate",
     "busy_with",
     "draft_of",
-    "evaluate_policy",
     "held_until",
     "request_approval",
 ]
 
 REPEAT_AFTER: Micros = 3600 * SECOND  # an unchanged denial is written down again after this long, not on every pass
-BROKEN_GLASS = frozenset({"window"})  # besides freezes; what a rule forbids, limits or asks a person about stands
 REBUILD_SPAN: Micros = 86_400 * SECOND  # how far back a lost execution row could still hold an action up
 
 
@@ -183,8 +172,7 @@ class Gate:
             return Admission(request=request, answer=AdmissionResult.STALE, reason=stale)
         if (done := simulated_already(tx, configuration, request)) is not None:
             return Admission(request=request, answer=AdmissionResult.REPEATED, reason=done)
-        rule = partial(evaluate_policy, tx, configuration, freeze_file, standing=standing)
-        ruling = implied_scale.ruling_of(tx, request, configuration.last_good_fleet.services.get(request.target), rule)
+        ruling = evaluate_policy(tx, configuration, freeze_file, request, standing=standing)
         waiting = _asked(tx, request)
         if ruling.verdict is Verdict.DENY:
             return self._deny(tx, request, ruling)
@@ -280,56 +268,6 @@ class Gate:
             approval=approval,
             record=record,
         )
-
-
-def evaluate_policy(
-    tx: Tx,
-    configuration: Configuration,
-    freeze_file: str,
-    request: ActionRequest,
-    *,
-    waives: frozenset[str] = frozenset(),
-    exclude_decision: int | None = None,
-    standing: PolicyContext | None = None,
-) -> policies.Ruling:
-    """The policy's answer now, with budgets, overrides and freezes read in this transaction, and what the target's
-    quota, pool and maintenance window leave of it.  `standing`: for many requests of one transaction."""
-    declared = configuration.last_good_fleet.services.get(request.target)
-    if declared is not None and (why := not_ours(declared, request.kind)) is not None:
-        return policies.refuse(configuration.policy, "structure", why, rule="one writer of a count")
-    if why := quarantine.refused(tx, request, declared):
-        return policies.refuse(configuration.policy, "structure", why, rule="quarantine")
-    standing = standing or PolicyContext(tx, freeze_file)
-    situation = standing.situation(request)
-    if marked := versions.irreversible(request, configuration.fleet.services.get(request.target)):
-        situation = msgspec.structs.replace(situation, irreversible=marked)
-    if too_few := shortfall(tx, configuration.last_good_fleet, request):
-        situation = msgspec.structs.replace(situation, min_healthy=too_few)
-    if request.break_glass:
-        waives |= BROKEN_GLASS
-    try:
-        rules = standing.rules
-    except Misconfigured as error:
-        return policies.refuse(configuration.policy, "error", f"a stored policy override cannot be read: {error}")
-    ruling = policies.decide(
-        configuration.policy,
-        rules,
-        request,
-        standing,
-        situation,
-        tx.now(),
-        waives=waives,
-        exclude_decision=exclude_decision,
-        targets_at_most=None if exclude_decision is None else standing.targets_at_most,
-    )
-    if ruling.verdict is Verdict.DENY or stands_for_intent(request):
-        return ruling  # an intent's own steps ask the same of the contract, and let it wait for its window
-    total = request.evidence.facts.get("total")
-    current = total if type(total) is int else 0
-    refused = unit_refusal(tx, configuration.last_good_fleet, request, current=current)
-    if refused is None:
-        return ruling
-    return policies.refuse(configuration.policy, refused.code, refused.reason, rule="scaling contract")
 
 
 def simulated_already(tx: Tx, configuration: Configuration, request: ActionRequest) -> str | None:

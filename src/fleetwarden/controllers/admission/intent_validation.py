@@ -11,7 +11,7 @@ from collections.abc import Callable
 from enum import StrEnum
 
 from fleetwarden.controllers.admission.context import PolicyContext
-from fleetwarden.controllers.admission.gate import evaluate_policy
+from fleetwarden.controllers.admission.evaluation import evaluate_policy
 from fleetwarden.controllers.state.capacity import unit_refusal
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.controllers.state.intents import reject, supersede

@@ -13,7 +13,8 @@ from enum import StrEnum
 import msgspec
 
 from fleetwarden.controllers.admission.context import PolicyContext
-from fleetwarden.controllers.admission.gate import REPEAT_AFTER, draft_of, evaluate_policy, request_approval
+from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.gate import REPEAT_AFTER, draft_of, request_approval
 from fleetwarden.controllers.state.capacity import CapacityCache, unit_refusal
 from fleetwarden.controllers.state.intent_approvals import rate_limited_until
 from fleetwarden.controllers.state.intents import supersede, under_way

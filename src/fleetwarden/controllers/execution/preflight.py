@@ -15,7 +15,8 @@ import msgspec
 
 from fleetwarden.controllers.admission.dependencies import dependency_wait
 from fleetwarden.controllers.admission.drift import drift_reason
-from fleetwarden.controllers.admission.gate import evaluate_policy, held_until, stale_reason
+from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.gate import held_until, stale_reason
 from fleetwarden.controllers.admission.intent_validation import (
     IntentLimits,
     ValidationResult,

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import msgspec
 
-from fleetwarden.controllers.admission.gate import draft_of, evaluate_policy, held_until
+from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.gate import draft_of, held_until
 from fleetwarden.controllers.execution.preflight import end_approval
 from fleetwarden.controllers.execution.settlement import end_record, outbox_end
 from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots

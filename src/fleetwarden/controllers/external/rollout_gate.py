@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import msgspec
 
-from fleetwarden.controllers.admission.gate import REPEAT_AFTER, AdmissionResult, Gate, evaluate_policy
+from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.gate import REPEAT_AFTER, AdmissionResult, Gate
 from fleetwarden.controllers.external.claims import ClaimService, read_external
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import (

@@ -12,7 +12,8 @@ from dataclasses import dataclass, field
 
 from fleetwarden.controllers.admission.dependencies import dependencies_of
 from fleetwarden.controllers.admission.escalation import escalate_for_approval
-from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate, evaluate_policy
+from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
 from fleetwarden.controllers.observation.circuit_breaker import severity_in
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter

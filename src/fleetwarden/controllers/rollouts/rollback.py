@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate, evaluate_policy
+from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
 from fleetwarden.controllers.autoscaler.intent_batch import ScaleProposal, WriteResult, WriteStatus
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.observation.collector import ObservationCollector

@@ -136,7 +136,7 @@ class Change(Record):
 
 def layered(service: Service, override: Override | None, changes: Sequence[ForeignChange]) -> Service:
     """The service as it is asked for now.  `changes`: those that stand, oldest first."""
-    new: dict[str, Any] = {}
+    new: dict[str, Any] = {"declared_replicas": service.replicas} if service.declared_replicas is None else {}
     told = [service.source] if service.source else []
     if override is not None:
         wish = Wish(words=f"override {override.id} of {override.by}", person=override.by)

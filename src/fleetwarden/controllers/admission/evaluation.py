@@ -1,0 +1,103 @@
+"""Evaluate policy for a request and every kind that it implies.
+
+Admission, grants, intents, commit 1, `explain` and `plan` all call `evaluate_policy`, so they cannot disagree.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import msgspec
+
+from fleetwarden.controllers.admission.context import PolicyContext
+from fleetwarden.controllers.observation.group_health import shortfall
+from fleetwarden.controllers.state import quarantine
+from fleetwarden.controllers.state.capacity import unit_refusal
+from fleetwarden.controllers.state.versions import HISTORY_MAX
+from fleetwarden.domain.actions import (
+    ActionRequest,
+    Verdict,
+    stands_for_intent,
+)
+from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.policy import engine as policies
+from fleetwarden.domain.policy.effects import Effect, effects_of, strictest
+from fleetwarden.domain.policy.rules import best
+from fleetwarden.domain.reconciliation.ownership import not_ours
+from fleetwarden.domain.rollouts import versions
+from fleetwarden.ports.configuration import Configuration
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["evaluate_policy"]
+
+BROKEN_GLASS = frozenset({"window"})  # besides freezes; what a rule forbids, limits or asks a person about stands
+
+
+def evaluate_policy(
+    tx: Tx,
+    configuration: Configuration,
+    freeze_file: str,
+    request: ActionRequest,
+    *,
+    waives: frozenset[str] = frozenset(),
+    exclude_decision: int | None = None,
+    standing: PolicyContext | None = None,
+) -> policies.Ruling:
+    """The policy's answer now, with budgets, overrides and freezes read in this transaction, and what the target's
+    quota, pool and maintenance window leave of it.  `standing`: for many requests of one transaction."""
+    declared = configuration.last_good_fleet.services.get(request.target)
+    if declared is not None and (why := not_ours(declared, request.kind)) is not None:
+        return policies.refuse(configuration.policy, "structure", why, rule="one writer of a count")
+    if why := quarantine.refused(tx, request, declared):
+        return policies.refuse(configuration.policy, "structure", why, rule="quarantine")
+    standing = standing or PolicyContext(tx, freeze_file)
+    situation = standing.situation(request)
+    if marked := versions.irreversible(request, configuration.fleet.services.get(request.target)):
+        situation = msgspec.structs.replace(situation, irreversible=marked)
+    if too_few := shortfall(tx, configuration.last_good_fleet, request):
+        situation = msgspec.structs.replace(situation, min_healthy=too_few)
+    if request.break_glass:
+        waives |= BROKEN_GLASS
+    try:
+        rules = standing.rules
+    except Misconfigured as error:
+        return policies.refuse(configuration.policy, "error", f"a stored policy override cannot be read: {error}")
+    ruling = policies.decide(
+        configuration.policy,
+        rules,
+        request,
+        standing,
+        situation,
+        tx.now(),
+        waives=waives,
+        exclude_decision=exclude_decision,
+        targets_at_most=None if exclude_decision is None else standing.targets_at_most,
+    )
+    for effect in () if declared is None or ruling.verdict is Verdict.DENY else _effects(tx, request, declared):
+        other = effect.request
+        if not effect.explicit_only or best(rules, other) or configuration.policy.index.best(other):
+            freezes = msgspec.structs.replace(standing.situation(other), storm="")  # the breaker goes by the own kind
+            implied = policies.decide(configuration.policy, rules, other, standing, freezes, tx.now(), waives=waives)
+            ruling = strictest(ruling, implied, effect)
+    if ruling.verdict is Verdict.DENY or stands_for_intent(request):
+        return ruling  # an intent's own steps ask the same of the contract, and let it wait for its window
+    total = request.evidence.facts.get("total")
+    current = total if type(total) is int else 0
+    refused = unit_refusal(tx, configuration.last_good_fleet, request, current=current)
+    if refused is None:
+        return ruling
+    return policies.refuse(configuration.policy, refused.code, refused.reason, rule="scaling contract")
+
+
+def _effects(tx: Tx, request: ActionRequest, service: Service) -> Iterator[Effect]:
+    def past_versions() -> set[str]:
+        history = tx.versions.of_service(service.name, HISTORY_MAX)
+        return {version.strip() for entry in history for version in (entry.version, *entry.before.split(","))}
+
+    return effects_of(
+        request,
+        service,
+        last_count=lambda: tx.allocations.all([service.name]).get(service.name),
+        past_versions=past_versions,
+    )

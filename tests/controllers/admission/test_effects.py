@@ -1,0 +1,107 @@
+"""A request must be allowed under every kind that it implies."""
+
+from __future__ import annotations
+
+import pytest
+
+from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.domain.fleet import DesiredState
+from fleetwarden.domain.policy.parser import read_policy
+from fleetwarden.ports.desired import OverrideDraft
+from tests.controllers.conftest import Bench
+from tests.controllers.scaling import Scaling, scaled
+
+pytestmark = pytest.mark.req("AUT-12", "POL-1", "POL-22")
+
+
+def override(bench: Bench, replicas: int | None, state: DesiredState | None = None) -> int:
+    """How many replicas run afterwards."""
+    draft = OverrideDraft(service="web", replicas=replicas, state=state, reason="", by="eve")
+    bench.store.transact("override", lambda tx: tx.service_overrides.put(draft))
+    bench.settle_down()
+    return len(bench.substrate.instances("web"))
+
+
+def stop_with_scaling(bench: Bench, tier: str) -> None:
+    text = f"version: 1\ndefaults: {{tier: auto}}\nrules: [{{kind: scale_service, target: web, tier: {tier}}}]"
+    bench.policy(read_policy(parse(text, "policy.yml"), text_digest="sha256:0"))
+    assert override(bench, None, DesiredState.STOPPED) == 0
+
+
+@pytest.mark.parametrize(("tier", "asked", "runs"), [("forbidden", 5, 0), ("forbidden", 2, 2), ("auto", 5, 5)])
+def test_a_start_with_a_higher_count_needs_the_tier_of_scaling(bench: Bench, tier: str, asked: int, runs: int) -> None:
+    stop_with_scaling(bench, tier)
+    assert override(bench, asked) == runs
+
+
+def test_it_is_asked_about_where_scaling_is_and_carried_out_once_granted(bench: Bench) -> None:
+    stop_with_scaling(bench, "approval_required")
+    assert override(bench, 5) == 0
+    [asked] = bench.approvals()
+    bench.desk.grant(asked.seq, by="ann", reason="")
+    bench.settle_down()
+    assert len(bench.substrate.instances("web")) == 5
+
+
+def test_a_count_that_was_allowed_before_is_started_again(bench: Bench) -> None:
+    assert override(bench, 5) == 5
+    stop_with_scaling(bench, "forbidden")
+    assert override(bench, 5) == 5
+
+
+def policy(*rules, default="auto"):
+    text = (
+        f"version: 1\ndefaults: {{tier: {default}}}\nrules: [{', '.join(f'{{target: web, {rule}}}' for rule in rules)}]"
+    )
+    return read_policy(parse(text, "policy.yml"), text_digest="sha256:0")
+
+
+def test_a_grant_does_not_start_a_count_that_has_been_forbidden_since(bench):
+    stop_with_scaling(bench, "approval_required")
+    override(bench, 9)
+    bench.policy(policy("kind: scale_service, tier: forbidden"))
+    bench.desk.grant(bench.approvals()[0].seq, by="ann", reason="")
+    bench.settle_down()
+    assert (len(bench.substrate.instances("web")), bench.approvals()[0].status) == (0, "voided")
+
+
+def test_the_implied_kind_is_checked_again_at_the_fence(bench):
+    stop_with_scaling(bench, "forbidden")
+    override(bench, 9)
+    bench.policy(policy())
+    assert bench.look().prepared
+    bench.policy(policy("kind: scale_service, tier: forbidden"))
+    bench.act()
+    assert not bench.substrate.instances("web")
+
+
+def test_the_rate_limit_of_the_implied_kind_applies(bench):
+    stop_with_scaling(bench, "auto, rate_limit: {max: 0, window_s: 60}")
+    assert override(bench, 9) == 0
+
+
+@pytest.mark.parametrize(
+    ("rule", "left"),
+    [
+        ("kind: stop_service, tier: forbidden", 2),
+        ("kind: stop_service, tier: approval_required", 2),
+        ("kind: noop, tier: auto", 0),
+    ],
+)
+def test_scaling_to_zero_answers_to_an_explicit_stop_rule_but_not_to_the_default(bench, rule, left):
+    bench.policy(policy("kind: scale_service, tier: auto", rule, default="forbidden"))
+    assert override(bench, 0) == left
+
+
+def test_scaling_from_zero_answers_to_an_explicit_start_rule(bench):
+    bench.policy(policy("kind: start_service, tier: forbidden"))
+    assert (override(bench, 0), override(bench, 2)) == (0, 0)
+
+
+def test_the_autoscaler_reaches_its_minimum_of_zero_although_a_stop_is_forbidden(bench):
+    world = Scaling(
+        bench, scaled(min=0, scale_down_stabilization_samples=1), policy=policy("kind: stop_service, tier: forbidden")
+    )
+    world.load(0)
+    world.round()
+    assert world.count() == 0
