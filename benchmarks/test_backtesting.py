@@ -29,7 +29,7 @@ BLOCKS = {"plain": {}, "window": {"stabilization_window_s": 3600}, "behavior": {
 
 def block(kind: str) -> ScalingBlock:
     fields = {"min": 1, "max": 40, "signal": "q", "target": 100, **BLOCKS[kind]}
-    made = read_block(located(fields, "fleet.yml", 1), on_kubernetes=False)
+    made = read_block(located(fields, "fleet.yml", 1), external_scaling=False)
     assert isinstance(made, ScalingBlock)
     return made
 

@@ -24,7 +24,9 @@ STEP_US = 15_000_000
 
 def fleet(rows: int) -> tuple[BlockTable, Seen, list[np.ndarray[tuple[int], np.dtype[np.float64]]]]:
     """A fleet with one block for all, what it looks like, and three ticks' values: some rise, some fall, most rest."""
-    block = read_block(located({"min": 1, "max": 60, "signal": "q", "target": 10}, "fleet.yml", 1), on_kubernetes=False)
+    block = read_block(
+        located({"min": 1, "max": 60, "signal": "q", "target": 10}, "fleet.yml", 1), external_scaling=False
+    )
     assert isinstance(block, ScalingBlock)
     table = compile_blocks([(f"s{number}", block) for number in range(rows)])
     chance, seen = np.random.default_rng(rows), Seen.blank(table)

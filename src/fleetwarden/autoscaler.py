@@ -84,7 +84,7 @@ def recommend(
     history, changes = _entries("history", history, 0), _entries("changes", changes, -COUNT_MAX)
     for what, given in (("scaling block", scaling), ("signals", signals), ("aggregation", aggregation)):
         _require_mapping(what, given)
-    block = read_block(located(dict(scaling), "scaling"), on_kubernetes=True)
+    block = read_block(located(dict(scaling), "scaling"), external_scaling=True)
     if isinstance(block, ScalingError):
         field = f"{block.field}: " if block.field else ""
         raise Misconfigured(f"scaling block: {field}{block.reason}")

@@ -22,7 +22,7 @@ BLOCK = {"min": 1, "max": 6, "signal": "q", "target": 10, "scale_up_step": 9, "s
 
 
 def block(**over: Any) -> ScalingBlock:
-    made = read_block(located({**BLOCK, **over}, "fleet.yml", 3), on_kubernetes=True)
+    made = read_block(located({**BLOCK, **over}, "fleet.yml", 3), external_scaling=True)
     assert isinstance(made, ScalingBlock), made
     return made
 

@@ -32,7 +32,7 @@ def block(**fields: Any) -> ScalingBlock:
     base = {"min": 1, "max": 10, "signal": "q", "target": 10, "scale_up_step": 99, "scale_down_step": 99}
     if "behavior" in fields:
         del base["scale_up_step"], base["scale_down_step"]
-    made = read_block(located({**base, **fields}, "fleet.yml", 1), on_kubernetes=True)
+    made = read_block(located({**base, **fields}, "fleet.yml", 1), external_scaling=True)
     assert isinstance(made, ScalingBlock), made
     return made
 

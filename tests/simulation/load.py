@@ -84,7 +84,7 @@ def _block(rng: Random, service: Service) -> ScalingBlock:
         written |= {"signal": "jobs", "target": TARGET}
     if rng.random() < 0.2:
         written["stabilization_window_s"] = 60
-    made = read_block(located(written, "fleet.yml", 3), on_kubernetes=True)
+    made = read_block(located(written, "fleet.yml", 3), external_scaling=True)
     assert isinstance(made, ScalingBlock), made
     return made
 

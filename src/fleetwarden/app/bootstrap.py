@@ -14,6 +14,7 @@ import structlog
 
 from fleetwarden.adapters.deadlines import DeadlineActuator, DeadlineObserver
 from fleetwarden.adapters.files.checkpoints import CheckpointFile
+from fleetwarden.adapters.files.folder import ConfigurationFolder
 from fleetwarden.adapters.notifications.log import JournalNotifier
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
 from fleetwarden.adapters.system import SystemClock, SystemIds
@@ -23,7 +24,7 @@ from fleetwarden.app.actions.proposals import ProposalOperations
 from fleetwarden.app.assembly import substrates
 from fleetwarden.app.assembly.components import Components
 from fleetwarden.app.assembly.observe_only import OBSERVATION, ObserveOnlyMode
-from fleetwarden.app.assembly.options import executor_limits, fleet_id, plane_facts
+from fleetwarden.app.assembly.options import executor_limits, fleet_id, plane_facts, restore_policy
 from fleetwarden.app.auth import initial_token
 from fleetwarden.app.auth.identity import Caller, authenticate, authenticate_digest
 from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
@@ -55,6 +56,8 @@ from fleetwarden.controllers.cluster.publisher import published_elsewhere
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.execution.executor import Executor
 from fleetwarden.controllers.execution.recovery import Recovery
+from fleetwarden.controllers.maintenance.configuration import CADENCE as MONITOR
+from fleetwarden.controllers.maintenance.configuration import ConfigurationMonitor
 from fleetwarden.controllers.maintenance.expiry import CADENCE as EXPIRY
 from fleetwarden.controllers.maintenance.expiry import Expiry
 from fleetwarden.controllers.maintenance.sealer import CADENCE as SEALER
@@ -73,6 +76,7 @@ from fleetwarden.controllers.runtime.scheduler import Loop, Subscription
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Worker
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence
+from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.health import FleetHealthEvidence
 from fleetwarden.ports.actuation import FleetActuator
@@ -126,6 +130,13 @@ class Plane:
         if store is not None:
             require_capabilities(store)  # one that was opened here has shown them already
         self.store: Store = store if store is not None else open_migrated(settings, self.clock)
+        if isinstance(self.configuration, ConfigurationFolder):
+            try:
+                restore_policy(self.configuration, self.store)
+            except Misconfigured:
+                if store is None:
+                    self.store.close()
+                raise
         self.holder = f"{settings.fleet_host}:{os.getpid()}:{self.ids.new()}"
         self.wakes = Wakeups()
         self._admin_token = initial_token.watched(self.store, settings)
@@ -303,6 +314,7 @@ class Plane:
     def _subscriptions(self) -> list[Subscription]:
         """Everything that runs.  Read this to know what a plane does."""
         settings, shared = self.settings, self.neighbours  # one plane executes for the fleet, or one for each host
+        monitor = ConfigurationMonitor(self.store, self.configuration)
         every = [
             Subscription(
                 name=EXECUTOR, interval_s=1.0, run=self._execute, shard="0" if shared is None else shared.host
@@ -310,6 +322,7 @@ class Plane:
             Subscription(name="worker", interval_s=1.0, run=lambda _: self.worker.run(), leased=False),
             Subscription(name="configuration", interval_s=settings.fleet_config_poll_s, run=self._reread, leased=False),
             *(subscription for component in self.remedies.all for subscription in component.subscriptions()),
+            Subscription(name=MONITOR, interval_s=5.0, run=lambda _: monitor.run(), leased=False, vital=False),
             Subscription(name=EXPIRY, interval_s=5.0, run=self.expiry.run, vital=False),
             Subscription(name=SEALER, interval_s=1.0, run=self.sealer.run, vital=False),
             Subscription(name="supervision", interval_s=5.0, run=self._supervise, leased=False),
@@ -364,6 +377,7 @@ class Plane:
         changed = self.configuration.refresh()
         if changed:
             log.info("configuration changed")
+            self.wakes.event(MONITOR).set()
             self.wakes.wake(RECONCILER)
         if self._admin_token is not None:
             self._admin_token.look()

@@ -96,10 +96,11 @@ class Capabilities(Record):
     replica_restart: bool = False  # a restart can name any replica id; otherwise only a numeric one
     self_healing_s: float = 0.0  # it replaces failed replicas itself: repairs wait this long after `observed.since`
     async_rollout: bool = False  # a deploy succeeds once accepted, and `observed.version` is the version that is set
+    external_scaling: bool = False  # another autoscaler, such as HPA or KEDA, can own the count
     replicas_max: int = 100_000
 
 
-INJECTED = Capabilities()  # of services without a substrate block
+INJECTED = Capabilities(external_scaling=True)  # of services without a substrate block
 
 
 class SubstrateSpec(Protocol):
@@ -202,7 +203,7 @@ class Service(Record):
     version: str = ""
     process: ProcessSpec | None = None  # a released field; the core reads `spec`
     substrate_spec: SubstrateSpec | None = None  # the block of any other substrate; the core reads `spec`
-    replicas_omitted: bool = False  # `replicas` is only a default; set where the substrate adopts workloads
+    replicas_unmanaged: bool = False  # `replicas` is not enforced: omitted for an adopted workload, or delegated
     scaling: ScalingBlock | None = None
     scaling_error: ScalingError | None = None
     source: str = ""
@@ -255,7 +256,7 @@ class Service(Record):
     @property
     def count_as_found(self) -> bool:
         """Whether no file, override or autoscaler sets its replica count."""
-        return self.replicas_omitted and self.count_wish is None and self.scaling is None
+        return self.replicas_unmanaged and self.count_wish is None and self.scaling is None
 
     @property
     def wanted(self) -> int:

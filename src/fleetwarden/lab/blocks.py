@@ -114,7 +114,7 @@ def _plain(value: object, beside: Node) -> Node:
 
 
 def _read(node: Node, what: str) -> ScalingBlock:
-    block = read_block(node, on_kubernetes=True)
+    block = read_block(node, external_scaling=True)
     if isinstance(block, ScalingError):
         raise _invalid(block, what)
     return block

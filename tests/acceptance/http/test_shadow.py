@@ -23,7 +23,7 @@ HOUR = 3600 * SECOND
 
 
 def watched(name: str) -> Service:
-    block = read_block(located({"max": 6, "signal": "q", "target": 10}, "fleet.yml", 3), on_kubernetes=False)
+    block = read_block(located({"max": 6, "signal": "q", "target": 10}, "fleet.yml", 3), external_scaling=False)
     assert isinstance(block, ScalingBlock)
     return a_service(name, replicas=2, scaling=block, mode=Mode.OBSERVE)
 

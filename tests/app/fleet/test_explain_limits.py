@@ -18,7 +18,7 @@ from fleetwarden.testing import a_service
 
 
 def service(**fields: Any) -> Service:
-    made = read_block(located({"max": 6, "signal": "q", "target": 10} | fields, "fleet.yml", 3), on_kubernetes=False)
+    made = read_block(located({"max": 6, "signal": "q", "target": 10} | fields, "fleet.yml", 3), external_scaling=False)
     assert isinstance(made, ScalingBlock), made
     return a_service("web", scaling=made)
 

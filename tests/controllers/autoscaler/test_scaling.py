@@ -725,7 +725,7 @@ def test_a_change_counts_against_its_rate_whatever_became_of_its_intent(timed: B
     behavior = {"scaleUp": {"policies": [{"type": "Pods", "value": 2, "periodSeconds": 600}]}}
     made = read_block(
         located({"min": 1, "max": 50, "signal": "q", "target": 10, "cooldown_s": 0, "behavior": behavior}, "f", 1),
-        on_kubernetes=True,
+        external_scaling=True,
     )
     assert isinstance(made, ScalingBlock), made
     world = Scaling(timed, a_service("web", replicas=2, scaling=made))

@@ -85,7 +85,7 @@ def test_what_would_have_been_asked_for_is_kept_in_runs_and_nothing_follows(benc
 def test_external_modes_are_in_shadow_and_behavior_bounds_what_would_be_asked_for(bench: Bench, mode: str) -> None:
     behavior = {"scaleUp": {"policies": [{"type": "Pods", "value": 1, "periodSeconds": 60}]}}
     over: dict[str, Any] = {"min": 1, "max": 6, "signal": "q", "target": 10, "controller_mode": mode}
-    block = read_block(located({**over, "behavior": behavior}, "fleet.yml", 3), on_kubernetes=True)
+    block = read_block(located({**over, "behavior": behavior}, "fleet.yml", 3), external_scaling=True)
     assert isinstance(block, ScalingBlock)
     world = Scaling(bench, a_service("web", replicas=2, scaling=block))
     world.load(45)

@@ -24,7 +24,7 @@ VALUES = st.one_of(st.floats(0, 1e6), st.integers(0, 10_000).map(float), st.samp
 
 def block(**fields: Any) -> ScalingBlock:
     made = read_block(
-        located({"min": 0, "max": 50, "signal": "load", "target": 10} | fields, "f", 1), on_kubernetes=False
+        located({"min": 0, "max": 50, "signal": "load", "target": 10} | fields, "f", 1), external_scaling=False
     )
     assert isinstance(made, ScalingBlock), made
     return made
@@ -242,7 +242,7 @@ def test_of_two_signals_the_older_holds_and_never_asks_for_more(old: float, new:
         located(
             {"min": 0, "max": 50, "signals": signals, "scale_down_stabilization_samples": 1, "deadband": 0}, "f", 1
         ),
-        on_kubernetes=False,
+        external_scaling=False,
     )
     assert isinstance(made, ScalingBlock), made
     table = compile_blocks([("web", made)])

@@ -52,7 +52,7 @@ def block() -> ScalingBlock:
         "max": 9, "signal": "jobs", "target": TARGET, "cooldown_s": 0, "scale_down_stabilization_samples": DOWN_SAMPLES,
         "scale_up_step": 9, "scale_down_step": 9,
     }  # fmt: skip
-    made = read_block(located(written, "fleet.yml", 3), on_kubernetes=True)
+    made = read_block(located(written, "fleet.yml", 3), external_scaling=True)
     assert isinstance(made, ScalingBlock)
     return made
 

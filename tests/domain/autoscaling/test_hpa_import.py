@@ -61,7 +61,7 @@ def read(text: str) -> Imported:
 def printed(made: Imported) -> ScalingBlock:
     node = yaml_tree.parse(made.text(), "printed").get("scaling")
     assert node is not None
-    block = read_block(node, on_kubernetes=True)
+    block = read_block(node, external_scaling=True)
     assert isinstance(block, ScalingBlock), block
     return block
 

@@ -16,8 +16,8 @@ from fleetwarden.domain.parsing.nodes import located
 VALID: dict[str, Any] = {"max": 3, "signal": "cpu", "target": 50}
 
 
-def block(value: object, *, on_kubernetes: bool = False) -> ScalingBlock | ScalingError:
-    return read_block(located(value, "fleet.yml", 7), on_kubernetes=on_kubernetes)
+def block(value: object, *, external_scaling: bool = False) -> ScalingBlock | ScalingError:
+    return read_block(located(value, "fleet.yml", 7), external_scaling=external_scaling)
 
 
 @pytest.mark.req("ASC-2", "ASC-20")
@@ -103,7 +103,7 @@ def test_an_invalid_block_is_not_used_and_names_field_reason_and_line(value: obj
 )  # fmt: skip
 def test_three_controllers_and_two_aliases_are_known_and_nothing_is_guessed(written: str, meant: str | None) -> None:
     assert controller_mode(written) == meant
-    kept = block(VALID | {"controller_mode": written}, on_kubernetes=True)
+    kept = block(VALID | {"controller_mode": written}, external_scaling=True)
     assert (kept.controller_mode if isinstance(kept, ScalingBlock) else None) == meant
 
 
@@ -119,7 +119,7 @@ def test_outside_kubernetes_nothing_external_can_write_the_count(mode: str) -> N
 def test_a_doubled_key_makes_the_block_invalid() -> None:
     from fleetwarden.adapters.files.yaml_tree import parse
 
-    error = read_block(parse("max: 3\nsignal: cpu\ntarget: 5\nmax: 4", "fleet.yml"), on_kubernetes=False)
+    error = read_block(parse("max: 3\nsignal: cpu\ntarget: 5\nmax: 4", "fleet.yml"), external_scaling=False)
     assert error == ScalingError(field="max", reason="stands here twice", line=4, file="fleet.yml")
 
 

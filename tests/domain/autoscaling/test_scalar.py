@@ -25,7 +25,7 @@ ABSURD = [math.nan, math.inf, -math.inf, -1.0, -0.0, 1e308, 5e-324, 1e18]
 
 
 def block(fields: dict[str, Any]) -> ScalingBlock:
-    made = read_block(located(fields, "fleet.yml", 1), on_kubernetes=False)
+    made = read_block(located(fields, "fleet.yml", 1), external_scaling=False)
     assert isinstance(made, ScalingBlock), made
     return made
 

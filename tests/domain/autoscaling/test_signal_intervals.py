@@ -17,7 +17,7 @@ from fleetwarden.domain.specs.scaling import ScalingBlock
 
 
 def block(**fields: Any) -> ScalingBlock:
-    made = read_block(located({"min": 1, "max": 50, "deadband": 0} | fields, "f", 1), on_kubernetes=False)
+    made = read_block(located({"min": 1, "max": 50, "deadband": 0} | fields, "f", 1), external_scaling=False)
     assert isinstance(made, ScalingBlock), made
     return made
 
@@ -96,7 +96,9 @@ def test_a_window_remembers_what_the_slow_signal_asked_for_and_not_the_count_tha
 @pytest.mark.parametrize("fields", [{"stabilization_window_s": 300}, {"behavior": {}}])
 def test_after_an_outage_longer_than_the_window_no_single_sample_shrinks(fields: dict[str, Any]) -> None:
     steady = {} if "behavior" in fields else {"scale_down_stabilization_samples": 1, "deadband": 0}
-    one = read_block(located({"max": 50, "signal": "q", "target": 10} | steady | fields, "f", 1), on_kubernetes=False)
+    one = read_block(
+        located({"max": 50, "signal": "q", "target": 10} | steady | fields, "f", 1), external_scaling=False
+    )
     assert isinstance(one, ScalingBlock), one
     both = Both(one)
     for n in range(30):

@@ -23,7 +23,7 @@ NOW = 1_790_000_000 * SECOND
 
 
 def block(target: float) -> ScalingBlock:
-    made = read_block(located({"max": 6, "signal": "cpu", "target": target}, "fleet.yml", 3), on_kubernetes=False)
+    made = read_block(located({"max": 6, "signal": "cpu", "target": target}, "fleet.yml", 3), external_scaling=False)
     assert isinstance(made, ScalingBlock), made
     return made
 

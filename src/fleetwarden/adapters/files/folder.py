@@ -1,11 +1,9 @@
-"""The configuration folder as one consistent snapshot: the fleet, the policy in force, and what is wrong with either.
+"""The configuration folder as one consistent snapshot: the fleet, the policy in force, and the problems of both.
 
-A change is taken when the content differs (times of files say nothing) and has held still for a moment, so that neither
-the gap in which an editor replaces a file nor its first half is taken for what somebody meant.  Each file fails in
-its own way.  A registry that cannot be used is an error state that stays visible: nothing may be reconciled from it,
-and the last good fleet is kept only to be shown.  A policy that cannot be used leaves the last good one in force, at
-the first start the shipped one, because no policy at all would be the most dangerous answer.  A file that nothing reads
-yet is named: silence would look like consent.
+A change is loaded once the content has been stable for a moment, so that a half-written file is never used.  An invalid
+registry is an error state in which nothing is reconciled.  An invalid policy leaves the last good one in force.  An
+override file that disappears is kept for a grace period.  A file that looks like configuration but is not read is
+reported.
 """
 
 from __future__ import annotations
@@ -36,6 +34,7 @@ REGISTRY, OVERRIDE, POLICY, FREEZE = "fleet.yml", "desired-state.yml", "policy.y
 BESIDES = ("notify.yml", "signals.yml")  # read by readers of their own
 SETTLE_S = 0.2  # a change has to stand still for this long before it is taken
 SETTLE_TRIES_MAX = 10
+MISSING_GRACE_S = 60.0
 
 
 class _Seen(msgspec.Struct, frozen=True):
@@ -85,7 +84,8 @@ class ConfigurationFolder:
         self._good_policy: Policy | None = None  # read from a file, at any time of this process
         self._policy_text = SourceText(kind="policy", name=SHIPPED.source, body=SHIPPED_TEXT, digest=SHIPPED.digest)
         self._registry_texts: tuple[SourceText, ...] = ()
-        self._seen = self._look()
+        self._missing_since: float | None = None
+        self._seen = self._read_files()
         fleet = self._read_fleet(self._seen, Fleet())
         policy_in_force, problems = self._read_policy(self._seen.policy)
         self._current = Configuration(
@@ -135,7 +135,30 @@ class ConfigurationFolder:
                 return str(path)
         return ""
 
+    def fall_back_to(self, name: str, text: str) -> None:
+        """Use the policy of an earlier run for as long as the file is invalid.  Raises Misconfigured."""
+        stored = Document(self._policy, name, digest(text.encode()), text.encode())
+        with self._lock:
+            self._good_policy = read_policy(stored.tree(), text_digest=stored.fingerprint)
+            self._policy_text = _source_text("policy", stored)
+            policy, problems = self._read_policy(self._seen.policy)
+            texts = (self._policy_text, *self._registry_texts)
+            self._current = msgspec.structs.replace(self._current, policy=policy, policy_problems=problems, texts=texts)
+
     def _look(self) -> _Seen:
+        """The files, with an override file that has only just disappeared still in place."""
+        seen, previous = self._read_files(), self._seen.override
+        if seen.override.exists or not previous.exists or self._override_chosen:
+            self._missing_since = None
+            return seen
+        if self._missing_since is None:
+            self._missing_since = self._clock.monotonic()
+        if self._clock.monotonic() - self._missing_since >= MISSING_GRACE_S:
+            return seen
+        warning = Problem(previous.name, 0, f"is missing: its last content applies for up to {MISSING_GRACE_S:g} s")
+        return msgspec.structs.replace(seen, override=previous, warnings=(*seen.warnings, warning))
+
+    def _read_files(self) -> _Seen:
         return _Seen(
             registry=read_document(self._registry, self._name(self._registry)),
             override=read_document(self._override, self._name(self._override)),

@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import fleetwarden
+from fleetwarden.adapters.files.folder import ConfigurationFolder
 from fleetwarden.app.autoscaling.setup import intent_limits
 from fleetwarden.app.fleet.status import PlaneFacts
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.controllers.execution.executor import ExecutorLimits
+from fleetwarden.controllers.state.config_snapshots import last_good_policy
+from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
 
-__all__ = ["executor_limits", "fleet_id", "plane_facts"]
+__all__ = ["executor_limits", "fleet_id", "plane_facts", "restore_policy"]
 
 
 def plane_facts(
@@ -57,3 +60,16 @@ def fleet_id(settings: Settings, store: Store, ids: IdSource) -> str:
         return str(known or fresh)
 
     return store.transact("fleet_id", run)
+
+
+def restore_policy(folder: ConfigurationFolder, store: Store) -> None:
+    """If the policy file is invalid at start, use the last good one from the store, or raise Misconfigured.
+
+    The built-in policy is no substitute: under it, an action that the file forbids could be approved.
+    """
+    if problems := folder.current().policy_problems:
+        stored = store.read(last_good_policy)
+        if stored is None:
+            hint = "correct the file; fleetwarden policy check validates it"
+            raise Misconfigured("the policy is invalid, and the store has no earlier one", problems, hint=hint)
+        folder.fall_back_to(stored.name, stored.body)

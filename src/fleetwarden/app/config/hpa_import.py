@@ -76,7 +76,7 @@ def _check(made: Imported) -> None:
     """Read back what will be printed."""
     node = _parsed("the printed block", made.text().encode())
     scaling, signals = node.get("scaling"), node.get("signals")
-    if scaling is None or signals is None or isinstance(read_block(scaling, on_kubernetes=True), ScalingError):
+    if scaling is None or signals is None or isinstance(read_block(scaling, external_scaling=True), ScalingError):
         raise FleetError("what was made of the object cannot be read back", hint="please report this object")
     read_signals_file(_without(node, "scaling"))
 

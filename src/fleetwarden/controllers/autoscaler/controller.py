@@ -112,7 +112,7 @@ class Autoscaler:
         """One tick under the autoscaler's lease.  Raises Fenced, StoreUnavailable."""
         self.ticks += 1
         envelopes = self._supervision.envelopes()
-        if self.paused or (why := trouble(envelopes.authorities())):
+        if self.paused or (why := envelopes.autoscaling_blocked()):
             told = "this plane is stopping" if self.paused else why
             return self._not_ready(envelopes.whole.generated_at, told, plain(envelopes.whole), fence)
         files = self._configuration.current()

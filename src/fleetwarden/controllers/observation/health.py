@@ -14,7 +14,7 @@ import structlog
 
 from fleetwarden.controllers.observation.collector import Observation
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.domain.health import DependencyHealth, FleetHealthEvidence, HealthStatus, assess, in_scope
+from fleetwarden.domain.health import DependencyHealth, FleetHealthEvidence, HealthStatus, assess, in_scope, trouble
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.policy.document import SHIPPED
 from fleetwarden.ports.configuration import Configuration
@@ -42,6 +42,11 @@ class HealthSnapshot:
         if self._put is not None:
             return self._put
         return assess([one for one in self._dependencies if not one.observer and not one.signals], self._now)
+
+    def autoscaling_blocked(self) -> str:
+        """Why the autoscaler must not evaluate now, or "".  It judges its own signal sources itself."""
+        vetoed = self._put is not None and not self._put.autoscaling_ready
+        return trouble(self.authorities()) or ("the injected health has autoscaling_ready: false" if vetoed else "")
 
     def of(self, substrate: str) -> FleetHealthEvidence:
         """What a service on that substrate rests on.  An envelope that was put in from outside covers every scope."""

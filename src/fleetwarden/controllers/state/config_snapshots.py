@@ -10,9 +10,12 @@ from __future__ import annotations
 from threading import Lock
 
 from fleetwarden.ports.configuration import Configuration, SourceText
+from fleetwarden.ports.ledger import KeptText
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["ConfigSnapshots"]
+__all__ = ["ConfigSnapshots", "last_good_policy", "remember_policy"]
+
+LAST_GOOD_POLICY = "last_good_policy"
 
 
 class ConfigSnapshots:
@@ -29,12 +32,25 @@ class ConfigSnapshots:
         for one in fresh:
             _write(tx, one)
         if fresh:
+            remember_policy(tx, configuration)
             tx.after_commit(lambda: self._remember(frozenset(in_force)))
 
     def _remember(self, kept: frozenset[tuple[str, str, str]]) -> None:
         """Only what is in force now: a text that comes back is told again."""
         with self._lock:
             self._kept = kept
+
+
+def remember_policy(tx: Tx, configuration: Configuration) -> None:
+    """Store the policy in force as the fallback for a restart with an invalid file."""
+    for text in configuration.texts:
+        if text.kind == "policy" and not configuration.policy_problems:
+            tx.facts.put(LAST_GOOD_POLICY, tx.texts.keep(kind=text.kind, name=text.name, body=text.body))
+
+
+def last_good_policy(tx: Tx) -> KeptText | None:
+    digest = tx.facts.get(LAST_GOOD_POLICY)
+    return tx.texts.get(digest) if isinstance(digest, str) else None
 
 
 def _write(tx: Tx, one: SourceText) -> None:

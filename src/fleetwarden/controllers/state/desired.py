@@ -34,7 +34,7 @@ def effective_configuration(tx: Tx, configuration: Configuration, about: Sequenc
         changes[one.service].append(one)
     undone = rolled_back(tx, only)
     marks = quarantine_state(tx, only, list(undone))
-    counts = _left_by_load(configuration, tx.allocations.all(only))
+    counts = _left_by_load(tx, configuration, tx.allocations.all(only))
     names = overrides.keys() | changes.keys() | undone.keys() | counts.keys() | marks.services
     if not names:
         return configuration
@@ -65,16 +65,18 @@ def _bearing_on(names: Sequence[str], fleet: Fleet) -> list[str] | None:
     return [*names, *(needed for name in names if name in services for needed in services[name].depends_on)]
 
 
-def _left_by_load(configuration: Configuration, allocated: Mapping[str, int]) -> Mapping[str, int]:
+def _left_by_load(tx: Tx, configuration: Configuration, allocated: Mapping[str, int]) -> Mapping[str, int]:
     """By service that follows load: the count that its last executed change left, where the files say another.
 
-    It is what a start brings back; nothing else is done about it.
+    A start restores it.  It is also kept if the block was invalid when the plane started, so a typo shrinks nothing.
     """
     services = configuration.last_good_fleet.services
     return {
         name: count
         for name, count in allocated.items()
-        if (one := services.get(name)) is not None and one.scaling is not None and one.replicas != count
+        if (one := services.get(name)) is not None
+        and one.replicas != count
+        and (one.scaling is not None or (one.scaling_error is not None and tx.intents.latest(name) is not None))
     }
 
 

@@ -60,7 +60,7 @@ def import_hpa(node: Node) -> ImportedHpa:
     scaling["cooldown_s"] = 0  # HPA has none: what `behavior` allows is what there is
     scaling["behavior"] = _behavior(found, keys.get("behavior"))
     found.raise_if_any(f"{node.file} cannot be imported")
-    block = read_block(located(scaling, node.file, spec.line), on_kubernetes=True)
+    block = read_block(located(scaling, node.file, spec.line), external_scaling=True)
     if isinstance(block, ScalingError):
         raise Misconfigured(f"{node.file}:{block.line}  what it says makes no block: {block.field}: {block.reason}")
     notes.append("cooldown_s: 0, because HPA has no pause after a change; without it 300 would hold")

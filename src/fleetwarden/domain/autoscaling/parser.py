@@ -48,10 +48,10 @@ def controller_mode(text: str) -> str | None:
     return CONTROLLER_MODES.get(text)
 
 
-def read_block(node: Node, *, on_kubernetes: bool, most: int = REPLICAS_MAX) -> ScalingBlock | ScalingError:
+def read_block(node: Node, *, external_scaling: bool, most: int = REPLICAS_MAX) -> ScalingBlock | ScalingError:
     """Read a block.
 
-    `on_kubernetes`: whether its service runs there, which external controllers need; `most`: how many replicas its
+    `external_scaling`: whether another autoscaler can own the count; `most`: how many replicas its
     substrate can have.
     """
     if not node.mapping:
@@ -72,7 +72,7 @@ def read_block(node: Node, *, on_kubernetes: bool, most: int = REPLICAS_MAX) -> 
     for name, value in found.items():
         if problem := _CHECKS[name](value):
             return _error(value, name, problem)
-    if (wrong := _together(found, on_kubernetes=on_kubernetes, most=most)) is not None:
+    if (wrong := _together(found, external_scaling=external_scaling, most=most)) is not None:
         return wrong
     try:
         return _build(node, found)
@@ -80,7 +80,7 @@ def read_block(node: Node, *, on_kubernetes: bool, most: int = REPLICAS_MAX) -> 
         return _error(problem.node, problem.field, problem.reason)
 
 
-def _together(found: Mapping[str, Node], *, on_kubernetes: bool, most: int) -> ScalingError | None:
+def _together(found: Mapping[str, Node], *, external_scaling: bool, most: int) -> ScalingError | None:
     """The rules between fields, each of which is valid by itself."""
     low = found["min"].value if "min" in found else 1
     high = found["max"]
@@ -99,8 +99,8 @@ def _together(found: Mapping[str, Node], *, on_kubernetes: bool, most: int) -> S
         return _error(found["activation"], "activation", "only a service with min: 0 rests at zero and is woken")
     written = found.get("controller_mode")
     mode = CONTROLLER_MODES[written.value] if written is not None else NATIVE
-    if written is not None and mode != NATIVE and not on_kubernetes:
-        reason = f"{written.value} needs a service on Kubernetes: elsewhere nothing but fleetwarden can write its count"
+    if written is not None and mode != NATIVE and not external_scaling:
+        reason = f"{written.value} is not supported on this substrate; use mode: observe to only record recommendations"
         return _error(written, "controller_mode", reason)
     return None
 

@@ -14,7 +14,16 @@ from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.contract.parser import read_unit
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.events.matching import read_match
-from fleetwarden.domain.fleet import INJECTED, DesiredState, Mode, ScalingBlock, ScalingError, Service, SubstrateSpec
+from fleetwarden.domain.fleet import (
+    INJECTED,
+    Capabilities,
+    DesiredState,
+    Mode,
+    ScalingBlock,
+    ScalingError,
+    Service,
+    SubstrateSpec,
+)
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, quoted, text, whole, word
@@ -153,7 +162,7 @@ def build_service(
     watch = read_watch(findings, keys["watch"]) if "watch" in keys else None
     if findings.problems or replicas is None:
         return None, ()
-    scaling, scaling_error, warnings = _scaling(keys.get("scaling"), held, most)
+    scaling, scaling_error, warnings = _scaling(keys.get("scaling"), held, capabilities)
     if scaling is not None and "replicas" not in keys:
         replicas = min(max(replicas, scaling.min), scaling.max)
     service = Service(
@@ -165,7 +174,7 @@ def build_service(
         desired=desired,
         replicas=replicas,
         version=version,
-        replicas_omitted=capabilities.adopts and "replicas" not in keys,
+        replicas_unmanaged=(capabilities.adopts and "replicas" not in keys) or _delegates(keys.get("scaling")),
         unit=unit,
         match=match,
         watch=watch,
@@ -235,17 +244,23 @@ def _owner(findings: Findings, node: Node) -> str:
     return owner
 
 
+def _delegates(block: Node | None) -> bool:
+    """Whether a scaling block, valid or not, names another writer of the count."""
+    mode = block.get("controller_mode") if block is not None and block.mapping else None
+    return mode is not None and mode.value != "native"
+
+
 def _scaling(
-    node: Node | None, held: ScalingBlock | None, most: int
+    node: Node | None, held: ScalingBlock | None, capabilities: Capabilities
 ) -> tuple[ScalingBlock | None, ScalingError | None, tuple[Problem, ...]]:
     if node is None or node.value is None:
         return None, None, ()
-    block = read_block(node, on_kubernetes=False, most=most)
+    block = read_block(node, external_scaling=capabilities.external_scaling, most=capabilities.replicas_max)
     if isinstance(block, ScalingBlock):
         return block, None, ()
     field = f"scaling.{block.field}" if block.field else "scaling"
     then = (
-        "its replica count stays as declared"
+        "its replica count stays as declared, or as an autoscaler last set it"
         if held is None
         else "its replica count is held, as under the last valid block"
     )
