@@ -107,7 +107,10 @@ class FleetShutdown:
                 acting=acting,
             )
             requests.append(msgspec.structs.replace(request, reason=reason))
-        answers = self._gate.admit(requests, fence=None)
+        # Dependants stop first; a later call finds their dependencies free.
+        stopping = set(running)
+        needed = {name for service in services if service.name in stopping for name in service.depends_on}
+        answers = self._gate.admit([request for request in requests if request.target not in needed], fence=None)
         blocked = [
             one
             for one in answers

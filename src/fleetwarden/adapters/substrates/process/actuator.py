@@ -29,7 +29,7 @@ from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.adapters.substrates.process.termination import KILL_WAIT_S, Termination, Terminator
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.errors import FleetError, NotCalled, Refused
-from fleetwarden.domain.fleet import ProcessSpec, Service
+from fleetwarden.domain.fleet import InstanceStatus, ProcessSpec, Service
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.ports.actuation import ActuationCall
 
@@ -94,7 +94,9 @@ class ProcessActuator:
         if spec is None or request.kind == Kind.START:
             ending_s = 0.0
         elif request.kind == Kind.RESTART:
-            ending_s = math.ceil(count / _at_once(spec, count)) * _ending_s(spec)
+            rounds = math.ceil(count / _at_once(spec, count))
+            waits = rounds - 1 if request.evidence.facts.get("status") != "down" else 0
+            ending_s = rounds * _ending_s(spec) + waits * arrival_s(spec.health)
         elif request.kind in versions.ROLLOUTS:
             ending_s = count * (_ending_s(spec) + arrival_s(spec.health))
         else:
@@ -212,7 +214,7 @@ class ProcessActuator:
         return f"started {job.service.name}" + (f", {running} of {wanted} were running already" if running else "")
 
     def _restart(self, job: _Job) -> str:
-        """One instance, or all of them, a few at a time; the next ones only if the ones before could be started."""
+        """One replica, or a rolling restart: failed replicas first, a serving one only once the previous is ready."""
         name = job.service.name
         slots = list(job.census.counted)
         if "replica" in job.call.request.params:
@@ -229,13 +231,21 @@ class ProcessActuator:
         slots = [slot for slot in slots if slot not in done]
         for slot in slots:  # a running instance is not ended for one that cannot be started
             self._check(self._as_it_ran(job, slot.index), slot.index)
+        observed = () if job.call.observed is None else job.call.observed.instances
+        down = {replica.id for replica in observed if replica.status is InstanceStatus.DOWN}
+        serving = {slot.index for slot in slots if slot.leader is not None and str(slot.index) not in down}
+        slots.sort(key=lambda slot: slot.index in serving)
         size = _at_once(job.spec, len(slots))
         for first in range(0, len(slots), size):
             some = slots[first : first + size]
             if not self._end(job, some).complete:
                 break
             for slot in some:
-                self._launch(job, self._as_it_ran(job, slot.index), slot.index, fresh=False)
+                service = self._as_it_ran(job, slot.index)
+                pid = self._launch(job, service, slot.index, fresh=False)
+                following = slots[first + size : first + 2 * size]
+                if pid is not None and slot is some[-1] and any(other.index in serving for other in following):
+                    self._came_up(job, service, slot.index, pid)
             if job.account.failed:
                 break
         return f"restarted {name}" + (f", {len(done)} by this action before" if done else "")
@@ -255,15 +265,18 @@ class ProcessActuator:
             if not self._end(job, [slot]).complete:
                 break
             pid = self._launch(job, service, slot.index, fresh=False)
-            if pid is None:
-                break
-            why = self._arrivals.await_up(service, slot.index, pid, job.call.deadline)
-            if why is not None:
-                job.account.fail(Refused(f"{name}#{slot.index} did not come up: {why}", code=versions.NOT_UP))
+            if pid is None or not self._came_up(job, service, slot.index, pid):
                 break
         word = "deployed" if job.call.request.kind == Kind.DEPLOY else "rolled back to"
         there = len(slots) - len(old)
         return f"{word} version {version} of {name}" + (f", {there} of {len(slots)} ran it already" if there else "")
+
+    def _came_up(self, job: _Job, service: Service, index: int, pid: int) -> bool:
+        """Wait until a new replica is ready; if it never is, the job fails."""
+        why = self._arrivals.await_up(service, index, pid, job.call.deadline)
+        if why is not None:
+            job.account.fail(Refused(f"{service.name}#{index} did not come up: {why}", code=versions.NOT_UP))
+        return why is None
 
     def _as_it_ran(self, job: _Job, index: int) -> Service:
         """The service in the version that the slot had; a slot without one gets its neighbours', or the last one's.
