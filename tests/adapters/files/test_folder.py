@@ -77,6 +77,8 @@ def test_the_folders_override_layer_is_optional_and_may_be_taken_away(folder: Pa
     files = source(folder)
     assert files.current().fleet.services["web"].wanted == 0
     override.unlink()
+    files.refresh()
+    files._clock.advance(60)
     assert files.refresh() is True
     assert files.current().fleet.services["web"].wanted == 1
 

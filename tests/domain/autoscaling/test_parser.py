@@ -113,7 +113,7 @@ def test_outside_kubernetes_nothing_external_can_write_the_count(mode: str) -> N
     error = block(VALID | {"controller_mode": mode})
     assert isinstance(error, ScalingError)
     assert error.field == "controller_mode"
-    assert "needs a service on Kubernetes" in error.reason
+    assert "is not supported on this substrate" in error.reason
 
 
 def test_a_doubled_key_makes_the_block_invalid() -> None:

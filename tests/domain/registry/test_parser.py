@@ -512,7 +512,9 @@ def test_an_invalid_block_leaves_its_service_static_and_is_named(block: str) -> 
     (warning,) = found.warnings
     assert (warning.line, found.problems) == (5, ())
     assert warning.reason.startswith("web: scaling")
-    assert warning.reason.endswith("the block is not used: its replica count stays as declared")
+    assert warning.reason.endswith(
+        "the block is not used: its replica count stays as declared, or as an autoscaler last set it"
+    )
 
 
 @pytest.mark.req("AUT-1")

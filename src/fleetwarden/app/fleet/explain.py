@@ -18,6 +18,7 @@ from fleetwarden.domain.actions import ActionDecision, ActionRequest, Kind, Sour
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
+from fleetwarden.domain.policy.effects import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge
 from fleetwarden.domain.specs.scaling import PolicyType, Rules, ScalingBlock, Select, Step
@@ -187,7 +188,7 @@ def _decision(one: ActionDecision) -> serializers.Item:
 
 
 def _limits(ruling: Ruling) -> list[JsonValue]:
-    return [{"limit": name, "numbers": value} for name, value in ruling.numbers.items()]
+    return [{"limit": name, "numbers": value} for name, value in ruling.numbers.items() if name != IMPLIED_KIND]
 
 
 def _would_change(ruling: Ruling, item: serializers.Item, name: str, kind: str) -> list[str]:
