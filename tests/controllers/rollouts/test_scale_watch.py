@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
 from fleetwarden.domain.actions import Kind, Source
 from fleetwarden.domain.contract.lifecycle import IntentOperation
 from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.specs.watch import SignalCheck, WatchBlock
 from fleetwarden.ports.stores import Page
 from tests.controllers.admission.test_capacity import fleet
 from tests.controllers.conftest import Bench
-from tests.controllers.scaling import Scaling
+from tests.controllers.scaling import Scaling, scaled
 from tests.store.conftest import Database, sqlite
 
 __all__ = ["sqlite"]  # the fixture
@@ -65,3 +67,20 @@ def test_the_unit_says_whether_a_failed_growth_is_taken_back(sqlite: Database, u
         bench.watch()
     assert [one.intent.desired_replicas for one in world.intents()] == ([2, 3] if back else [3])
     assert any("override set web --replicas 2" in one for one in bench.notices()) is not back
+
+
+@pytest.mark.req("DWH-8")
+def test_a_signal_check_that_fails_under_overload_removes_no_healthy_replica(sqlite):
+    bench = Bench(sqlite.open(), sqlite.clock)
+    bench.substrate.boot("web", 2)
+    world = Scaling(
+        bench, msgspec.structs.replace(scaled(), watch=WatchBlock(checks=(SignalCheck(signal="errors", max=0.01),)))
+    )
+    bench.signals.set("web", "errors", 0.2)
+    world.load(90)
+    for _ in range(20):
+        world.round()
+        bench.watch()
+    assert [row.intent.desired_replicas for row in world.intents()] == [6]
+    journal = bench.store.read(lambda tx: tx.journal.list(Page(limit=500)))
+    assert [entry.severity for entry in journal].count("critical") == 1

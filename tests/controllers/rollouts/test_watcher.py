@@ -681,3 +681,47 @@ def test_the_same_on_both_databases(bench: Bench, database: Database) -> None:
     with pytest.raises(Exception, match="cleared already"):
         bench.store.transact("clear", lambda tx: tx.quarantines.clear(seq, by="ada", note="mended"))
     assert world.quarantines() == []
+
+
+@pytest.mark.req("DWH-9")
+@pytest.mark.parametrize(
+    ("errors", "status"),
+    [((0.4, 0.2, 0.0), WatchStatus.SUCCESS), ((0.4,), WatchStatus.UNOBSERVED), ((0.4, 0.0, 0.5), WatchStatus.FAILED)],
+)
+def test_a_rollback_is_blamed_only_for_errors_after_the_average_has_recovered(world, errors, status):
+    world.verified("1.0")
+    world.bench.signals.set("app", "error_rate", 0.5)
+    world.declare("1.1", watch=WatchBlock(checks=(SignalCheck(signal="error_rate", max=0.01),)))
+    world.pass_by()
+    world.bench.watch()
+    world.poll(16)
+    world.pass_by()
+    world.bench.watch()
+    for value in errors:
+        world.bench.signals.set("app", "error_rate", value)
+        world.poll(16)
+    world.run_out()
+    assert (world.newest().kind, world.newest().status) == (Kind.ROLLBACK, status)
+    assert ("1.0" in {entry.version for entry in world.quarantines()}) is (status is WatchStatus.FAILED)
+
+
+@pytest.mark.req("DWH-9")
+def test_replicas_that_the_next_deploy_stops_do_not_quarantine_their_version(world):
+    world.verified("1.0")
+    world.declare("1.1")
+    world.pass_by()
+    world.bench.watch()
+    world.poll(16)
+    world.bench.clock.advance(16)
+    actuate = world.bench.substrate.actuate
+
+    def drain_first(call):
+        world.breaks()
+        assert world.bench.watch() == 1
+        return actuate(call)
+
+    world.bench.substrate.actuate = drain_first
+    world.declare("1.2")
+    world.pass_by(1)
+    assert (world.watches()[1].version, world.watches()[1].status) == ("1.1", WatchStatus.REPLACED)
+    assert (world.quarantines(), world.versions()) == ([], {"1.2"})

@@ -148,6 +148,8 @@ class WatchFollowUp:
         count = max(block.min, min(count, block.max))
         if count == seen.total:
             return self._escalated(watch, f"{watch.service} has {count} replicas by now", severity="warning")
+        if seen.ready > count:  # under overload a signal check fails although the added replicas work
+            return self._escalated(watch, f"{seen.ready} replicas are ready, and going back to {count} would stop some")
         if service.unit is not None and service.unit.rollback is RollbackPolicy.MANUAL:
             command = f"fleetwarden override set {watch.service} --replicas {count}"
             return self._escalated(watch, f"unit.rollback is manual; to go back: {command}")

@@ -22,6 +22,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.watch import (
@@ -258,6 +259,8 @@ class _Batch:
         if not adopted.version and probe.version and SEVERAL not in probe.version:
             adopted = _of_version(adopted, service, probe.version)
         probe, judged = checked(adopted, probe, checks, self._values.get(watch.service, {}))
+        if probe.sight is Sight.DOWN and self._being_replaced(watch.service):
+            probe = Probe(at=now, sight=Sight.AWAY, detail="the next rollout is stopping its replicas")
         last = adopted.probes[-1] if adopted.probes else None
         new = last is None or not _same(last, probe) or judged != adopted.judged
         after = _counted(adopted, probe, judged, changed=last is None or not _same(last, probe))
@@ -274,6 +277,12 @@ class _Batch:
             self._same[probe.sight.usable, probe.sight is Sight.HEALTHY].append(watch.seq)
         self._later(item, after)
         return None
+
+    def _being_replaced(self, service: str) -> bool:
+        record = self._tx.outbox.open_of(service)
+        if record is None or record.request.dry_run:
+            return False
+        return record.state is OutboxState.RUNNING and record.request.kind in versions.ROLLOUTS
 
     def _later(self, item: WorkItem, watch: DeployWatch) -> None:
         self._next[min(self._now + watch.poll, max(watch.deadline, self._now))][item.seq] = item.token

@@ -249,14 +249,18 @@ def checked(
 ) -> tuple[Probe, tuple[str, ...]]:
     """The look with the signals held against their bounds, and the signals that gave a value so far.
 
-    A broken bound counts as down.  A signal without a sample since the action is not judged.
+    A broken bound counts as down.  A signal without a sample since the action is not judged.  After a rollback an
+    averaged signal still holds the errors of the version before, so it is judged only once it has been within bounds.
     """
     judged, told = list(watch.judged), ""
+    rolled_back = watch.changes_version and watch.on_fail is OnFail.ESCALATE and watch.action_seq is not None
     for check in checks:
         reading = readings.get(check.signal)
         if not isinstance(reading, Sample) or reading.observed_at <= watch.settled:
             continue
         if check.signal not in judged:
+            if rolled_back and check.problem(reading.value):
+                continue
             judged.append(check.signal)
         told = told or check.problem(reading.value)
     if not told or not probe.sight.usable or probe.sight in (Sight.DOWN, Sight.EARLY):
@@ -282,7 +286,7 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
     if watch.healthy == 0:
         return WatchVerdict(status=WatchStatus.FAILED, reason=f"never seen healthy in {watch.usable} looks")
     if silent := [one.signal for one in checks if one.signal not in watch.judged]:
-        reason = f"no value of {', '.join(silent)} since the action: its bound could not be judged"
+        reason = f"no value of {', '.join(silent)} since the action was within bounds: the version could not be judged"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
     return WatchVerdict(
         status=WatchStatus.SUCCESS, reason=f"healthy in {watch.healthy} of {watch.made} looks, never down"
