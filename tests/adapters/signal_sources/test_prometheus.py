@@ -47,8 +47,8 @@ def at(service: str, when: str) -> dict[str, Any]:
 
 
 @contextmanager
-def answering(result: Sequence[dict[str, Any]], warnings: Sequence[str] = ()) -> Iterator[str]:
-    body = json.dumps({"status": "success", "data": {"result": result}, "warnings": warnings}).encode()
+def answering(result: Sequence[dict[str, Any]], warnings: Sequence[str] = (), **fields) -> Iterator[str]:
+    body = json.dumps({"status": "success", "data": {"result": result}, "warnings": warnings, **fields}).encode()
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
@@ -314,3 +314,11 @@ def test_a_negative_series_does_not_hide_in_a_sum() -> None:
         found, _ = ask(url, definition(), "a")
     judged = check(Pair(service="a", signal="jobs"), found["a"], definition(), int(NOW * 1e6), 0)
     assert fault(judged) is SampleFault.NEGATIVE
+
+
+@pytest.mark.req("SGP-11")
+@pytest.mark.parametrize("partial", [True, False])
+def test_a_partial_response_of_victoriametrics_is_no_data(partial):
+    with answering([value("a", "1"), at("a", str(NOW))], isPartial=partial) as url:
+        found, _ = ask(url, definition(), "a")
+    assert isinstance(found["a"], Sample) is not partial

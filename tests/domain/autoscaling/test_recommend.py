@@ -252,3 +252,16 @@ def test_wrong_arguments_are_named() -> None:
     ):
         with pytest.raises(Misconfigured, match=told):
             wrong()
+
+
+@pytest.mark.req("ASC-13")
+@pytest.mark.parametrize(
+    ("fields", "current", "load"),
+    [
+        ({"scale_down_step": 5, "scale_down_stabilization_samples": 1}, 3, 1e-9),
+        ({"behavior": {"scaleUp": {"policies": [{"type": "Percent", "value": 100, "periodSeconds": 15}]}}}, 0, 500),
+    ],
+)
+def test_a_service_with_load_gets_at_least_one_replica(fields, current, load):
+    block = {"min": 0, "max": 5, "signal": "q", "target": 100, **fields}
+    assert recommend(block, current=current, signals={"q": load}, aggregation={"q": "fleet_total"}).desired == 1

@@ -6,6 +6,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 from fleetwarden.adapters.signal_sources.attestation import KeyedAuthenticator, OpaqueReferenceAuthenticator
@@ -283,3 +284,17 @@ def test_sequenced_samples_of_one_source_about_several_services_are_all_read(sto
         pair.service: reading.value if isinstance(reading, Sample) else reading for pair, reading in found.items()
     }
     assert values == {"api": 4.0, "web": 3.0}
+
+
+@pytest.mark.req("SGP-11")
+@pytest.mark.parametrize(("aggregation", "value"), [(Aggregation.FLEET_TOTAL, 420), (Aggregation.PER_REPLICA, 140)])
+def test_every_sender_with_a_fresh_sample_counts(store, tmp_path, aggregation, value):
+    bench, pair = Bench(store, tmp_path), Pair(service="web", signal="waiting")
+    definition = msgspec.structs.replace(WAITING, aggregation=aggregation, max_age_s=60)
+    bench.document = SignalsDocument(definitions={"waiting": definition})
+    for source, pushed, age_s in (("gone", 900.0, 61), ("a", 300.0, 2), ("b", 120.0, 1), ("c", 0.0, 0)):
+        assert not bench.take(
+            bench.sent(source=source, value=pushed, aggregation=aggregation, sampled_at=bench.now - age_s * 10**6)
+        )
+    reading = bench.pushed.read({pair: definition})[pair]
+    assert (reading.value, reading.series) == (value, 3)

@@ -56,6 +56,7 @@ class _Answer(msgspec.Struct):
     data: _Data = msgspec.field(default_factory=_Data)
     error: str = ""
     warnings: list[str] = []
+    partial: bool = msgspec.field(name="isPartial", default=False)  # VictoriaMetrics sends no warning for it
 
 
 _ANSWER = msgspec.json.Decoder(_Answer)
@@ -275,6 +276,8 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Answer, so
     series = answer.data.result
     # A warning may mean a partial response.  Some versions list advice on the query there too, which does not.
     warning = next((one for one in answer.warnings if not one.startswith("PromQL info")), None)
+    if answer.partial:
+        warning = "isPartial is set"
     if warning is not None:
         told = f"{'the answer may be partial' if series else 'nothing but warnings'}: {warning}"[:200]
         return {one: _none(one, SampleFault.WARNINGS, told, source) for one in pairs}

@@ -40,6 +40,7 @@ class _Answer(msgspec.Struct):
     data: _Data = msgspec.field(default_factory=_Data)
     error: str = ""
     warnings: list[str] = []
+    partial: bool = msgspec.field(name="isPartial", default=False)  # VictoriaMetrics sends no warning for it
 
 
 _ANSWER = msgspec.json.Decoder(_Answer)
@@ -116,7 +117,7 @@ def _asked(source: PrometheusSource, query: str, span: Span, first: int, last: i
 
 
 def _take(answer: _Answer, span: Span, found: _Found) -> None:
-    found.warnings |= set(answer.warnings)
+    found.warnings |= {*answer.warnings, *(["the response is partial"] if answer.partial else [])}
     valued = sum(one.metric.get(MARK) != "at" for one in answer.data.result)
     if valued > SERIES_MAX:
         raise Misconfigured(

@@ -8,12 +8,21 @@ asked, whatever the source holds.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from fleetwarden.controllers.signals.reader import SignalReader
 from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, seconds
 from fleetwarden.domain.signals.attestation import Rejection, SentSample, source_label
-from fleetwarden.domain.signals.model import AGE_MAX_S, Definition, NoSample, Pair, Reading, Sample, SampleFault
+from fleetwarden.domain.signals.model import (
+    AGE_MAX_S,
+    Aggregation,
+    Definition,
+    NoSample,
+    Pair,
+    Reading,
+    Sample,
+    SampleFault,
+)
 from fleetwarden.domain.signals.pages import PageRejection, SignalPage
 from fleetwarden.domain.signals.query import GLOBAL_CAPS, SignalCaps, SignalQuery
 from fleetwarden.ports.attestation import SignalAuthenticator
@@ -106,15 +115,16 @@ def answers_of(
     by_service: dict[str, list[tuple[Pair, Definition]]] = {}
     for pair, definition in wanted.items():
         by_service.setdefault(pair.service, []).append((pair, definition))
-    best: dict[Pair, SentSample] = {}
+    newest: dict[Pair, dict[str, SentSample]] = {pair: {} for pair in wanted}  # by sender
     refused: dict[Pair, PageRejection] = {}
     cut = False
     for page in pages:
         cut = page.cut
         for sample in page.samples:
             for pair, definition in by_service.get(sample.service, ()):
-                if _fits(sample, definition) and (pair not in best or _at(best[pair]) < _at(sample)):
-                    best[pair] = sample
+                known = newest[pair].get(sample.source)
+                if _fits(sample, definition) and (known is None or _at(known) < _at(sample)):
+                    newest[pair][sample.source] = sample
         for one in page.rejections:
             for pair, definition in by_service.get(one.refused.service, ()):
                 if _fits(one.refused, definition) and (
@@ -123,7 +133,7 @@ def answers_of(
                     refused[pair] = one
     return {
         pair: _ambiguous(pair, definition, by_service[pair.service], name)
-        or _answer(pair, definition, best.get(pair), refused.get(pair), now, name, cut=cut)
+        or _answer(pair, definition, newest[pair].values(), refused.get(pair), now, name, cut=cut)
         for pair, definition in wanted.items()
     }
 
@@ -155,24 +165,29 @@ def _fits(sample: SentSample, definition: Definition) -> bool:
 def _answer(
     pair: Pair,
     definition: Definition,
-    sample: SentSample | None,
+    samples: Collection[SentSample],
     refused: PageRejection | None,
     now: Micros,
     name: str,
     *,
     cut: bool,
 ) -> Reading:
-    if sample is not None:
+    """Each sender is a series: totals are summed and per-replica values averaged."""
+    if samples:
+        sample = max(samples, key=_at)
+        fresh = [other for other in samples if seconds(now - _at(other)) <= definition.max_age_s] or [sample]
+        total, averaged = sum(other.value for other in fresh), definition.aggregation is Aggregation.PER_REPLICA
         return Sample(
             service=pair.service,
             signal=pair.signal,
-            value=sample.value,
+            value=total / len(fresh) if averaged else total,
             source=sample.source,
             aggregation=sample.aggregation,
             unit=sample.unit,
             scope=definition.scope,
-            observed_at=_at(sample),
-            confidence=sample.confidence,
+            observed_at=min(map(_at, fresh)) if averaged else _at(sample),  # a mean may predate the last scaling
+            series=0 if averaged and len(fresh) == 1 else len(fresh),  # a lone sender reports the whole mean
+            confidence=min(other.confidence for other in fresh),
         )
     fault, reason, age, source = SampleFault.MISSING, f"no sample of kind {definition.kind.value}", None, name
     if refused is not None:

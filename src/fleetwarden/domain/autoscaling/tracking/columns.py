@@ -274,7 +274,7 @@ def ceil_exact(quotient: Floats) -> Ints:
     distance = np.abs(bounded - nearest)
     result: Ints = np.ceil(bounded).astype(np.int64)
     close = np.flatnonzero((distance > 0) & (distance <= SNAP * np.maximum(nearest, 1.0)))  # all that may be next to it
-    snapped = close[distance[close] <= _near(nearest[close])]
+    snapped = close[(distance[close] <= _near(nearest[close])) & (nearest[close] > 0)]  # any load needs a replica
     result[snapped] = nearest[snapped].astype(np.int64)
     return result
 

@@ -44,7 +44,7 @@ def _by_policy(policy: RatePolicy, current: int, changes: Changes, *, up: bool) 
     if policy.type is PolicyType.PODS:
         return began + policy.value if up else began - policy.value
     if up:
-        return -(-began * (100 + policy.value) // 100)
+        return max(1, -(-began * (100 + policy.value) // 100))  # a percentage of 0 must still start a replica
     kept = began * (100 - policy.value)
     return kept // 100 if kept >= 0 else -(-kept // 100)  # towards zero
 

@@ -356,6 +356,6 @@ def _ceil(quotient: float) -> int:
     if quotient >= BIG:
         return BIG
     nearest = round(quotient)
-    if abs(quotient - nearest) <= near_of(nearest):
+    if nearest and abs(quotient - nearest) <= near_of(nearest):
         return nearest
     return math.ceil(quotient)
