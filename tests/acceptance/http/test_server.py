@@ -19,6 +19,7 @@ import pytest
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.web import server
+from fleetwarden.web.transport import protocol
 from tests.acceptance.http.world import API, World
 
 PATIENCE_S = 30
@@ -260,3 +261,16 @@ def read_until(line: Callable[[], str], head: str) -> str:
         if said.startswith(head):
             return said.strip()
     raise AssertionError("it ended before it said where it listens")
+
+
+@pytest.mark.parametrize("answered", [False, True])
+@pytest.mark.parametrize("sent", [b"", b"GET /livez HTTP/1.1\r\nHo"])
+def test_a_connection_without_a_complete_request_is_closed(served, monkeypatch, sent, answered):
+    monkeypatch.setattr(protocol, "HEAD_TIMEOUT_S", 2.0)
+    host, port = served.url.removeprefix("http://").split(":")
+    with socket.create_connection((host, int(port)), timeout=60) as connection:
+        if answered:
+            connection.sendall(b"HEAD /livez HTTP/1.1\r\nHost: x\r\n\r\n")
+            assert connection.recv(65536).endswith(b"\r\n\r\n")
+        connection.sendall(sent)
+        assert connection.recv(1) == b""

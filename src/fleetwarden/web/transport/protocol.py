@@ -19,6 +19,7 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 __all__ = ["HEAD_BYTES_MAX", "Joined", "Wire"]
 
 HEAD_BYTES_MAX: Final = 64 * 1024
+HEAD_TIMEOUT_S: Final = 10.0  # a connection without a request in progress is closed after this long
 AROUND_A_HEADER: Final = 4  # bytes: a colon, a blank and the end of the line
 HOST: Final = b"host"
 
@@ -71,10 +72,32 @@ class Wire(HttpToolsProtocol):
         super().__init__(*args, **kwargs)
         self._head_bytes = 0
         self._kept_bytes = 0  # that arrived since the parser last understood something
+        self._head_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # as uvicorn has it
         """A connection."""
         super().connection_made(Joined(transport, self.loop))  # type: ignore[arg-type]  # it answers for all the rest
+        self._await_head()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        if self._head_timer is not None:
+            self._head_timer.cancel()
+        super().connection_lost(exc)
+
+    def on_response_complete(self) -> None:
+        self._await_head()
+        super().on_response_complete()
+
+    def _await_head(self) -> None:
+        """uvicorn's keep-alive timer starts only after a response and ends at any byte, so idle clients could hold
+        every connection slot."""
+        if self._head_timer is not None:
+            self._head_timer.cancel()
+        self._head_timer = self.loop.call_later(HEAD_TIMEOUT_S, self._close_if_idle)
+
+    def _close_if_idle(self) -> None:
+        if getattr(self.cycle, "response_complete", True):  # there is no cycle before the first request
+            self.transport.close()
 
     def data_received(self, data: bytes) -> None:
         """What arrived."""
