@@ -8,7 +8,7 @@ import pytest
 
 from fleetwarden.domain.fleet import Fleet, ScalingBlock, Service
 from fleetwarden.domain.policy.engine import SHIPPED
-from fleetwarden.domain.policy.lint import throttle_warnings
+from fleetwarden.domain.policy.lint import target_warnings, throttle_warnings
 from tests.domain.policy.ledgers import policy_of
 
 
@@ -147,3 +147,19 @@ def test_a_rule_that_lets_nobody_approve_says_so() -> None:
     assert warnings_of("kind: a, tier: forbidden, approvers: {teams: [dba]}") == [
         "policy.yml:2  approvers has no effect at tier forbidden: it is denied at any time"
     ]
+
+
+@pytest.mark.parametrize(("rule", "missing"), [("kind: stop_service", "target"), ("target: web", "kind")])
+def test_a_permissive_rule_without_kind_or_target_is_reported(rule, missing):
+    [warning] = warnings_of(f"{rule}, tier: auto")
+    assert f"has no {missing}" in warning
+    assert warnings_of(f"{rule}, tier: forbidden") == warnings_of(f'{rule}, {missing}: "*", tier: auto') == []
+
+
+@pytest.mark.parametrize(
+    ("target", "warnings"), [("db,web", 1), ("db.*", 1), ("{db,web}", 1), ("DB", 1), ("db*", 0), ("db", 0)]
+)
+def test_a_rule_for_a_built_in_kind_that_matches_no_service_is_reported(target, warnings):
+    for kind, expected in (("stop_service", warnings), ("merge_promotion", 0)):
+        policy = policy_of(f'rules: [{{kind: {kind}, target: "{target}", tier: forbidden}}]')
+        assert len(target_warnings(policy, scaling("db", "web"))) == expected

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
 from math import inf
 
-from fleetwarden.domain.actions import KNOWN_KINDS, ActionRequest, Kind, Source, Tier
+from fleetwarden.domain.actions import ACTUATED_KINDS, KNOWN_KINDS, ActionRequest, Kind, Source, Tier
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import JsonValue
@@ -44,6 +44,7 @@ def warn(rules: Sequence[tuple[Node, Rule]], findings: Findings) -> None:
             findings.warn(node, f"this rule never decides: {first.where} selects the same and {why}")
         _warn_kind(node, rule, findings)
         _warn_idle_blocks(node, rule, findings)
+        _warn_broad(node, rule, findings)
         if rule.approvers is not None and rule.approvers.teams == () and rule.tier is not Tier.FORBIDDEN:
             findings.warn(node, "approvers: an empty list of teams is nobody: what this rule asks cannot be granted")
 
@@ -62,14 +63,28 @@ def mistyped_kind(kind: str) -> str:
 
 
 def target_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
-    """Rules for one service that is not declared, where one of nearly that name is."""
+    """Rules that match no service.  A rule for an external kind may name anything, so only a near miss is reported."""
     names = {*fleet.services, *fleet.rejected}
-    strays = [rule for rule in policy.rules if rule.target_glob.exact and rule.target not in names]
-    return tuple(
-        _at(rule.where, f"target {rule.target!r} is no service of this fleet (did you mean {close[0]!r}?)")
-        for rule in strays[:STRAYS_COMPARED]
-        if (close := get_close_matches(rule.target, names, 1, LIKELY_NAME))
+    strays = (
+        rule
+        for rule in policy.rules
+        if names
+        and rule.target not in names
+        and (rule.target_glob.exact or not any(map(rule.target_glob.matches, names)))
     )
+    found = []
+    for number, rule in enumerate(strays):
+        compared = rule.target_glob.exact and number < STRAYS_COMPARED
+        if compared and (close := get_close_matches(rule.target, names, 1, LIKELY_NAME)):
+            found.append(
+                _at(rule.where, f"target {rule.target!r} is no service of this fleet (did you mean {close[0]!r}?)")
+            )
+        elif any(map(rule.kind_glob.matches, ACTUATED_KINDS)):
+            reason = (
+                f"target {rule.target!r} matches no service; expected one name or glob, such as 'db-*', in exact case"
+            )
+            found.append(_at(rule.where, reason))
+    return tuple(found)
 
 
 def _warn_kind(node: Node, rule: Rule, findings: Findings) -> None:
@@ -79,6 +94,14 @@ def _warn_kind(node: Node, rule: Rule, findings: Findings) -> None:
         findings.warn(node, told)
     if rule.source and not validation.may_ask(rule.source, rule.kind):
         findings.warn(node, f"this rule never matches: the {rule.source} does not ask for {rule.kind}")
+
+
+def _warn_broad(node: Node, rule: Rule, findings: Findings) -> None:
+    """An automatic rule that matches everything because a key was left out."""
+    if rule.tier in (Tier.AUTO, Tier.AUTO_NOTIFY) and any(map(rule.kind_glob.matches, ACTUATED_KINDS)):
+        for key in ("kind",) if rule.group or rule.substrate else ("kind", "target"):
+            if node.get(key) is None:
+                findings.warn(node, f'this rule has no {key} and allows every {key}; write {key}: "*" if you mean that')
 
 
 def _warn_idle_blocks(node: Node, rule: Rule, findings: Findings) -> None:
