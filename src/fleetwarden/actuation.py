@@ -4,9 +4,19 @@ Thin names over the layers.  Give an actuator of your own to `fleetwarden.wiring
 """
 
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
+from fleetwarden.app.plugins.injection import set_fleet_actuator
 from fleetwarden.domain.actions import ActionExecution, Outcome
 from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
 
-__all__ = ["ActionExecution", "ActuationCall", "DryRunActuator", "FleetActuator", "NotCalled", "Outcome", "Service"]
+__all__ = [
+    "ActionExecution",
+    "ActuationCall",
+    "DryRunActuator",
+    "FleetActuator",
+    "NotCalled",
+    "Outcome",
+    "Service",
+    "set_fleet_actuator",
+]

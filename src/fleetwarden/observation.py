@@ -3,6 +3,7 @@
 Thin names over the layers.  Give an observer of your own to `fleetwarden.wiring.set_fleet_observer`.
 """
 
+from fleetwarden.app.plugins.injection import set_fleet_observer
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.ports.observation import FleetObserver
@@ -16,4 +17,5 @@ __all__ = [
     "Retryable",
     "Service",
     "ServiceStatus",
+    "set_fleet_observer",
 ]

@@ -4,6 +4,7 @@ Thin names over the layers.  Give a provider of your own to `fleetwarden.wiring.
 `Plane(…, signals=…)`.
 """
 
+from fleetwarden.app.plugins.injection import set_scaling_signal_provider
 from fleetwarden.controllers.signals.gauges import LocalGauges
 from fleetwarden.domain.signals.model import (
     Aggregation,
@@ -31,4 +32,5 @@ __all__ = [
     "SignalKind",
     "SignalScope",
     "SingleSignalProvider",
+    "set_scaling_signal_provider",
 ]

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from types import SimpleNamespace
 
 import pytest
 
-from fleetwarden import wiring
+from fleetwarden import actuation, observation, signals, wiring
 from fleetwarden.app.plugins.injection import injected
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.testing import FakeClock, FakeSubstrate
@@ -40,3 +41,16 @@ def test_a_part_that_lacks_something_is_refused_by_name() -> None:
         wiring.set_fleet_actuator(object())  # type: ignore[arg-type]
     with pytest.raises(Misconfigured, match="notify"):
         wiring.set_default_notifier(object())  # type: ignore[arg-type]
+
+
+def test_each_setter_is_exported_beside_its_protocol():
+    assert actuation.set_fleet_actuator is wiring.set_fleet_actuator
+    assert observation.set_fleet_observer is wiring.set_fleet_observer
+    assert signals.set_scaling_signal_provider is wiring.set_scaling_signal_provider
+
+
+def test_an_actuator_without_a_deadline_is_refused_at_once():
+    whole = FakeSubstrate(FakeClock())
+    partial = SimpleNamespace(**{name: getattr(whole, name) for name in dir(whole) if name != "deadline_s"})
+    with pytest.raises(Misconfigured, match="has no deadline_s"):
+        wiring.set_fleet_actuator(partial)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -124,3 +125,15 @@ def test_a_store_with_a_lock_announces_in_it(tmp_path: Path) -> None:
     announcement.announce("http://127.0.0.1:1")
     announcement.release()
     assert store.said == f"http://127.0.0.1:1 {tmp_path.resolve() / 'fleet'}"
+
+
+@pytest.mark.parametrize(("data", "added"), [("data", ["fleet.yml"]), (".", ["admin.token", "fleet.yml"])])
+def test_git_ignores_the_data_folder_but_never_the_configuration(tmp_path, data, added):
+    (tmp_path / "fleet.yml").touch()
+    folder = data_dir.prepare_data_folder(load_settings(tmp_path, {"FLEET_DATA_DIR": data}, working_dir=tmp_path))
+    (folder / "admin.token").touch()
+    subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
+    assert (
+        subprocess.check_output(["git", "ls-files", "--others", "--exclude-standard"], cwd=tmp_path, text=True).split()
+        == added
+    )

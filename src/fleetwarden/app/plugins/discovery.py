@@ -45,7 +45,16 @@ PLAYBOOKS = "fleetwarden.playbooks"
 SUBSTRATES = "fleetwarden.substrates"
 # What a part of each group has to have; a signal provider is checked where every other one is, too.
 GROUPS: dict[str, tuple[str, ...]] = {
-    ACTUATORS: ("substrate", "kinds", "simulates", "lateness_s", "acknowledged_is_final", "refusal", "actuate"),
+    ACTUATORS: (
+        "substrate",
+        "kinds",
+        "simulates",
+        "lateness_s",
+        "acknowledged_is_final",
+        "refusal",
+        "actuate",
+        "deadline_s",
+    ),
     OBSERVERS: ("name", "substrates", "observe"),
     SIGNAL_PROVIDERS: (),
     NOTIFIERS: ("name", "notify"),

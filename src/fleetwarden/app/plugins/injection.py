@@ -56,7 +56,10 @@ def set_fleet_actuator(actuator: FleetActuator) -> None:
     It replaces a built-in one of the same substrate, and acts whatever FLEET_ACTUATOR says: whoever injects an actuator
     has decided.  Raises Misconfigured if it lacks part of the port.
     """
-    _require(actuator, ("substrate", "kinds", "simulates", "lateness_s", "acknowledged_is_final", "refusal", "actuate"))
+    _require(
+        actuator,
+        ("substrate", "kinds", "simulates", "lateness_s", "acknowledged_is_final", "refusal", "actuate", "deadline_s"),
+    )
     with _lock:
         _set.actuators[actuator.substrate] = actuator
 

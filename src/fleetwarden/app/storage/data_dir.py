@@ -7,6 +7,7 @@ byte.  Nothing here starts, stops or asks a plane.
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -129,7 +130,7 @@ class Announcement:
 
 
 def prepare_data_folder(settings: Settings) -> Path:
-    """Make the data folder, readable by its owner only; one that exists is left as it is.  Raises Misconfigured."""
+    """Make the data folder, readable by its owner only; an existing one keeps its mode.  Raises Misconfigured."""
     folder = settings.fleet_data_dir
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -139,6 +140,9 @@ def prepare_data_folder(settings: Settings) -> Path:
         ) from error
     if not os.access(folder, os.W_OK | os.X_OK):
         raise Misconfigured(f"the data folder {folder} is not writable", hint="FLEET_DATA_DIR names another")
+    if not settings.config_dir.resolve().is_relative_to(folder.resolve()):  # the configuration belongs in git
+        with contextlib.suppress(OSError), (folder / ".gitignore").open("x") as ignore:
+            ignore.write("*\n")  # keeps the admin token and the ledger key out of `git add .`
     return folder
 
 
