@@ -135,6 +135,10 @@ class ConfigurationFolder:
                 return str(path)
         return ""
 
+    @property
+    def has_policy_file(self) -> bool:
+        return self._seen.policy.exists
+
     def fall_back_to(self, name: str, text: str) -> None:
         """Use the policy of an earlier run for as long as the file is invalid.  Raises Misconfigured."""
         stored = Document(self._policy, name, digest(text.encode()), text.encode())

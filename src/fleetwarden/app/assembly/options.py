@@ -69,7 +69,8 @@ def restore_policy(folder: ConfigurationFolder, store: Store) -> None:
     """
     if problems := folder.current().policy_problems:
         stored = store.read(last_good_policy)
-        if stored is None:
+        if stored is not None:
+            folder.fall_back_to(stored.name, stored.body)
+        elif folder.has_policy_file:
             hint = "correct the file; fleetwarden policy check validates it"
             raise Misconfigured("the policy is invalid, and the store has no earlier one", problems, hint=hint)
-        folder.fall_back_to(stored.name, stored.body)

@@ -85,7 +85,7 @@ def _counted(service: Service, counts: Mapping[str, int]) -> Service:
     if count is None:
         return service
     source = ", ".join(part for part in (service.source, "count from its last scaling") if part)
-    return msgspec.structs.replace(service, replicas=count, source=source)
+    return msgspec.structs.replace(service, replicas=count, declared_replicas=service.replicas, source=source)
 
 
 def _held_back(service: Service, last: RanVersion | None, marks: QuarantineState) -> Service:
