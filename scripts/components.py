@@ -105,6 +105,13 @@ COMPONENTS = {
             find=lambda: _on_path("prometheus-alertmanager") or _on_path("alertmanager"),
         ),
         Component(
+            name="nginx",
+            used_for="healing a forking server",
+            packages=("nginx",),
+            elsewhere="nginx 1.20 or newer on PATH",
+            find=lambda: _on_path("nginx"),
+        ),
+        Component(
             name="docker",
             used_for="containers and Compose services on a private engine",
             # docker.io would replace an engine that was installed from another source.

@@ -1,7 +1,10 @@
 """Restarts and stops of real processes, judged by what their clients see."""
 
+import contextlib
 import sys
+import urllib.request
 
+import psutil
 import pytest
 
 from tests.acceptance.cli.world import eventually
@@ -59,3 +62,31 @@ def test_down_stops_dependants_before_their_dependencies(world):
     eventually(lambda: len(list(world.config.glob("*.ready"))) == 2)
     assert world.run("down", "--services").code == 0
     assert (world.config / "order").read_text().split() == ["app", "db"]
+
+
+@pytest.mark.needs("nginx")
+def test_nginx_is_restarted_once_after_its_master_is_killed_and_leaves_no_worker(world):
+    port = free_ports()
+    paths = " ".join(f"{name}_temp_path tmp;" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    http = f"access_log off; {paths} server {{ listen 127.0.0.1:{port}; return 200; }}"
+    world.write("nginx.conf", f"daemon off; pid nginx.pid; worker_processes 2; events {{}} http {{ {http} }}")
+    process = f"command: [nginx, -p, ., -e, stderr, -c, nginx.conf], port: {port}, health: {{tcp: {port}}}"
+    world.write("fleet.yml", f"version: 1\nservices: [{{name: web, process: {{{process}}}}}]")
+    world.up(until="Try:")
+    master = psutil.Process(int(world.run("status", "web", "--pid", "0").out))
+    eventually(lambda: len(master.children()) == 2)
+    workers = master.children()
+    try:
+        master.kill()
+        eventually(lambda: world.ask("/executions?kind=restart_service")["items"])
+        assert [execution["ok"] for execution in world.ask("/executions?kind=restart_service")["items"]] == [True]
+        eventually(
+            lambda: not any(worker.is_running() for worker in workers) and world.ask("/services/web")["status"] == "up"
+        )
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=60) as response:
+            assert response.status == 200
+    finally:  # nginx also erases the variable by which the world finds its processes
+        world.run("down", "--services")
+        for worker in workers:
+            with contextlib.suppress(psutil.NoSuchProcess):
+                worker.kill()

@@ -257,3 +257,11 @@ def test_whatever_is_called_ours_is_proven_by_file_or_by_marker(stats, marks, fi
 def test_the_same_files_and_processes_always_give_the_same_census(stats, file) -> None:
     slots = {} if file is None else {0: file}
     assert take(slots, stats) == take(slots, list(reversed(stats)))
+
+
+@pytest.mark.parametrize(("output", "ours"), [("web-0.log", True), ("web-1.log", False), ("null", False)])
+def test_an_unmarked_orphan_of_the_recorded_session_is_ours_only_if_it_writes_to_our_log(output, ours):
+    orphan = Stat(pid=51, ticks=510, parent=1, group=50, session=50, state="S", threads=1)
+    table = ProcessTable([orphan], [], {51: output})
+    assert bool(inventory.family("web", 0, ProcessId(50, 500), table)) is ours
+    assert not inventory.family("web", 0, ProcessId(49, 490), table)

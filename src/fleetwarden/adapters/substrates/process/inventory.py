@@ -13,6 +13,7 @@ from collections.abc import Iterable
 
 import msgspec
 
+from fleetwarden.adapters.substrates.process.logs import log_name
 from fleetwarden.adapters.substrates.process.proc import Marked, ProcessId, ProcessTable, Stat
 from fleetwarden.adapters.substrates.process.slots import (
     Emptied,
@@ -94,7 +95,8 @@ def family(service: str, index: int, recorded: ProcessId | None, table: ProcessT
     Those that carry its marker, and all of a session that is proven to be the instance's: its leader carries the
     marker, or is the recorded process, or has ended and one that carries the marker is still in it (a session keeps its
     number while anybody is in it).  A marked process in any other session counts alone: somebody may have copied the
-    environment into a shell of their own.
+    environment into a shell of their own.  Servers such as nginx overwrite their environment with a process title; then
+    a member of the recorded session that writes to the slot's log is the proof.
     """
     marked = [one.stat for one in table.marked(service, index)]
     found = {stat.id: stat for stat in marked}
@@ -103,7 +105,9 @@ def family(service: str, index: int, recorded: ProcessId | None, table: ProcessT
     if known is not None and known.lives:
         found[known.id] = known
     if recorded is not None and (
-        (known is not None and known.leads) or any(stat.session == recorded.pid for stat in marked)
+        (known is not None and known.leads)
+        or any(stat.session == recorded.pid for stat in marked)
+        or any(table.outputs.get(stat.pid) == log_name(service, index) for stat in table.session(recorded.pid))
     ):
         heads.add(recorded.pid)
     for head in heads:

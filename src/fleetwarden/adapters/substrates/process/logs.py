@@ -20,11 +20,15 @@ import structlog
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.ports.system import Clock
 
-__all__ = ["Logs"]
+__all__ = ["Logs", "log_name"]
 
 log = structlog.get_logger(__name__)
 _CATCH_UP_ROUNDS_MAX = 10
 _CHUNK_BYTES = 1 << 20
+
+
+def log_name(service: str, index: int) -> str:
+    return f"{service}-{index}.log"
 
 
 class Logs:
@@ -52,7 +56,7 @@ class Logs:
 
     def path(self, service: str, index: int) -> Path:
         """Where that slot's output goes, over all its restarts."""
-        return self.folder / f"{service}-{index}.log"
+        return self.folder / log_name(service, index)
 
     def ready(self) -> None:
         """Make the folder, and begin to watch sizes.  Raises OSError."""

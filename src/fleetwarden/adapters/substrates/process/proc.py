@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -151,7 +151,8 @@ def own_markers(fleet: str) -> frozenset[tuple[str, int]]:
 class ProcessTable:
     """One look at all processes: who lives, who is in whose session, who carries a marker of our fleet."""
 
-    def __init__(self, stats: Iterable[Stat], marked: Iterable[Marked]) -> None:
+    def __init__(self, stats: Iterable[Stat], marked: Iterable[Marked], outputs: Mapping[int, str] = {}) -> None:
+        self.outputs = outputs  # by pid: the file name of stdout, for processes whose session leader has exited
         self._stats = {stat.pid: stat for stat in stats}
         self._sessions: dict[int, list[Stat]] = {}
         self._marked: dict[tuple[str, int], list[Marked]] = {}
@@ -204,7 +205,15 @@ def scan(fleet: str) -> ProcessTable:
         marker = _marker_of(pid, needle) if stat.lives and stat.session else None
         if marker is not None and (again := stat_of(pid)) is not None and again.id == stat.id:
             marked.append(Marked(stat, marker))
-    return ProcessTable(stats, marked)
+    pids = {0, *(stat.pid for stat in stats)}
+    return ProcessTable(stats, marked, {stat.pid: _output_of(stat.pid) for stat in stats if stat.session not in pids})
+
+
+def _output_of(pid: int) -> str:
+    try:
+        return Path(f"/proc/{pid}/fd/1").readlink().name.removesuffix(" (deleted)")
+    except OSError:
+        return ""
 
 
 def _pids() -> list[int]:
