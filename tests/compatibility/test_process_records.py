@@ -29,7 +29,7 @@ def test_the_definition_digest_is_unchanged_so_rollback_targets_survive_an_upgra
 
 
 def test_a_published_observation_has_only_fields_that_released_planes_can_read():
-    assert list(json.loads(hosts._encoded(an_observation(WEB, at=1)))) == [
+    assert set(json.loads(hosts._encoded(an_observation(WEB, at=1)))) == {
         "name",
         "observed_at",
         "source",
@@ -44,4 +44,4 @@ def test_a_published_observation_has_only_fields_that_released_planes_can_read()
         "detail",
         "since",
         "writer",
-    ]
+    }

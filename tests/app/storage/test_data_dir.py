@@ -55,7 +55,7 @@ def test_a_token_is_kept_whole_for_its_owner_only(tmp_path: Path) -> None:
         os.umask(old_mask)
     assert mode_of(file) == 0o600
     assert data_dir.kept_token(settings) == "fw_two"
-    assert [one.name for one in file.parent.iterdir()] == ["admin.token"]
+    assert {one.name for one in file.parent.iterdir()} == {".gitignore", "admin.token"}
 
 
 def test_no_token_is_none_and_one_that_cannot_be_read_is_said(tmp_path: Path) -> None:

@@ -61,14 +61,14 @@ def test_a_kind_that_is_nearly_one_of_ours_is_pointed_out(kind: str, meant: str)
 
 @pytest.mark.parametrize("kind", ["merge_promotion", "redeploy_stack", '"*"', '"restart_*"', "deploy_service"])
 def test_any_other_kind_is_nobody_s_slip(kind: str) -> None:
-    assert warnings_of(f"kind: {kind}, tier: auto") == []
+    assert warnings_of(f"kind: {kind}, target: web, tier: auto") == []
 
 
 def test_a_rule_for_a_kind_that_its_source_never_asks_for_is_pointed_out() -> None:
-    assert warnings_of("kind: restart_service, source: autoscaler, tier: auto") == [
+    assert warnings_of("kind: restart_service, target: web, source: autoscaler, tier: auto") == [
         "policy.yml:2  this rule never matches: the autoscaler does not ask for restart_service"
     ]
-    assert warnings_of("kind: scale_service, source: autoscaler, tier: auto") == []
+    assert warnings_of("kind: scale_service, target: web, source: autoscaler, tier: auto") == []
 
 
 def test_a_block_that_the_tier_leaves_without_effect_is_pointed_out() -> None:

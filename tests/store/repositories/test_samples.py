@@ -130,13 +130,13 @@ def test_a_sequence_that_is_not_above_the_last_is_refused_also_after_a_restart(b
 
 
 @pytest.mark.req("SIG-8")
-def test_the_newest_measurement_answers_and_two_sources_are_never_added_up(bench: Bench) -> None:
+def test_the_newest_measurement_of_each_source_counts(bench: Bench) -> None:
     assert bench.take(bench.sent(value=1.0), bench.sent(value=2.0, sampled_at=bench.now - 10 * SECOND)) == []
     assert bench.value() == 1.0
     assert bench.take(bench.sent(value=3.0, sampled_at=bench.now + SECOND, source="shop-2")) == []
-    assert bench.value() == 3.0
+    assert bench.value() == 1.0 + 3.0
     assert bench.take(bench.sent(value=4.0, sampled_at=bench.now + 2 * SECOND)) == []
-    assert bench.value() == 4.0
+    assert bench.value() == 4.0 + 3.0
 
 
 @pytest.mark.req("SIG-9")
@@ -182,7 +182,7 @@ def test_a_sample_is_used_for_as_long_as_it_says_and_a_fresher_source_answers_af
     bench = Bench(sqlite.open(), tmp_path)
     long_lived = bench.sent(source="shop-2", value=2.0, sampled_at=bench.now - SECOND)
     assert bench.take(bench.sent(freshness_s=5.0), long_lived) == []
-    assert bench.value() == 7.0
+    assert bench.value() == 7.0 + 2.0
     sqlite.clock.advance(6)
     assert bench.value() == 2.0
     sqlite.clock.advance(120)
@@ -202,7 +202,7 @@ def test_a_time_that_cannot_be_written_is_a_rejection_also_of_a_signed_sample(be
 
 
 @pytest.mark.req("SIG-3", "SIG-9")
-def test_kept_samples_are_read_in_pages_and_each_service_gets_its_newest(
+def test_kept_samples_are_read_in_pages_and_each_service_gets_its_sum(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("fleetwarden.controllers.signals.pushed.SERVICES_MAX", 1)
@@ -215,8 +215,8 @@ def test_kept_samples_are_read_in_pages_and_each_service_gets_its_newest(
         pairs = {Pair(service=name, signal="waiting"): WAITING for name in ("web", "api")}
         found = bench.pushed.read(pairs)
         assert {pair.service: one.value for pair, one in found.items() if isinstance(one, Sample)} == {
-            "web": 5.0,
-            "api": 50.0,
+            "web": 15.0,
+            "api": 150.0,
         }
     walked = []
     pages = PushedPages(bench.store, ["web", "api"])

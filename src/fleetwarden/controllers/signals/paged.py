@@ -1,9 +1,7 @@
-"""A provider over a source that is read page by page: of everything that the pages hold, one answer for each pair.
+"""A signal provider over a paged source: reduces the pages to one reading per service and signal.
 
-A sample answers for a signal only if its kind, unit, aggregation and unit of scale are those declared.  Of several
-sources of the same signal and service the one that was measured last answers: two are never added up.  What was refused
-answers for nothing; if nothing better was read, its reason is told.  Kept is one candidate for each pair that was
-asked, whatever the source holds.
+A sample counts only if its kind, unit, aggregation and scale unit are as declared.  The newest sample of each sender is
+one series.  If no sample counts, the reading carries the reason of the newest rejection.
 """
 
 from __future__ import annotations
