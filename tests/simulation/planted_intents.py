@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import msgspec
 
 from fleetwarden.controllers import approvals
-from fleetwarden.controllers.admission import gate, intent_validation
+from fleetwarden.controllers.admission import evaluation, gate, intent_validation
 from fleetwarden.controllers.autoscaler import controller, inputs, intent_batch, intent_writer, proposals
 from fleetwarden.controllers.execution import preflight
 from fleetwarden.controllers.execution.executor import Executor
@@ -494,22 +494,22 @@ class DeclaredCountPutBack(OnLoad):
 
 
 class ExternalIsStopped(OnLoad):
-    name = "what another controller writes is stopped and started all the same (need and gate)"
+    name = "what another controller writes is stopped and started all the same (need and evaluation)"
     change: ClassVar[Mapping[str, Any]] = {"controller_mode": "external_hpa"}
     tilt: ClassVar[Mapping[str, Any]] = {**OnLoad.tilt, "people": 0.1, "people_share": 0.5}
 
     def weaken(self, history: History) -> None:
-        for owner in (planner, gate):
+        for owner in (planner, evaluation):
             self.replace(owner, "not_ours", ignore)
 
 
 class ExternalIsScaled(OnLoad):
-    name = "an intent is put for what another controller writes (autoscaler, gate and contract)"
+    name = "an intent is put for what another controller writes (autoscaler, evaluation and contract)"
     change: ClassVar[Mapping[str, Any]] = {"controller_mode": "external_hpa"}
 
     def weaken(self, history: History) -> None:
         self.replace(proposals, "NATIVE", "external_hpa")
-        self.replace(gate, "not_ours", ignore)
+        self.replace(evaluation, "not_ours", ignore)
         self.replace(intent_batch, "unit_refusal", ignore)
 
 

@@ -20,7 +20,7 @@ def test_a_restart_does_not_bring_in_a_version_whose_deploy_is_forbidden(world):
     os.kill(world.pids("web")[0], signal.SIGKILL)
     eventually(lambda: world.ask("/decisions?kind=restart_service")["items"])
     assert "the rules of deploy_service apply" in " ".join(world.run("explain", "web").out.split())
-    assert world.ask("/services/web/explain")["now"]["verdict"] == "deny"
+    assert world.ask("/services/web/explain")["verdict"] == "deny"
     assert world.pids("web") == []
     world.write("fleet.yml", REGISTRY.replace("N", "1"))
     eventually(lambda: world.pids("web"))
