@@ -30,7 +30,7 @@ def wishes_of(bench: Bench, names: list[str]) -> list[ScaleProposal]:
         ScaleCandidate(service=services[name], row=0, current=2, desired=6, reason="scale_up", readings=(), targets=())
         for name in names
     ]
-    return ProposalBuilder(bench.store, frozenset({""})).wishes(movers, look)
+    return ProposalBuilder(bench.store, frozenset({""})).proposals(movers, look)
 
 
 @pytest.mark.benchmark(group="intents put as lists, SQLite")

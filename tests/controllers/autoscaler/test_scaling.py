@@ -798,11 +798,11 @@ def test_two_autoscalers_that_read_the_same_revision_make_one_intent(bench: Benc
     service = bench.files.current().fleet.services["web"]
     mover = ScaleCandidate(service=service, row=0, current=2, desired=6, reason="scale_up", readings=(), targets=())
     look = bench.sightings.look([service])
-    [wish] = ProposalBuilder(bench.store, frozenset({""})).wishes([mover], look)
+    [wish] = ProposalBuilder(bench.store, frozenset({""})).proposals([mover], look)
     late = msgspec.structs.replace(wish, expected_revision=0)
     [answer] = other.desk.put([late], fence=bench.fence(CADENCE))
     assert (answer.answer, world.states()) == (WriteStatus.STALE, ["intent_accepted"])
-    [wish] = ProposalBuilder(bench.store, frozenset({""})).wishes([mover], look)
+    [wish] = ProposalBuilder(bench.store, frozenset({""})).proposals([mover], look)
     [answer] = other.desk.put([wish], fence=bench.fence(CADENCE))
     assert (answer.answer, world.states()) == (WriteStatus.ACCEPTED, ["superseded", "intent_accepted"])
 

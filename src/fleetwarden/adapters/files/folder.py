@@ -140,7 +140,7 @@ class ConfigurationFolder:
         return self._seen.policy.exists
 
     def fall_back_to(self, name: str, text: str) -> None:
-        """Use the policy of an earlier run for as long as the file is invalid.  Raises Misconfigured."""
+        """Use a stored policy for as long as the file is invalid.  Raises Misconfigured."""
         stored = Document(self._policy, name, digest(text.encode()), text.encode())
         with self._lock:
             self._good_policy = read_policy(stored.tree(), text_digest=stored.fingerprint)

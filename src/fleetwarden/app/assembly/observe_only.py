@@ -1,4 +1,4 @@
-"""What a plane does that reconciles nothing: it looks, and carries out what people have said yes to.
+"""Observe-only mode: with the reconciler off, observe services and execute approved actions.
 
 For people to see, and so that health is known; what a playbook has put before a person is done once it is granted.
 Nothing is proposed here.  Where several planes share the fleet each looks at its own host anyway, and one of them,

@@ -1,4 +1,4 @@
-"""Changes that somebody else made: found, told once, held, and ended when their hold is over.
+"""Drift detection: record changes made outside the plane, notify once, and keep them for a hold period.
 
 What the substrate is set to is compared with what our last settled action, or the first look, left.  While an action of
 ours is open, or its effect may still land, nothing is judged: what is not certainly somebody else's is never called

@@ -45,7 +45,7 @@ __all__ = ["CADENCE", "Autoscaler"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "fleet_autoscaler"
-CHUNK = 64  # wishes that are put in one transaction
+CHUNK = 64  # proposals that are put in one transaction
 LIST_MAX = 1_000  # under a raised budget; commit 1 waits behind a list, and its start window is short
 CHUNKS_MAX = 16  # and how many of these a tick tries, so that a fleet that all waits costs a bounded time
 SIGNALS = "signals"
@@ -119,7 +119,7 @@ class Autoscaler:
         asked, rollouts = self._store.read(lambda tx: (effective_configuration(tx, files), rollouts_under_way(tx)))
         self._taken_over(fence)
         self._compile(files.fleet)
-        self._desk.tend(fence, max_age_s=self._max_age_s)  # also where nothing follows load any more
+        self._desk.expire(fence, max_age_s=self._max_age_s)  # also where nothing follows load any more
         if not len(self._table):
             return self._keep(AutoscaleEvaluation(at=envelopes.whole.generated_at), fence)
         services = {name: one for name in self._table.names if (one := asked.fleet.services.get(name)) is not None}
@@ -259,8 +259,8 @@ class Autoscaler:
             chunk, number = rows[number : number + size], number + size
             found = self._movers.find(table, services, look, sight, verdicts, chunk)
             movers |= found
-            wishes = self._movers.wishes(list(found.values()), look)
-            for put in self._desk.put(wishes, fence=fence, most=left):
+            proposals = self._movers.proposals(list(found.values()), look)
+            for put in self._desk.put(proposals, fence=fence, most=left):
                 puts[put.service] = put
                 if put.answer is not WriteStatus.DEFERRED:  # whatever the answer was, it has had its turn
                     self._after = put.service

@@ -1,4 +1,4 @@
-"""What a wish rests on: which queries were asked, of which moment, over which window, and what came of them.
+"""What a proposal rests on: which queries were asked, of which moment, over which window, and what came of them.
 
 The exact text of the queries is kept once in the store, by its digest; what travels with a decision is a projection of
 bounded size.  Services that share their definitions share one text and one query, so that a fleet that wants to move at

@@ -1,8 +1,8 @@
-"""One wish at a time: what stands in its way, what policy says, and the revision that comes of it.
+"""One proposal at a time: what stands in its way, what policy says, and the revision that comes of it.
 
-Everything that a wish is held against is read once for the whole list, in the list's own transaction.  A wish that is
-refused leaves no revision; one that a person is asked about leaves it proposed.  A request that waits for a person is
-not replaced by every next reading of a signal.
+Everything that a proposal is held against is read once for the whole list, in the list's own transaction.  A proposal
+that is refused leaves no revision; one that a person is asked about leaves it proposed.  A request that waits for a
+person is not replaced by every next reading of a signal.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ __all__ = ["IntentBatch", "ScaleProposal", "WriteResult", "WriteStatus"]
 
 
 class WriteStatus(StrEnum):
-    """What became of one wish."""
+    """What became of one proposal."""
 
     ACCEPTED = "accepted"
     PROPOSED = "proposed"  # a person is asked, or a maintenance window has to open
@@ -45,7 +45,7 @@ class WriteStatus(StrEnum):
     WAITING = "waiting"  # a person was asked for another count a moment ago
     DENIED = "denied"
     REPEATED = "repeated"  # denied as before; nothing was written
-    STALE = "stale"  # another revision, or another declaration, than the wish rests on
+    STALE = "stale"  # another revision, or another declaration, than the proposal rests on
     BUSY = "busy"  # an action of the service is under way
     COOLDOWN = "cooldown"
     UNKNOWN_COOLDOWN = "unknown_cooldown"
@@ -55,7 +55,7 @@ class WriteStatus(StrEnum):
 
 
 class ScaleProposal(Record):
-    """One wish.  `request` is complete but for its key, which is the intent's identity.  `query_text`: of the signals'
+    """One proposal.  `request` lacks only its key, which is the intent's identity.  `query_text`: of the signals'
     queries, which its evidence names by digest; "": it rests on none."""
 
     service: Service
@@ -70,7 +70,7 @@ class ScaleProposal(Record):
 
 
 class WriteResult(Record, gc=False):
-    """The desk's answer to one wish, with what it wrote."""
+    """The desk's answer to one proposal, with what it wrote."""
 
     service: str
     answer: WriteStatus
@@ -82,16 +82,16 @@ class WriteResult(Record, gc=False):
 
 
 class _Plain(Record, gc=False):
-    """An accepted wish that nothing else hangs on: its decision and its revision are written with others."""
+    """An accepted proposal that nothing else hangs on: its decision and its revision are written with others."""
 
     place: int
-    wish: ScaleProposal
+    proposal: ScaleProposal
     draft: DecisionDraft
     latest: IntentRow | None
 
 
 class IntentBatch:
-    """One transaction's wishes.
+    """One transaction's proposals.
 
     Those that are simply accepted wait, counted in every budget, and are written together: before anything else is
     written, so that the ledger keeps the order of the list, and at its end.
@@ -103,12 +103,12 @@ class IntentBatch:
         configuration: Configuration,
         freeze_file: str,
         fence: LeaseFence,
-        wishes: Sequence[ScaleProposal],
+        proposals: Sequence[ScaleProposal],
         *,
         skew_s: float,
         patience: ApprovalValidity,
     ) -> None:
-        names = [one.service.name for one in wishes]
+        names = [one.service.name for one in proposals]
         self._tx = tx
         self._configuration = configuration
         self._freeze_file = freeze_file
@@ -126,19 +126,19 @@ class IntentBatch:
         self._answers: list[WriteResult] = []
         self._plain: dict[str, _Plain] = {}  # not written yet, by service
 
-    def put(self, wish: ScaleProposal) -> WriteStatus:
-        """Decide one wish, in the list's transaction."""
-        if wish.service.name in self._plain:
+    def put(self, proposal: ScaleProposal) -> WriteStatus:
+        """Decide one proposal, in the list's transaction."""
+        if proposal.service.name in self._plain:
             self._write()
-        self._answers.append(self._weigh(wish))
+        self._answers.append(self._weigh(proposal))
         return self._answers[-1].answer
 
-    def defer(self, wish: ScaleProposal, reason: str) -> None:
-        """Answer one wish without deciding it."""
-        self._answers.append(_answer(wish, WriteStatus.DEFERRED, reason))
+    def defer(self, proposal: ScaleProposal, reason: str) -> None:
+        """Answer one proposal without deciding it."""
+        self._answers.append(_answer(proposal, WriteStatus.DEFERRED, reason))
 
     def answers(self) -> list[WriteResult]:
-        """What came of every wish, in order, with what was written."""
+        """What came of every proposal, in order, with what was written."""
         self._write()
         return self._answers
 
@@ -151,140 +151,144 @@ class IntentBatch:
         decisions = self._tx.decisions.append_many([one.draft for one in waiting])
         rows = self._tx.intents.accept_many(
             [
-                NextRevision(intent=self._intent(one.wish, decision), decision_seq=decision.seq, latest=one.latest)
+                NextRevision(intent=self._intent(one.proposal, decision), decision_seq=decision.seq, latest=one.latest)
                 for one, decision in zip(waiting, decisions, strict=True)
             ]
         )
         for one, decision, row in zip(waiting, decisions, rows, strict=True):
             self._answers[one.place] = WriteResult(
-                service=one.wish.service.name,
+                service=one.proposal.service.name,
                 answer=WriteStatus.ACCEPTED,
                 reason=decision.reason,
                 row=row,
                 decision=decision,
             )
 
-    def _weigh(self, wish: ScaleProposal) -> WriteResult:
-        latest = self._latest.get(wish.service.name)
+    def _weigh(self, proposal: ScaleProposal) -> WriteResult:
+        latest = self._latest.get(proposal.service.name)
         held = (
-            self._declared_otherwise(wish)
-            or self._other_revision(wish, latest)
-            or self._said_already(wish, latest)
-            or self._busy(wish, latest)
-            or self._cooling(wish)
+            self._declared_otherwise(proposal)
+            or self._other_revision(proposal, latest)
+            or self._said_already(proposal, latest)
+            or self._busy(proposal, latest)
+            or self._cooling(proposal)
         )
         if held is not None:
             return held
         request = msgspec.structs.replace(
-            wish.request,
-            key=intent_id(wish.service.name, NATIVE, wish.expected_revision, wish.operation.value, wish.desired),
+            proposal.request,
+            key=intent_id(
+                proposal.service.name, NATIVE, proposal.expected_revision, proposal.operation.value, proposal.desired
+            ),
         )
-        refused = unit_refusal(self._tx, self._configuration.fleet, request, current=wish.observed, room=self._room)
+        refused = unit_refusal(self._tx, self._configuration.fleet, request, current=proposal.observed, room=self._room)
         if refused is not None and refused.queues_until is None:
-            return WriteResult(service=wish.service.name, answer=WriteStatus.UNIT, reason=refused.reason)
-        return self._decide(wish, request, latest, refused)
+            return WriteResult(service=proposal.service.name, answer=WriteStatus.UNIT, reason=refused.reason)
+        return self._decide(proposal, request, latest, refused)
 
-    def _declared_otherwise(self, wish: ScaleProposal) -> WriteResult | None:
-        now = self._configuration.fleet.services.get(wish.service.name)
+    def _declared_otherwise(self, proposal: ScaleProposal) -> WriteResult | None:
+        now = self._configuration.fleet.services.get(proposal.service.name)
         if self._configuration.fleet.error or now is None or now.scaling is None:
-            return _answer(wish, WriteStatus.STALE, "its declaration cannot be read, or is gone, a moment later")
+            return _answer(proposal, WriteStatus.STALE, "its declaration cannot be read, or is gone, a moment later")
         if now.count_wish is not None or now.desired is DesiredState.STOPPED:
             why = "it is to be stopped" if now.count_wish is None else f"its count is held by {now.count_wish.words}"
-            return _answer(wish, WriteStatus.SUSPENDED, why)
-        if now != wish.service:
-            return _answer(wish, WriteStatus.STALE, "it was declared anew a moment ago")
+            return _answer(proposal, WriteStatus.SUSPENDED, why)
+        if now != proposal.service:
+            return _answer(proposal, WriteStatus.STALE, "it was declared anew a moment ago")
         return None
 
-    def _other_revision(self, wish: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
+    def _other_revision(self, proposal: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
         newest = 0 if latest is None else latest.intent.revision
-        if newest == wish.expected_revision:
+        if newest == proposal.expected_revision:
             return None
         return _answer(
-            wish, WriteStatus.STALE, f"revision {wish.expected_revision} is not the latest any more: {newest} is"
+            proposal,
+            WriteStatus.STALE,
+            f"revision {proposal.expected_revision} is not the latest any more: {newest} is",
         )
 
-    def _said_already(self, wish: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
+    def _said_already(self, proposal: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
         """The same count again makes no new revision; another one has to wait where a person has just been asked."""
         if latest is None:
             return None
-        same = latest.intent.desired_replicas == wish.desired
+        same = latest.intent.desired_replicas == proposal.desired
         if same and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED):
-            return _answer(wish, WriteStatus.SAME, f"{latest.id} asks for {wish.desired} already", row=latest)
-        if same and latest.state is IntentState.SIMULATED and wish.request.dry_run:
-            return _answer(wish, WriteStatus.SAME, f"{latest.id} was simulated already", row=latest)
-        wait = int(wish.cooldown_s * SECOND)
+            return _answer(proposal, WriteStatus.SAME, f"{latest.id} asks for {proposal.desired} already", row=latest)
+        if same and latest.state is IntentState.SIMULATED and proposal.request.dry_run:
+            return _answer(proposal, WriteStatus.SAME, f"{latest.id} was simulated already", row=latest)
+        wait = int(proposal.cooldown_s * SECOND)
         since = self._tx.now() - latest.moved_at
         if latest.state is IntentState.REJECTED and since < wait:
             reason = f"{latest.id} was rejected {seconds(since):.0f} s ago ({latest.note})"
-            return _answer(wish, WriteStatus.COOLDOWN, reason, row=latest, until=latest.moved_at + wait)
+            return _answer(proposal, WriteStatus.COOLDOWN, reason, row=latest, until=latest.moved_at + wait)
         if latest.state is not IntentState.PROPOSED or latest.approval_seq is None:
             return None
         wait = max(wait, int(self._patience.floor_s * SECOND))
-        if since >= wait or self._overtaken(wish, latest):
+        if since >= wait or self._overtaken(proposal, latest):
             return None
         asked = self._tx.approvals.get(latest.approval_seq)
         return _answer(
-            wish,
+            proposal,
             WriteStatus.WAITING,
             f"waiting for approval {asked.id} of {latest.intent.desired_replicas}",
             row=latest,
         )
 
     @staticmethod
-    def _overtaken(wish: ScaleProposal, latest: IntentRow) -> bool:
+    def _overtaken(proposal: ScaleProposal, latest: IntentRow) -> bool:
         """Whether what a person was asked about makes no sense any more: the other way, or out of bounds by now."""
         before = latest.intent.desired_replicas - latest.intent.observed_replicas
-        if before * (wish.desired - wish.observed) < 0:
+        if before * (proposal.desired - proposal.observed) < 0:
             return True
-        block = wish.service.scaling
+        block = proposal.service.scaling
         assert block is not None
         return not block.min <= latest.intent.desired_replicas <= block.max
 
-    def _busy(self, wish: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
-        record = self._records.get(wish.service.name)
+    def _busy(self, proposal: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
+        record = self._records.get(proposal.service.name)
         ours = record is not None and latest is not None and latest.action_seq == record.seq
         if record is not None and not (ours and record.state is OutboxState.PREPARED):
-            return _answer(wish, WriteStatus.BUSY, f"{record.id} ({record.request.kind}) of it is under way")
+            return _answer(proposal, WriteStatus.BUSY, f"{record.id} ({record.request.kind}) of it is under way")
         if latest is not None and under_way(self._tx, latest):
-            return _answer(wish, WriteStatus.BUSY, f"the outcome of {latest.id} is unknown")
+            return _answer(proposal, WriteStatus.BUSY, f"the outcome of {latest.id} is unknown")
         return None
 
-    def _cooling(self, wish: ScaleProposal) -> WriteResult | None:
-        name = wish.service.name
-        found = cooldown(self._last_scales.get(name), self._tx.now(), wish.cooldown_s, skew_s=self._skew_s)
+    def _cooling(self, proposal: ScaleProposal) -> WriteResult | None:
+        name = proposal.service.name
+        found = cooldown(self._last_scales.get(name), self._tx.now(), proposal.cooldown_s, skew_s=self._skew_s)
         if found.state is CooldownState.OVER:
             return None
         running = found.state is CooldownState.RUNNING
         answer = WriteStatus.COOLDOWN if running else WriteStatus.UNKNOWN_COOLDOWN
-        return _answer(wish, answer, found.reason, until=found.until)
+        return _answer(proposal, answer, found.reason, until=found.until)
 
     def _decide(
-        self, wish: ScaleProposal, request: ActionRequest, latest: IntentRow | None, refused: UnitRefusal | None
+        self, proposal: ScaleProposal, request: ActionRequest, latest: IntentRow | None, refused: UnitRefusal | None
     ) -> WriteResult:
         tx = self._tx
         ruling = evaluate_policy(tx, self._configuration, self._freeze_file, request, standing=self._standing)
         if ruling.verdict is Verdict.DENY:
-            return self._deny(wish, request, ruling)
+            return self._deny(proposal, request, ruling)
         open_one = self._approvals.get((request.kind, request.target))
         asks = ruling.verdict is Verdict.QUEUE_APPROVAL
         if asks and open_one is not None and (latest is None or latest.approval_seq != open_one.seq):
             who = open_one.request.requested_by
-            return _answer(wish, WriteStatus.WAITING, f"{who} has asked for another count: approval {open_one.id}")
-        if asks and (until := self._too_soon(wish, latest)) is not None:
+            return _answer(proposal, WriteStatus.WAITING, f"{who} has asked for another count: approval {open_one.id}")
+        if asks and (until := self._too_soon(proposal, latest)) is not None:
             reason = "people were asked about it anew a moment ago: the next question waits"
-            return _answer(wish, WriteStatus.WAITING, reason, row=latest, until=until)
+            return _answer(proposal, WriteStatus.WAITING, reason, row=latest, until=until)
         draft = draft_of(request, ruling)
         replaces = latest is not None and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
         if not (asks or replaces or refused is not None):
             self._standing.note(draft)
-            name, place = wish.service.name, len(self._answers)
-            self._plain[name] = _Plain(place=place, wish=wish, draft=draft, latest=latest)
-            return _answer(wish, WriteStatus.ACCEPTED, ruling.reason)
+            name, place = proposal.service.name, len(self._answers)
+            self._plain[name] = _Plain(place=place, proposal=proposal, draft=draft, latest=latest)
+            return _answer(proposal, WriteStatus.ACCEPTED, ruling.reason)
         self._write()
         decision = tx.decisions.append(draft)
         self._standing.note(draft)
         if latest is not None and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED):
-            latest = supersede(tx, latest, f"{wish.desired} is wanted by now ({decision.id})")
+            latest = supersede(tx, latest, f"{proposal.desired} is wanted by now ({decision.id})")
         approval = None
         if asks:
             waives = tuple(sorted(ruling.queued_by))
@@ -294,14 +298,14 @@ class IntentBatch:
             self._approvals[request.kind, request.target] = approval
         waits = asks or refused is not None
         row = tx.intents.put(
-            self._intent(wish, decision),
+            self._intent(proposal, decision),
             state=IntentState.PROPOSED if waits else IntentState.INTENT_ACCEPTED,
             decision_seq=decision.seq,
             approval_seq=None if approval is None else approval.seq,
             latest=latest,
         )
         return WriteResult(
-            service=wish.service.name,
+            service=proposal.service.name,
             answer=WriteStatus.PROPOSED if waits else WriteStatus.ACCEPTED,
             reason=ruling.reason if refused is None or asks else refused.reason,
             row=row,
@@ -310,16 +314,16 @@ class IntentBatch:
             until=None if refused is None else refused.queues_until,
         )
 
-    def _too_soon(self, wish: ScaleProposal, latest: IntentRow | None) -> Micros | None:
+    def _too_soon(self, proposal: ScaleProposal, latest: IntentRow | None) -> Micros | None:
         """Until when no person is asked; a question that has left the bounds is replaced at once all the same."""
-        block = wish.service.scaling
+        block = proposal.service.scaling
         assert block is not None
         open_one = latest is not None and latest.state is IntentState.PROPOSED
         if latest is not None and open_one and not block.min <= latest.intent.desired_replicas <= block.max:
             return None
-        return rate_limited_until(self._tx, wish.service.name, self._patience)
+        return rate_limited_until(self._tx, proposal.service.name, self._patience)
 
-    def _deny(self, wish: ScaleProposal, request: ActionRequest, ruling: Ruling) -> WriteResult:
+    def _deny(self, proposal: ScaleProposal, request: ActionRequest, ruling: Ruling) -> WriteResult:
         last = self._tx.decisions.latest(request.kind, request.target, request.source)
         if (
             last is not None
@@ -327,25 +331,25 @@ class IntentBatch:
             == (ruling.verdict, ruling.code, ruling.rule, ruling.rule_source, ruling.policy_digest, request.digest())
             and self._tx.now() - last.at < REPEAT_AFTER
         ):
-            return _answer(wish, WriteStatus.REPEATED, ruling.reason, decision=last)
+            return _answer(proposal, WriteStatus.REPEATED, ruling.reason, decision=last)
         self._write()
         decision = self._tx.decisions.append(draft_of(request, ruling))
-        return _answer(wish, WriteStatus.DENIED, ruling.reason, decision=decision)
+        return _answer(proposal, WriteStatus.DENIED, ruling.reason, decision=decision)
 
-    def _intent(self, wish: ScaleProposal, decision: ActionDecision) -> ScaleIntent:
+    def _intent(self, proposal: ScaleProposal, decision: ActionDecision) -> ScaleIntent:
         key = decision.request.key
         return ScaleIntent(
-            service=wish.service.name,
-            unit=wish.service.name,
+            service=proposal.service.name,
+            unit=proposal.service.name,
             controller_mode=NATIVE,
             intent_id=key,
             idempotency_key=key,
-            expected_revision=wish.expected_revision,
-            revision=wish.expected_revision + 1,
-            operation=wish.operation,
-            desired_replicas=wish.desired,
-            observed_replicas=wish.observed,
-            signal=wish.signal,
+            expected_revision=proposal.expected_revision,
+            revision=proposal.expected_revision + 1,
+            operation=proposal.operation,
+            desired_replicas=proposal.desired,
+            observed_replicas=proposal.observed,
+            signal=proposal.signal,
             fence=self._fence,
             decision_id=decision.id,
             created_at=self._tx.now(),
@@ -353,7 +357,7 @@ class IntentBatch:
 
 
 def _answer(
-    wish: ScaleProposal,
+    proposal: ScaleProposal,
     answer: WriteStatus,
     reason: str,
     *,
@@ -361,4 +365,6 @@ def _answer(
     decision: ActionDecision | None = None,
     until: Micros | None = None,
 ) -> WriteResult:
-    return WriteResult(service=wish.service.name, answer=answer, reason=reason, row=row, decision=decision, until=until)
+    return WriteResult(
+        service=proposal.service.name, answer=answer, reason=reason, row=row, decision=decision, until=until
+    )

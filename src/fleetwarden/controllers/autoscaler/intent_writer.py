@@ -1,8 +1,8 @@
-"""The intent desk: where the autoscaler's wishes become revisions, and the only place that puts them.
+"""The intent desk: where the autoscaler's proposals become revisions, and the only place that puts them.
 
 One transaction under the admission lock holds all of it: the latest revision is read again, policy decides, and
 decision, filed approval and intent are written together, or nothing is.  The desk has no actuator and writes no
-authorisation: an accepted intent is a wish that the reconciler may carry out.
+authorisation: an accepted intent is a proposal that the reconciler may carry out.
 """
 
 from __future__ import annotations
@@ -53,16 +53,18 @@ class IntentWriter:
         self.patience = patience or ApprovalValidity()
         self._queries = QuerySnapshots()
 
-    def put(self, wishes: Sequence[ScaleProposal], *, fence: LeaseFence, most: int | None = None) -> list[WriteResult]:
-        """Decide these wishes, in order, in one transaction.
+    def put(
+        self, proposals: Sequence[ScaleProposal], *, fence: LeaseFence, most: int | None = None
+    ) -> list[WriteResult]:
+        """Decide these proposals, in order, in one transaction.
 
         At most `most` are accepted or proposed; the rest are DEFERRED without a decision.  Raises Fenced,
         StoreUnavailable.
         """
-        if not wishes:
+        if not proposals:
             return []
         freeze_file = self._configuration.freeze_file()
-        names = [wish.service.name for wish in wishes]
+        names = [proposal.service.name for proposal in proposals]
 
         def run(tx: Tx) -> list[WriteResult]:
             tx.lock_admission(exclusive=True)
@@ -71,18 +73,18 @@ class IntentWriter:
             tx.executions.rebuild(names, tx.now() - REBUILD_SPAN)
             self._texts.keep(tx, configuration)
             one_by_one = IntentBatch(
-                tx, configuration, freeze_file, fence, wishes, skew_s=self._skew_s, patience=self.patience
+                tx, configuration, freeze_file, fence, proposals, skew_s=self._skew_s, patience=self.patience
             )
             spent = 0
-            for wish in wishes:
+            for proposal in proposals:
                 if most is not None and spent >= most:
-                    one_by_one.defer(wish, "this pass has done enough")
+                    one_by_one.defer(proposal, "this pass has done enough")
                     continue
-                spent += one_by_one.put(wish) in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED)
+                spent += one_by_one.put(proposal) in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED)
             answers = one_by_one.answers()
             decided = [
-                wish.query_text
-                for wish, one in zip(wishes, answers, strict=True)
+                proposal.query_text
+                for proposal, one in zip(proposals, answers, strict=True)
                 if one.decision is not None and one.answer is not WriteStatus.REPEATED
             ]
             self._queries.keep(tx, decided)
@@ -92,7 +94,7 @@ class IntentWriter:
 
         return self._store.transact("put_intents", run)
 
-    def tend(self, fence: LeaseFence, *, max_age_s: float) -> int:
+    def expire(self, fence: LeaseFence, *, max_age_s: float) -> int:
         """Accept what only waited for its unit's window, and end what nobody carried out in time; returns how many.
 
         An accepted intent that is older than `max_age_s` seconds rests on signals that say nothing about now: it is

@@ -1,4 +1,4 @@
-"""From verdicts to wishes: the services that want another count, held by their cooldowns, as requests.
+"""From verdicts to proposals: the services that want another count, held by their cooldowns, as requests.
 
 Only what wants to move is looked at here, so that a quiet fleet costs nothing.  What follows load is asked for in the
 autoscaler's name, bound to the service as it is declared and to what was seen and measured.
@@ -44,7 +44,7 @@ class ScaleCandidate(Record):
 
 
 class ProposalBuilder:
-    """Finds what moves, and makes wishes of it.  `declared`: what each signal of a service is declared as."""
+    """Finds what moves, and makes proposals of it.  `declared`: what each signal of a service is declared as."""
 
     def __init__(
         self,
@@ -121,19 +121,19 @@ class ProposalBuilder:
             )
         return found
 
-    def wishes(self, movers: Sequence[ScaleCandidate], look: Observation) -> list[ScaleProposal]:
-        """The wishes of these services, each on the revision that is the latest now."""
+    def proposals(self, movers: Sequence[ScaleCandidate], look: Observation) -> list[ScaleProposal]:
+        """The proposals of these services, each on the revision that is the latest now."""
         names = [one.service.name for one in movers]
         latest = self._store.read(lambda tx: tx.intents.latest_of(names))
         evidences = EvidenceBuilder(self._declared, look.at)
         return [
-            self._wish(
+            self._proposal(
                 one, look, evidences, 0 if (row := latest.get(one.service.name)) is None else row.intent.revision
             )
             for one in movers
         ]
 
-    def _wish(
+    def _proposal(
         self, mover: ScaleCandidate, look: Observation, evidences: EvidenceBuilder, revision: int
     ) -> ScaleProposal:
         service, up = mover.service, mover.desired > mover.current

@@ -1,4 +1,4 @@
-"""Spreading: from each notice in the journal to one message, or a part of one, for every target that is told.
+"""Route notifications from the journal to the targets of notify.yml.
 
 One transaction reads a batch of notices, writes the messages, and moves the mark up to which the journal was read, so
 that a crash between any two of its steps repeats all of it or nothing.  Nothing is sent here, and a notice is never

@@ -1,4 +1,4 @@
-"""Watching for storms: after each look, whether so much is sick that controllers had better stop repairing.
+"""Open and close the circuit breaker from observations of the fleet.
 
 What is open stands in the store, so that every plane's gate reads it and a plane that starts again keeps it; who was up
 and when it fell is this plane's own memory, so that a fleet that was down before is no storm.  It never decides a

@@ -1,4 +1,4 @@
-"""What a pass needs and may not ask for yet: a dependency that is down, a row of failures, a person's no.
+"""Defer proposals that are in backoff, were just rejected, or wait for a dependency.
 
 Between what the fleet needs and what is proposed.  It only takes away and says why; it never proposes, and a request
 that it holds leaves no decision and costs no budget.  Everything is read anew on each pass, from the look that the pass

@@ -1,4 +1,4 @@
-"""The storm breaker: when so much is sick at once that repairing it automatically would make it worse.
+"""Circuit breaker rules: stop automatic actions when too many services fail at once.
 
 A service is sick if it went down or unknown within the last ten minutes after it had been up, or if a restart, stop,
 deploy or rollback of it is in flight.  What was never seen up, what is meant to be stopped and what is only being

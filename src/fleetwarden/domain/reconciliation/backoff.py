@@ -1,4 +1,4 @@
-"""The same action failing again and again: when to tell people, and how long to leave it alone.
+"""Exponential backoff and escalation for a request that keeps failing.
 
 A streak is what the ledger says: executions of one request (kind, target, identity and parameters, as its digest names
 them) that ended as failed, with no success since.  Another declaration is another request, so that a repaired one is
