@@ -87,6 +87,7 @@ def test_the_quickstart_starts_from_nothing_repairs_a_killed_replica_and_follows
     assert world.run("policy", "check").code == 0
     world.up(until="Try:")
     eventually(lambda: world.ask("/status")["services_by_status"]["up"] == 4)
+    follows_its_queue(world)  # first, because the wave of load does not wait for the test
     with urllib.request.urlopen(f"http://127.0.0.1:{ports['9100']}/jobs?n=3", timeout=10) as answer:
         assert b'"queued": 3' in answer.read()
     before = world.pids("web")
@@ -94,13 +95,12 @@ def test_the_quickstart_starts_from_nothing_repairs_a_killed_replica_and_follows
     os.kill(int(world.run("status", "web", "--pid", "0").out), signal.SIGKILL)
     eventually(lambda: len(set(world.pids("web")) - set(before)) == 1)
     eventually(lambda: world.ask("/status")["services_by_status"]["up"] == 4)
-    restarts = [one for one in world.ask("/executions")["items"] if one["kind"] == "restart_service"]
-    assert len(restarts) == 1
+    eventually(lambda: world.ask("/executions?kind=restart_service")["items"])
+    assert len(world.ask("/executions?kind=restart_service")["items"]) == 1
     told = world.run("explain", "web").out
     assert "policy.yml:6" in told
     assert "of 20 used" in told
     assert "SIGKILL" in told
-    follows_its_queue(world)
     eventually(lambda: not list((world.config / "data" / "queue").glob("*.json")))
     down = world.run("down", "--services")
     assert down.code == 0
