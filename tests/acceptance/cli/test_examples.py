@@ -181,5 +181,6 @@ def test_the_approvals_example_asks_once_and_restarts_once(world: World) -> None
     assert world.run("approvals", "grant", asked["short_id"]).code == 0
     eventually(lambda: world.ask("/services/hello")["status"] == "up")
     assert world.run("approvals", "grant", asked["short_id"]).code == 1
+    eventually(lambda: world.ask("/executions?kind=restart_service")["items"])
     done = [one for one in world.ask("/executions")["items"] if one["state"] == "executed"]
     assert [one["kind"] for one in done] == ["restart_service", "start_service"]

@@ -58,6 +58,8 @@ def model(one: ScalingBlock, current: int, value: float, per_replica: bool, stre
     quotient = total / target
     nearest = round(quotient)
     wanted = min(nearest if abs(quotient - nearest) < tenth_digit(nearest) else math.ceil(quotient), 2**31 - 1)
+    if nearest == 0:  # any load needs a replica, unless its quotient is too small for a float
+        wanted = int(float(quotient) > 0)
     if current > 0 and abs(quotient - current) < Fraction(one.deadband) * current + tenth_digit(current):
         wanted = current
     bounded = min(max(wanted, one.min), one.max)
