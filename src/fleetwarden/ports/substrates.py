@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from fleetwarden.domain.actions import OutboxRecord
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
@@ -20,7 +20,16 @@ from fleetwarden.ports.evidence import EvidenceSource
 from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.system import Clock
 
-__all__ = ["Substrate", "SubstrateContext", "SubstrateProvider"]
+__all__ = [
+    "Discoverer",
+    "Discovery",
+    "ReplicaUsage",
+    "Substrate",
+    "SubstrateContext",
+    "SubstrateProvider",
+    "Usage",
+    "UsageSource",
+]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,4 +83,55 @@ class SubstrateProvider(SubstrateParser, Protocol):
         """Build the substrate without contacting it: an outage is for the observer to report.
 
         Raises Misconfigured if it cannot work on this machine; the plane then warns and falls back to a dry run.
+        """
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReplicaUsage:
+    """The resource use of one running replica.  None means not measured."""
+
+    cpu_percent: float | None = None  # 100 is one core
+    ram_bytes: float | None = None
+    cpu_request_percent: float | None = None  # the replica's resource requests, where the substrate has them
+    ram_request_bytes: float | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Usage:
+    """The resource use of a service, or the `problem` that prevents measuring it."""
+
+    replicas: tuple[ReplicaUsage, ...] = ()
+    at: int = 0  # the time of the oldest measurement, in microseconds since the epoch
+    problem: str = ""
+
+
+@runtime_checkable
+class UsageSource(Protocol):
+    """Optional part of a `Substrate`: supplies the built-in `cpu` and `ram` signals."""
+
+    def usage(self, services: Sequence[Service], /) -> Mapping[str, Usage]:
+        """Measure the services, by name.  A rate may need two calls before it has a value."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Discovery:
+    """Existing workloads as entries for `services:` in fleet.yml."""
+
+    services: tuple[Mapping[str, object], ...] = ()
+    notes: tuple[str, ...] = ()  # workloads that were skipped, with the reason
+
+
+@runtime_checkable
+class Discoverer(Protocol):
+    """Optional part of a `SubstrateProvider`: serves `discover` and `init --from`."""
+
+    @property
+    def discovers(self) -> Collection[str]:
+        """The names accepted on the command line."""
+
+    def discover(self, name: str, environment: Mapping[str, str], options: Mapping[str, str], /) -> Discovery:
+        """List workloads without changing any.
+
+        `options` holds the flags that were given, out of `endpoint`, `context`, `namespace` and `selector`.  Raises
+        Misconfigured for one that does not apply.
         """
