@@ -13,6 +13,7 @@ from fleetwarden.cli.commands.action import action
 from fleetwarden.cli.commands.approvals import approvals
 from fleetwarden.cli.commands.backtest import backtest
 from fleetwarden.cli.commands.db import db
+from fleetwarden.cli.commands.discover import discover
 from fleetwarden.cli.commands.doctor import doctor
 from fleetwarden.cli.commands.freeze import freeze
 from fleetwarden.cli.commands.import_hpa import importing
@@ -84,6 +85,7 @@ def main(
 
 
 app.command("init")(init.init)
+app.command("discover")(discover)
 app.command("up")(up.up)
 app.command("down")(down.down)
 app.command("status")(status.status)

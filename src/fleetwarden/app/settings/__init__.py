@@ -42,7 +42,7 @@ from fleetwarden.app.settings.sections import (
 from fleetwarden.app.settings.validators import ACTUATORS, WEAK_TOKEN_CHARACTERS
 from fleetwarden.domain.errors import Misconfigured, Problem
 
-__all__ = ["ACTUATORS", "ENV_FILE", "Settings", "evidence_age_s", "load_settings"]
+__all__ = ["ACTUATORS", "CLIENT_VARIABLES", "ENV_FILE", "Settings", "evidence_age_s", "load_settings"]
 
 ENV_FILE = ".env"
 ENVIRONMENT = "environment"

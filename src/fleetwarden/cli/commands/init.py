@@ -12,6 +12,7 @@ from typing import Annotated
 
 import typer
 
+from fleetwarden.cli.commands.discover import ContextOption, EndpointOption, NamespaceOption, SelectorOption
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.errors import Misconfigured
 
@@ -27,6 +28,15 @@ WRITTEN = (  # name, shipped as, permissions, what it is
 
 def init(
     folder: Annotated[Path, typer.Argument(metavar="[DIR]", help="The folder to write to.")] = USUAL,
+    *,
+    source: Annotated[
+        str | None,
+        typer.Option("--from", metavar="SOURCE", help="Register the workloads that discover finds, in dry-run mode."),
+    ] = None,
+    endpoint: EndpointOption = None,
+    context: ContextOption = None,
+    namespace: NamespaceOption = None,
+    selector: SelectorOption = None,
 ) -> None:
     """Write a starter configuration: registry, policy and settings, commented."""
     existing = [name for name, *_ in WRITTEN if os.path.lexists(folder / name)]
@@ -35,14 +45,28 @@ def init(
             f"{folder} has {', '.join(existing)} already: nothing was written", hint="name another folder"
         )
     shipped = files("fleetwarden") / "data" / "starter"
+    texts = {name: (shipped / template).read_text(encoding="utf-8") for name, template, *_ in WRITTEN}
+    flags = {"endpoint": endpoint, "context": context, "namespace": namespace, "selector": selector}
+    summary = []
+    if source is not None:
+        from fleetwarden.app.config.discover import discover
+
+        result = discover(source, os.environ, **flags)
+        texts |= {"fleet.yml": result.registry(dry_run=True), ".env": result.settings(texts[".env"])}
+        count = len(result.found.services)
+        summary = [*result.found.notes, f"Services found: {count}. Dry-run mode: set mode: live in fleet.yml to act."]
+    elif given := [flag for flag, value in flags.items() if value is not None]:
+        raise Misconfigured(f"--{given[0]} needs --from", hint="add --from docker, swarm or kubernetes")
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        for name, source, mode, _ in WRITTEN:
-            _write(folder / name, (shipped / source).read_bytes(), mode)
+        for name, _, mode, _ in WRITTEN:
+            _write(folder / name, texts[name].encode(), mode)
     except OSError as error:
         raise Misconfigured(f"{error.filename or folder} cannot be written: {error.strerror}") from error
     call = Call(config=None if folder == USUAL else folder)
     call.screen.table(("", ""), [(str(folder / name), about) for name, _, _, about in WRITTEN])
+    for line in summary:
+        call.screen.line(line)
     call.screen.line(f"Next:  {call.command('up')}")
 
 

@@ -1,0 +1,57 @@
+"""Turn the workloads that a substrate discovers into the text of a registry and its settings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+import yaml
+
+from fleetwarden.app.plugins.substrates import providers
+from fleetwarden.app.settings import CLIENT_VARIABLES
+from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.ports.substrates import Discoverer, Discovery
+
+__all__ = ["Discovered", "discover"]
+
+DRY_RUN_GROUP = """\
+groups:
+  default: {mode: dry_run}     # actions are only simulated; change to live to execute them
+
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Discovered:
+    substrate: str
+    found: Discovery
+    client_variables: Mapping[str, str]
+
+    def registry(self, *, dry_run: bool = False) -> str:
+        """fleet.yml, with the notes as comments."""
+        group = {"group": "default"} if dry_run else {}
+        entries = [{"name": entry["name"], **group, **entry} for entry in self.found.services]
+        notes = "".join(f"# {' '.join(note.split())}\n" for note in self.found.notes)
+        services = yaml.safe_dump({"services": entries}, sort_keys=False, default_flow_style=None, width=120)
+        return f"{notes}version: 1\n\n{DRY_RUN_GROUP if dry_run else ''}{services}"
+
+    def settings(self, starter: str) -> str:
+        """The starter .env, set to act on this substrate through the connection that discovery used."""
+        own = {"FLEET_ACTUATOR": self.substrate, **self.client_variables}
+        block = "".join(f"{name}={value}\n" for name, value in own.items())
+        return "".join(block if line.startswith("FLEET_ACTUATOR=") else line for line in starter.splitlines(True))
+
+
+def discover(name: str, environment: Mapping[str, str], **flags: str | None) -> Discovered:
+    """List the workloads of the source `name`.  Raises Misconfigured, or Retryable if it cannot be reached."""
+    sources = {
+        source: (substrate, provider)
+        for substrate, provider in providers().items()
+        if isinstance(provider, Discoverer)
+        for source in provider.discovers
+    }
+    if name not in sources:
+        raise Misconfigured(f"cannot discover {name!r}; expected one of {', '.join(sorted(sources))}")
+    substrate, provider = sources[name]
+    found = provider.discover(name, environment, {flag: value for flag, value in flags.items() if value is not None})
+    return Discovered(substrate, found, {key: environment[key] for key in CLIENT_VARIABLES if environment.get(key)})

@@ -1,0 +1,40 @@
+"""`discover`: print existing workloads as a registry.  It changes nothing and needs no plane."""
+
+from __future__ import annotations
+
+import os
+from typing import Annotated
+
+import typer
+
+from fleetwarden.cli.context import Call, unconnected
+
+__all__ = ["ContextOption", "EndpointOption", "NamespaceOption", "SelectorOption", "discover"]
+
+EndpointOption = Annotated[str | None, typer.Option(metavar="URL", help="Docker: the engine. Default: DOCKER_HOST.")]
+ContextOption = Annotated[str | None, typer.Option(metavar="NAME", help="Kubernetes: the kubeconfig context.")]
+NamespaceOption = Annotated[str | None, typer.Option(metavar="NAME", help="Kubernetes: the namespace.")]
+SelectorOption = Annotated[
+    str | None, typer.Option(metavar="LABELS", help="Only workloads with these labels: KEY or KEY=VALUE, with commas.")
+]
+
+
+@unconnected
+def discover(
+    call: Call,
+    source: Annotated[str, typer.Argument(metavar="SOURCE", help="docker, swarm or kubernetes.")],
+    *,
+    endpoint: EndpointOption = None,
+    context: ContextOption = None,
+    namespace: NamespaceOption = None,
+    selector: SelectorOption = None,
+) -> None:
+    """Print existing workloads as a fleet.yml."""
+    from fleetwarden.app.config.discover import discover as run
+
+    environment = {**os.environ, **call.settings.client_variables}
+    result = run(source, environment, endpoint=endpoint, context=context, namespace=namespace, selector=selector)
+    if call.as_json:
+        call.show_json({"services": list(result.found.services), "notes": list(result.found.notes)})
+    else:
+        call.screen.raw(result.registry().rstrip("\n"))
