@@ -1,9 +1,8 @@
-"""A governed action, from the request to its evidence, as closed immutable records.
+"""Immutable records for each stage of an action.
 
-The chain is request → decision → (approval) → outbox record → execution.  A request's digest names exactly what a
-person or a rule was asked about: kind, target, immutable identity and the parameters that the actuator reads.
-Evidence (counts, times, signal values) travels beside it and is never digested, so that a fresher look at the same
-request is still the same request.  Records never decide anything and never change: a new state is a new record.
+The chain is request → decision → (approval) → outbox record → execution. A request's digest covers exactly what is
+being authorised: kind, target, immutable identity and actuator parameters. Evidence (counts, times, signal values) is
+excluded, so a newer observation does not make it a different request. Records contain no decision logic.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ __all__ = [
 
 
 class Kind(StrEnum):
-    """Kinds that the product knows.  An outside requester may use names of its own."""
+    """Built-in action kinds. External requesters may use their own names."""
 
     RESTART = "restart_service"
     SCALE = "scale_service"
@@ -59,11 +58,11 @@ class Kind(StrEnum):
 ACTUATED_KINDS = frozenset({Kind.RESTART, Kind.SCALE, Kind.STOP, Kind.START, Kind.DEPLOY, Kind.ROLLBACK})
 OBSERVING_KINDS = frozenset({Kind.DIAGNOSE, Kind.NOTIFY, Kind.NOOP})  # change nothing
 KNOWN_KINDS = frozenset(Kind)
-PROPOSALS = frozenset({Kind.INVESTIGATE, Kind.FAILURE_GAP})  # work for people: a grant says that somebody took it up
+PROPOSALS = frozenset({Kind.INVESTIGATE, Kind.FAILURE_GAP})  # manual tasks: a grant means that someone took it on
 
 
 class Source(StrEnum):
-    """Who can ask.  The first four are our controllers; the structural check says which kinds each may ask for."""
+    """Request sources. The first four are built-in controllers; the structural check limits each to certain kinds."""
 
     RECONCILER = "reconciler"
     AUTOSCALER = "autoscaler"
@@ -74,7 +73,7 @@ class Source(StrEnum):
 
 
 class Tier(StrEnum):
-    """How much freedom a rule gives, loosest first."""
+    """Autonomy levels of a rule, most permissive first."""
 
     AUTO = "auto"
     AUTO_NOTIFY = "auto_notify"
@@ -83,7 +82,7 @@ class Tier(StrEnum):
 
 
 class Verdict(StrEnum):
-    """What policy answers."""
+    """The result of a policy evaluation."""
 
     ALLOW = "allow"
     ALLOW_NOTIFY = "allow_notify"
@@ -92,7 +91,7 @@ class Verdict(StrEnum):
 
 
 class ExecutionState(StrEnum):
-    """What a ledger execution row says."""
+    """The state recorded in an execution row of the ledger."""
 
     EXECUTED = "executed"
     SIMULATED = "simulated"
@@ -101,7 +100,7 @@ class ExecutionState(StrEnum):
 
 
 class Evidence(Record, gc=False):
-    """What was seen that led to a request.  `observed_at` is by the store's clock, taken before the read began."""
+    """The observation behind a request. `observed_at` is the store's time before the read began."""
 
     observed_at: Micros | None = None
     reason: str = ""
@@ -109,10 +108,10 @@ class Evidence(Record, gc=False):
 
 
 class ActionRequest(Record, gc=False):
-    """Somebody's wish to change one target.
+    """A request to change one target.
 
-    `key` is the idempotency key: one key, one effect.  `params` holds what the actuator reads and nothing else.
-    `identity` is what makes the target the very same thing (host, uid); deployment-injected, never a caller's.
+    `key` is the idempotency key. `params` contains only what the actuator reads. `identity` pins the exact target
+    (host, uid) and is set by the deployment, never by the caller.
     """
 
     kind: str
@@ -128,21 +127,21 @@ class ActionRequest(Record, gc=False):
     identity: Mapping[str, JsonValue] = {}
     dry_run: bool = False
     evidence: Evidence = Evidence()
-    holds: bool = False  # a person's wish that stands as desired state once it is carried out
-    break_glass: bool = False  # an administrator's: passes freezes and windows, nothing else
+    holds: bool = False  # an operator request that becomes desired state once executed
+    break_glass: bool = False  # administrators only: bypasses freezes and windows, nothing else
 
     @property
     def asked_by(self) -> str:
-        """Who asked, as people are told: a person by name, a controller by what it is."""
+        """The requester's display name: a user name or a controller's source."""
         return self.requested_by if self.source in (Source.OPERATOR, Source.API) else self.source
 
     def digest(self) -> str:
-        """Digest of kind, target, identity and params (decision 5): what an approval names."""
+        """Digest of kind, target, identity and params (decision 5). Approvals are bound to it."""
         return digest([self.kind, self.target, self.identity, self.params])
 
 
 class ActionDecision(Record, gc=False):
-    """One verdict, as it stands in the ledger.  `numbers` are the figures that decided (budget uses, limits, times)."""
+    """A verdict recorded in the ledger. `numbers` holds the deciding figures (budget uses, limits, times)."""
 
     seq: int
     at: Micros
@@ -165,7 +164,7 @@ class ActionDecision(Record, gc=False):
 
 
 class Vote(Record):
-    """One person's answer to an approval."""
+    """One person's vote on an approval."""
 
     by: str
     decision: str  # approved | denied
@@ -175,7 +174,7 @@ class Vote(Record):
 
 
 class Needed(Record):
-    """How many people an approval needs, and of which teams (none named: anybody with the role; `nobody`: no one)."""
+    """An approval's quorum. Empty `teams` allows anyone with the role; `nobody` means that no one can approve."""
 
     count: int = 1
     teams: tuple[str, ...] = ()
@@ -183,7 +182,7 @@ class Needed(Record):
 
 
 class ActionApproval(Record):
-    """A request that waits for a person, bound to one request digest."""
+    """An approval request, bound to one request digest."""
 
     seq: int
     status: ApprovalState
@@ -196,10 +195,10 @@ class ActionApproval(Record):
     expires_at: Micros
     needed: Needed = Needed()
     votes: tuple[Vote, ...] = ()
-    note: str = ""  # why it ended, when it did
+    note: str = ""  # why it ended, if it has
     ended_at: Micros | None = None
     superseded_by: int | None = None
-    warned_at: Micros | None = None  # when people were told that it will expire soon
+    warned_at: Micros | None = None  # when the expiry warning was sent
 
     @property
     def id(self) -> str:
@@ -211,7 +210,7 @@ class ActionApproval(Record):
 
 
 class LeaseFence(Record, gc=False):
-    """Who may write: the token only ever grows; a write under an older one is refused."""
+    """A lease's fencing token. Tokens only increase, and writes with an older one are refused."""
 
     cadence: str
     shard: str
@@ -220,12 +219,12 @@ class LeaseFence(Record, gc=False):
 
 
 class Outcome(Record):
-    """What an actuator reports.  Exactly one of ok, a refusal (`ok` false) or `unknown_outcome`."""
+    """An actuator's result: exactly one of success, refusal (`ok` false) or `unknown_outcome`."""
 
     ok: bool
     dry_run: bool = False
     detail: str = ""
-    code: str = ""  # bounded machine word, at most 64 characters; empty when ok
+    code: str = ""  # machine-readable, at most 64 characters; empty when ok
     unknown_outcome: bool = False
     evidence: Mapping[str, JsonValue] = {}
 
@@ -237,7 +236,7 @@ class Outcome(Record):
 
 
 class OutboxRecord(Record):
-    """The row of one action's side effect.  Its state, and only its state, says whether it may be called."""
+    """The outbox row for an action's side effect. Its state alone decides whether the actuator may be called."""
 
     seq: int
     key: str
@@ -290,6 +289,6 @@ class ActionExecution(Record):
 
 
 def stands_for_intent(request: ActionRequest) -> bool:
-    """Whether an intent stands behind this request."""
+    """Whether this request is backed by a scale intent."""
     source = request.source
     return source == Source.AUTOSCALER or (source == Source.DEPLOY_WATCH and request.kind == Kind.SCALE)

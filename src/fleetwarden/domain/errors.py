@@ -1,9 +1,13 @@
-"""The whole error tree, ordered by what the caller should do.
+"""The exception hierarchy, organised by how the caller should react.
 
-Every error that crosses a layer is one of five: Refused (do not repeat it unchanged), Conflict (read again, then
-decide again), Retryable (the same call may succeed later), OutcomeUnknown (it may have happened: look, never repeat),
-Misconfigured (a person must change a file or a setting).  An adapter's own exceptions are wrapped and chained, so
-that no caller ever has to know a driver's classes.  Messages are for people: what, why, and what would satisfy it.
+- Refused: do not repeat the request unchanged.
+- Conflict: re-read and decide again.
+- Retryable: the same call may succeed later.
+- OutcomeUnknown: it may have happened; observe, never repeat.
+- Misconfigured: an operator must change a file or setting.
+
+Every error that crosses a layer is one of these. Adapters wrap and chain driver exceptions so that callers never depend
+on them. Messages state what failed, why, and how to fix it.
 """
 
 from __future__ import annotations
@@ -32,10 +36,7 @@ __all__ = [
 
 
 class FleetError(Exception):
-    """Root of the tree.
-
-    `code` is a stable machine word; `hint` says what would satisfy the refusal, and may be empty.
-    """
+    """Base class of all errors. `code` is stable and machine-readable; the optional `hint` suggests a fix."""
 
     code = "error"
 
@@ -51,7 +52,7 @@ class FleetError(Exception):
 
 
 class Refused(FleetError):
-    """Policy, a fence or a precondition says no.  Repeating the same request unchanged is pointless."""
+    """Rejected by policy, a fence or a precondition. Retrying the same request will not help."""
 
     code = "refused"
 
@@ -63,25 +64,25 @@ class Fenced(Refused):
 
 
 class NotCalled(Refused):
-    """The side effect was certainly not begun (start window passed, freeze seen).  Settles as failed, safely."""
+    """The side effect definitely did not start (missed start window, freeze). Safe to settle as failed."""
 
     code = "not_called"
 
 
 class NotFound(Refused):
-    """What was named does not exist."""
+    """The named resource does not exist."""
 
     code = "not_found"
 
 
 class Conflict(FleetError):
-    """Somebody else moved first: read again and decide again."""
+    """A concurrent change won. Re-read and decide again."""
 
     code = "conflict"
 
 
 class IllegalMove(Conflict):
-    """A lifecycle move that its table does not hold, or from a state that the record is no longer in."""
+    """The transition is not in the lifecycle table, or the record has left the expected state."""
 
     code = "illegal_move"
 
@@ -99,19 +100,19 @@ class OutboxConflict(Conflict):
 
 
 class StaleRevision(Conflict):
-    """The revision that a put rests on is no longer the latest.  Read again, and decide again on a later pass."""
+    """The expected revision is no longer the latest. Re-read and decide again on a later pass."""
 
     code = "stale_revision"
 
 
 class Retryable(FleetError):
-    """A passing fault.  Nothing was done; the same call may be made again, bounded."""
+    """A transient failure with no side effect. The call may be retried a bounded number of times."""
 
     code = "retryable"
 
 
 class StoreUnavailable(Retryable):
-    """The authority cannot be read or written now.  Never to be mistaken for an empty answer."""
+    """The store cannot be read or written. Must never be treated as an empty result."""
 
     code = "store_unavailable"
 

@@ -1,8 +1,8 @@
-"""Glob patterns of policy rules: `*`, `?` and `[...]`, case matters, compiled once.
+"""Compiled, case-sensitive glob patterns for policy rules: `*`, `?` and `[...]`.
 
-The matching is exactly that of `fnmatch.fnmatchcase`; what this module adds is what a rule needs to know about its own
-pattern: whether it is exact, how many of its characters are literal (its specificity), the literal text that it begins
-with and its longest literal run, its core (how an index finds it).  A pattern is never interpreted anywhere else.
+Matching is identical to `fnmatch.fnmatchcase`. A Glob also exposes whether it is exact, its number of literal
+characters (specificity), and for indexing its literal prefix and longest literal run (`core`). No other module
+interprets patterns.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ __all__ = ["Glob"]
 
 
 class Glob:
-    """A compiled pattern.  Immutable by habit: nothing writes to it after the constructor."""
+    """A compiled pattern. Immutable by convention."""
 
     __slots__ = ("_match", "core", "exact", "literals", "pattern", "prefix", "unclosed")
 

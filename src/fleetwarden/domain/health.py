@@ -1,8 +1,7 @@
-"""Supervisory health: whether the plane may trust what it knows (schema `fleet.health.v1`).
+"""Health of the plane's dependencies (schema `fleet.health.v1`).
 
-Evidence comes per dependency, each with its age and what went wrong; the roll-up is a pure function.  Only `healthy`
-permits convergence.  Evidence that is too old is no evidence: it counts as unavailable.  No secret and no unbounded
-text may enter a diagnostic.
+Each dependency reports its status, age and error, and a pure function aggregates them. Only `healthy` permits
+convergence. Stale evidence counts as unavailable. Diagnostics must not contain secrets or unbounded text.
 """
 
 from __future__ import annotations
@@ -38,10 +37,10 @@ class HealthStatus(StrEnum):
 
 
 class DependencyHealth(Record):
-    """What the plane last learned of one dependency.  `max_age_us`: older than this it counts as unavailable.
+    """The latest check of one dependency. It counts as unavailable once older than `max_age_us`.
 
-    `substrates`: the scope of an observer, None for what every service needs.  `error_class`: the kind of trouble in a
-    word, "" while there is none.
+    `substrates` is an observer's scope, or None if every service depends on it. `error_class` is a short error
+    category, or "" if there is no error.
     """
 
     name: str
@@ -91,15 +90,21 @@ def roll_up(statuses: Sequence[HealthStatus]) -> HealthStatus:
 
 
 def in_scope(dependencies: Sequence[DependencyHealth], substrate: str) -> list[DependencyHealth]:
-    """What a service on that substrate rests on: everything but the observers of other substrates."""
-    return [one for one in dependencies if one.substrates is None or substrate in one.substrates]
+    """Return the dependencies relevant to a substrate: all except the observers of other substrates."""
+    return [
+        dependency for dependency in dependencies if dependency.substrates is None or substrate in dependency.substrates
+    ]
 
 
 def trouble(evidence: FleetHealthEvidence) -> str:
-    """Why an envelope is not healthy, in words; "" if it is."""
+    """Describe why the plane is unhealthy, or return "" if it is healthy."""
     if evidence.status is HealthStatus.HEALTHY:
         return ""
-    bad = [f"{name} is {one.status.value}" for name, one in evidence.dependencies.items() if not _well(one)]
+    bad = [
+        f"{name} is {dependency.status.value}"
+        for name, dependency in evidence.dependencies.items()
+        if not _well(dependency)
+    ]
     return f"the plane's health is {evidence.status.value}" + (f" ({', '.join(bad[:3])})" if bad else "")
 
 
@@ -108,14 +113,17 @@ def _well(one: DependencyEvidence) -> bool:
 
 
 def assess(dependencies: Sequence[DependencyHealth], now: Micros) -> FleetHealthEvidence:
-    """Age the evidence and roll it up.
+    """Expire stale evidence and aggregate the overall status.
 
-    A failing authority, or every observer failing, makes the whole unavailable before the roll-up is asked; one of
-    several observers failing is partial.
+    The result is unavailable if an authority or every observer fails, and partial if only some observers fail.
     """
-    aged = {one.name: (_aged(one, now), one) for one in dependencies if not one.signals}
-    sources = {one.name: (_aged(one, now), one) for one in dependencies if one.signals}
-    heard = all(status is HealthStatus.HEALTHY for status, _ in sources.values())
+    aged = {
+        dependency.name: (_aged(dependency, now), dependency) for dependency in dependencies if not dependency.signals
+    }
+    sources = {
+        dependency.name: (_aged(dependency, now), dependency) for dependency in dependencies if dependency.signals
+    }
+    signals_healthy = all(status is HealthStatus.HEALTHY for status, _ in sources.values())
     authority_lost = any(d.authority and s is HealthStatus.UNAVAILABLE for s, d in aged.values())
     observers = [s for s, d in aged.values() if d.observer]
     blind = bool(observers) and all(s is HealthStatus.UNAVAILABLE for s in observers)
@@ -125,9 +133,11 @@ def assess(dependencies: Sequence[DependencyHealth], now: Micros) -> FleetHealth
         status=status,
         ready=status is not HealthStatus.UNAVAILABLE,
         convergence_ready=status is HealthStatus.HEALTHY,
-        autoscaling_ready=status is HealthStatus.HEALTHY and heard,
+        autoscaling_ready=status is HealthStatus.HEALTHY and signals_healthy,
         generated_at=now,
-        dependencies={name: _evidence(one, s, now) for name, (s, one) in sorted((aged | sources).items())},
+        dependencies={
+            name: _evidence(dependency, s, now) for name, (s, dependency) in sorted((aged | sources).items())
+        },
     )
 
 

@@ -1,8 +1,7 @@
-"""Values that name things: times, ids, canonical JSON and digests.
+"""Timestamps, ids, canonical JSON and digests.
 
-Times are integers of microseconds since 1970-01-01T00:00:00Z, so that both databases, the ledger and a digest hold
-exactly the same value.  Ids that people see are a letter and a number (`D-238`), short enough to be read aloud.
-Nothing here knows the current time.
+Timestamps are integer microseconds since the Unix epoch, so both databases, the ledger and digests agree exactly.
+User-facing ids are short: a letter and a number (`D-238`). This module never reads the clock.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ Micros: TypeAlias = int  # microseconds since the epoch, UTC
 JsonValue: TypeAlias = Any  # what JSON can hold
 SECOND: Micros = 1_000_000
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_NAIVE_EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001 - only to print: half the cost of an aware one, and hot
+_NAIVE_EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001 - hot formatting path; naive is twice as fast
 NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 PREFIXES = {
     "D": "decision",
@@ -60,7 +59,7 @@ _CANONICAL = msgspec.json.Encoder(order="sorted")
 
 
 def canonical_json(value: Any) -> bytes:
-    """The one byte form of a value: sorted keys, no white space, UTF-8.  Equal values give equal bytes."""
+    """Encode deterministically: sorted keys, no whitespace, UTF-8."""
     return _CANONICAL.encode(value)
 
 
@@ -91,7 +90,7 @@ def rfc3339(at: Micros | None) -> str | None:
 
 
 def seconds(span: Micros) -> float:
-    """A span of microseconds in seconds."""
+    """Convert microseconds to seconds."""
     return span / SECOND
 
 
@@ -113,9 +112,9 @@ def parse_id(prefix: str, text: str) -> int:
             break
     if body.isascii() and body.isdigit() and len(body) <= 18:
         return int(body)
-    what = PREFIXES.get(prefix, "record")
-    article = "an" if what[0] in "aeiou" else "a"
-    raise Misconfigured(f"{text!r} is no id of {article} {what}", hint=f"ids look like {prefix}-12")
+    noun = PREFIXES.get(prefix, "record")
+    article = "an" if noun[0] in "aeiou" else "a"
+    raise Misconfigured(f"{text!r} is no id of {article} {noun}", hint=f"ids look like {prefix}-12")
 
 
 def name_problem(name: object) -> str | None:

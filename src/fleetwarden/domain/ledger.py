@@ -1,8 +1,7 @@
-"""What a seal over the ledger is made of: digests of rows, a Merkle tree over a range, and the chain of seals.
+"""Ledger sealing: row digests, a Merkle tree per range and a hash chain of seals.
 
-Pure arithmetic over values that stand in the ledger.  A row is digested where it is written and never chained there,
-so that writers do not wait for each other; a range of rows is sealed afterwards, and only seals are chained.  The
-verifier (`fleetwarden.ledger_verifier`) computes all of this again and shares no line with it.
+Rows are digested on write but not chained, so writers do not wait for each other. Ranges are sealed later and only the
+seals are chained. `fleetwarden.ledger_verifier` reimplements these pure functions and shares no code with them.
 """
 
 from __future__ import annotations
@@ -50,10 +49,10 @@ def content_digest(table: str, row: Mapping[str, int | str | None]) -> str:
 
 
 def merkle_root(leaves: Sequence[Leaf]) -> str:
-    """The root over leaves in their order; an odd one out is carried up as it is.  Raises ValueError without any."""
+    """Return the Merkle root, promoting an unpaired node unchanged. Raises ValueError if there are no leaves."""
     if not leaves:
         raise ValueError("a seal covers one row at least")
-    level = [_hash(_LEAF, canonical_json([one.position, one.kind, one.ref, one.digest])) for one in leaves]
+    level = [_hash(_LEAF, canonical_json([leaf.position, leaf.kind, leaf.ref, leaf.digest])) for leaf in leaves]
     while len(level) > 1:
         pairs = [_hash(_NODE, left + right) for left, right in zip(level[::2], level[1::2], strict=False)]
         level = pairs if len(level) % 2 == 0 else [*pairs, level[-1]]
@@ -65,9 +64,9 @@ def _hash(prefix: bytes, body: bytes) -> bytes:
 
 
 def sealed(leaves: Sequence[Leaf], before: Seal | None, at: Micros) -> Seal:
-    """The seal over these leaves, behind `before`.  Its time never goes back.  Raises ValueError for a gap."""
+    """Build the seal that follows `before`, with a non-decreasing timestamp. Raises ValueError for a gap."""
     first = 1 if before is None else before.last + 1
-    if [one.position for one in leaves] != list(range(first, first + len(leaves))):
+    if [leaf.position for leaf in leaves] != list(range(first, first + len(leaves))):
         raise ValueError(f"the leaves of a seal are the positions from {first} on, without a gap")
     body = {
         "number": 1 if before is None else before.number + 1,

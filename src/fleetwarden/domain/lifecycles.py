@@ -1,8 +1,7 @@
-"""One transition table per lifecycle, and one way to move.
+"""State machines: one transition table per lifecycle.
 
-Every state that the product stores is an enum here, and every move that exists is a row of a table.  A step that is
-not in its table raises; it is never a branch somewhere else.  The tables are meant to equal those of the protocol
-model, plus what the model leaves out because it never calls: prepared, abandoned, simulated.
+Every stored state is an enum here, and any transition missing from its table raises. The tables should match the
+protocol model, plus the states it omits because they never call an actuator: prepared, abandoned and simulated.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ class OutboxState(StrEnum):
 
 
 class ApprovalState(StrEnum):
-    """States of one request to a person."""
+    """States of an approval request."""
 
     PENDING = "pending"
     GRANTED = "granted"
@@ -58,7 +57,7 @@ class ApprovalState(StrEnum):
 class IntentState(StrEnum):
     """States of one revision of a service's scale intent."""
 
-    PROPOSED = "proposed"  # waits for a person, or for a maintenance window to open
+    PROPOSED = "proposed"  # waiting for approval or a maintenance window
     INTENT_ACCEPTED = "intent_accepted"
     RECOVERY_PENDING = "recovery_pending"
     EXECUTED = "executed"
@@ -71,7 +70,7 @@ class IntentState(StrEnum):
 
 
 class WorkState(StrEnum):
-    """States of a durable step of work."""
+    """States of a durable work item."""
 
     READY = "ready"
     LEASED = "leased"
@@ -80,20 +79,20 @@ class WorkState(StrEnum):
 
 
 class Lifecycle(Generic[S]):
-    """A named transition table.  States without a row are ends."""
+    """A named transition table. States without a row are terminal."""
 
     def __init__(self, name: str, moves: Mapping[S, frozenset[S]]) -> None:
         self.name = name
         self.moves = dict(moves)
 
     def advance(self, current: S, to: S) -> S:
-        """Return `to` if the table holds the move, else raise IllegalMove."""
+        """Return `to` if the transition is allowed, else raise IllegalMove."""
         if to not in self.moves.get(current, frozenset()):
             raise IllegalMove(f"{self.name}: no move from {current.value} to {to.value}")
         return to
 
     def is_end(self, state: S) -> bool:
-        """Whether nothing leads on from `state`."""
+        """Whether `state` is terminal."""
         return not self.moves.get(state)
 
 
@@ -134,6 +133,6 @@ INTENT: Lifecycle[IntentState] = Lifecycle(
         _I.OBSERVED: frozenset({_I.VERIFIED, _I.FAILED}),
     },
 )
-LIVE_INTENTS = (_I.PROPOSED, _I.INTENT_ACCEPTED, _I.RECOVERY_PENDING)  # the action that they stand for is not over yet
+LIVE_INTENTS = (_I.PROPOSED, _I.INTENT_ACCEPTED, _I.RECOVERY_PENDING)  # their action has not finished
 OPEN_RECORDS = (_O.PREPARED, _O.RUNNING, _O.RECOVERY_PENDING)
 OPEN_APPROVALS = (_A.PENDING, _A.GRANTED)

@@ -1,5 +1,5 @@
-"""What the world must offer: small Protocols whose docstrings are the contract.
+"""Ports: the Protocols that controllers depend on. Their docstrings are the contract.
 
-An implementation lives in `store` or `adapters`; a controller sees only these.  Each docstring says what must hold,
-what may be raised, and who retries.  A port never names an implementation.
+Implementations live in `store` or `adapters`, and a port never names one. Each docstring states the invariants, the
+exceptions and who retries.
 """

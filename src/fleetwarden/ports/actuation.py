@@ -1,7 +1,7 @@
-"""Changing the fleet.  Only `controllers.execution.executor` may import this module.
+"""Actuator port for changing the fleet. Only `controllers.execution.executor` may import this module.
 
-An actuator is called only after commit 1 (the outbox record is `running`), at most once per key.  It never decides
-whether it should act, never retries, never touches another target, and reports honestly when it does not know.
+An actuator is called only after commit 1 (the outbox record is `running`), at most once per key. It never decides
+whether to act, retries or touches another target. When unsure, it reports an unknown outcome.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ __all__ = ["ActuationCall", "FleetActuator"]
 
 
 class ActuationCall(msgspec.Struct, frozen=True, kw_only=True):
-    """One call: the request under its key, the service as declared, and what was seen right before commit 1.
+    """Arguments of one actuator call. `observed` is the observation taken just before commit 1.
 
-    `deadline` is on the clock port's monotonic scale.  The actuator begins no new effect at or after it.
+    `deadline` is on the clock port's monotonic scale. The actuator starts no new side effect at or after it.
     """
 
     key: str
@@ -30,12 +30,15 @@ class ActuationCall(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FleetActuator(Protocol):
-    """Carries out governed actions on one substrate.
+    """Executes actions on one substrate.
 
-    `lateness_s`: how long after the deadline an effect may still land, or None if no bound can be given (then only a
-    person settles negatives).  `acknowledged_is_final`: an acknowledged call cannot be delivered again (in process, or
-    one connection without retries).  `simulates`: it changes nothing, and its outcomes say dry_run.
-    Calls for different targets come from several threads at once; two calls for one target never overlap.
+    - `lateness_s`: how long after the deadline a side effect may still occur. None means unbounded, in which case only
+      an operator can settle an action as not executed.
+    - `acknowledged_is_final`: an acknowledged call cannot be redelivered (in-process, or one connection without
+      retries).
+    - `simulates`: the actuator changes nothing and its outcomes have `dry_run` set.
+
+    Calls for different targets run concurrently. Calls for the same target never overlap.
     """
 
     substrate: str
@@ -45,14 +48,14 @@ class FleetActuator(Protocol):
     acknowledged_is_final: bool
 
     def deadline_s(self, request: ActionRequest, service: Service) -> float:
-        """Seconds that this call may take, bounded (at most 600)."""
+        """Return the timeout of this call in seconds, at most 600."""
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
-        """Why this can never be carried out here (kind not served, wrong host, self target), or None.  Pure look-up."""
+        """Return why the request can never run here (unsupported kind, wrong host, self target), or None. No I/O."""
 
     def actuate(self, call: ActuationCall) -> Outcome:
-        """Carry it out, or refuse.
+        """Execute or refuse the action.
 
-        Returns ok, a confirmed refusal or failure (nothing more will happen), or unknown_outcome.  Raises NotCalled if
-        nothing was begun.  Any other exception is taken as an unknown outcome.
+        Returns success, a definite refusal or failure (no further side effects), or `unknown_outcome`. Raises NotCalled
+        if nothing was started. Any other exception counts as an unknown outcome.
         """

@@ -1,4 +1,4 @@
-"""Asking a monitoring system for all its alerts, to find what its notifications left out or lost."""
+"""Port for polling a monitoring system's alerts, to recover from missed or incomplete webhooks."""
 
 from __future__ import annotations
 
@@ -13,8 +13,10 @@ __all__ = ["AlertSources", "Standing"]
 
 
 class Standing(Record):
-    """What a source says now.  `present`: every alert that it knows as begun, silenced ones too; `events`: what it
-    would tell of those that are not silenced, and of those that it knows to have ended."""
+    """A source's current alerts.
+
+    `present` lists every firing alert, including silenced ones. `events` covers unsilenced and resolved alerts.
+    """
 
     present: frozenset[str]
     events: tuple[FleetEvent, ...]
@@ -22,8 +24,7 @@ class Standing(Record):
 
 class AlertSources(Protocol):
     def ask(self, source: EventSource) -> Standing:
-        """One source's alerts, within a bounded time (10 s).  Raises Retryable; whoever cannot be asked says nothing,
-        which is never that all is well."""
+        """Fetch a source's alerts within 10 s. Raises Retryable; an unreachable source never implies health."""
 
     def known(self) -> Sequence[EventSource]:
-        """The sources that can be asked."""
+        """Return the sources that can be polled."""

@@ -1,7 +1,7 @@
-"""What each elastic unit takes of its pool: the count that its last successful change left it with.
+"""Pool allocations: each elastic unit's replica count after its last successful change.
 
-A pool's allocation is the sum of its units' rows; a unit without a row takes what is declared for it.  Rows are written
-in the transaction that records a change's success, and nowhere else.
+A pool's allocation is the sum of its units' rows. A unit without a row uses its declared count. Rows are written only
+in the transaction that records a successful change.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ __all__ = ["Allocations"]
 
 class Allocations(Protocol):
     def put(self, service: str, units: int) -> None:
-        """Set what the service's unit takes, dated `tx.now()`.  Raises Refused for a negative count."""
+        """Set the allocation of the service's unit at `tx.now()`. Raises Refused for a negative count."""
 
     def all(self, services: Sequence[str] | None = None) -> Mapping[str, int]:
-        """By service; of `services` alone where given."""
+        """Return allocations by service, optionally limited to `services`."""

@@ -1,4 +1,4 @@
-"""Whether a sample is really its source's: the seam for authenticators."""
+"""Port for authenticating the source of a signal sample."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ __all__ = ["SignalAuthenticator"]
 
 
 class SignalAuthenticator(Protocol):
-    """Checks one sample's attestation.  Calls come from several threads at once.
+    """Verifies a sample's attestation. Must be thread-safe.
 
-    `fixture`: it takes references on trust, for tests; one that does is refused for what is pushed or read remotely.
+    `fixture` marks a test authenticator that trusts any reference. It is refused for pushed and remote samples.
     """
 
     fixture: bool
 
     def problem(self, sample: SentSample) -> str | None:
-        """Why the attestation does not hold, in words without secrets, or None if it does."""
+        """Return why the attestation is invalid, without secrets, or None if it is valid."""

@@ -1,7 +1,7 @@
-"""Where each service stands with the autoscaler, for every plane and person to read: one row a service.
+"""Autoscaler status, one row per service, shared between planes and shown to operators.
 
-A row is written when its reason, its streak or the count that it asks for changes, and at no other time: samples write
-nothing.  Rows are not evidence; no rule of policy reads them.
+A row is written only when its reason, streak or recommended count changes, not on every sample. Rows are not evidence
+and policy never reads them.
 """
 
 from __future__ import annotations
@@ -16,8 +16,12 @@ __all__ = ["AutoscaleRow", "AutoscaleRows"]
 
 
 class AutoscaleRow(Record):
-    """`streak`: -1, 0 or 1, `count` how many samples in a row it has; `numbers`: values, targets, ages behind it;
-    `used`: by signal, when the newest sample that was used was measured, so that no other life counts it again."""
+    """Autoscaler status of one service.
+
+    `streak` is the direction (-1, 0 or 1) and `count` its number of consecutive samples. `numbers` holds the values,
+    targets and ages used. `used` is the time of the last consumed sample per signal, so that it is not counted again
+    after a restart.
+    """
 
     service: str
     at: Micros

@@ -1,7 +1,7 @@
-"""Reading what people declared: the registry and the policy.
+"""Port for loading the registry and the policy.
 
-A source hands out complete, validated snapshots.  It never hands out half a file: an unreadable one is an error in the
-snapshot, and the last good policy stays in force beside it.
+A source returns complete, validated snapshots. An unreadable file appears as an error in the snapshot, and the last
+valid policy stays active.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ __all__ = ["Configuration", "ConfigurationSource", "SourceText"]
 
 
 class SourceText(msgspec.Struct, frozen=True, kw_only=True):
-    """A text that what is in force was read from, byte for byte.  `kind`: policy | registry; `name` as findings do."""
+    """The exact text of an active configuration file. `kind` is policy or registry; `name` is as in findings."""
 
     kind: str
     name: str
@@ -28,25 +28,25 @@ class SourceText(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Configuration(msgspec.Struct, frozen=True, kw_only=True):
-    """One consistent reading.  `last_good_fleet` is shown while `fleet.error` is set, and never acted upon."""
+    """A consistent snapshot. While `fleet.error` is set, `last_good_fleet` is displayed but never acted on."""
 
     fleet: Fleet
     last_good_fleet: Fleet
-    policy: Policy  # the one in force
-    policy_problems: tuple[Problem, ...] = ()  # of a newer file that was rejected whole
+    policy: Policy  # the active policy
+    policy_problems: tuple[Problem, ...] = ()  # errors in a newer file that was rejected
     loaded_at: Micros = 0
     freeze_file: str = ""  # path of a FREEZE file that exists now, or ""
-    texts: tuple[SourceText, ...] = ()  # of the policy in force and of the last good registry
+    texts: tuple[SourceText, ...] = ()  # of the active policy and the last valid registry
 
 
 class ConfigurationSource(Protocol):
-    """Hands out snapshots.  Safe to call from several threads."""
+    """Provides configuration snapshots. Thread-safe."""
 
     def current(self) -> Configuration:
-        """The newest snapshot.  Never raises: what is wrong is in it."""
+        """Return the latest snapshot. Never raises; errors are reported in the snapshot."""
 
     def refresh(self) -> bool:
-        """Look whether files changed (by digest) and read them again; returns whether the snapshot changed."""
+        """Reload files whose digest changed, and return whether the snapshot changed."""
 
     def freeze_file(self) -> str:
         """Path of a FREEZE file that exists now (not cached), or "".  An unreadable folder counts as frozen."""

@@ -1,4 +1,4 @@
-"""What the ledger says about the last real change of a service's count."""
+"""Port for reading each service's last scale time from the ledger, for cooldowns."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ __all__ = ["Cooldowns"]
 
 
 class Cooldowns(Protocol):
-    """Reads only.  Whoever asks first lets missing rows be rebuilt from the outbox, in the same transaction."""
+    """Read-only. The caller must first rebuild missing execution rows from the outbox, in the same transaction."""
 
     def last_scales(self, services: Sequence[str]) -> Mapping[str, Micros]:
-        """The newest time, by its value and not by row order, of a scale_service that was executed, ok and no dry run.
+        """Return the time of each service's latest successful `scale_service`, excluding dry runs.
 
-        One bounded query; services without one are left out.
+        Latest is by timestamp, not row order. Uses one bounded query and omits services that were never scaled.
         """

@@ -1,7 +1,7 @@
-"""What the store keeps of wishes besides the files: overrides of services, changes by others, what we left.
+"""Stored desired state: service overrides, drift records and baselines.
 
-Every time is the store's.  An override or a hold whose end has come is not standing any more, whether or not anybody
-has written its end down yet.  Rows are ended, never deleted.
+All times use the store's clock. An override or drift hold is inactive once it expires, even before the expiry is
+recorded. Rows are ended, never deleted.
 """
 
 from __future__ import annotations
@@ -28,19 +28,19 @@ class OverrideDraft(Record):
 
 
 class ServiceOverrides(Protocol):
-    """At most one override of a service is not ended."""
+    """Service overrides. Each service has at most one open override."""
 
     def put(self, draft: OverrideDraft) -> Override:
-        """Write one.  One that is not ended yet is ended as `replaced`."""
+        """Insert an override, ending any open one as `replaced`."""
 
     def end(self, seq: int, *, how: str, by: str) -> Override:
         """Raises NotFound, Conflict if it has ended already."""
 
     def standing(self, services: Sequence[str] | None = None) -> Sequence[Override]:
-        """Those neither ended nor past their end, by service; of `services` alone where given."""
+        """Return active overrides ordered by service, optionally limited to `services`."""
 
     def due(self) -> Sequence[Override]:
-        """Those past their end that are not ended yet."""
+        """Return expired overrides that have not been ended yet."""
 
     def list(self, page: Page) -> Sequence[Override]:
         """`target` filters by service."""
@@ -59,23 +59,23 @@ class ForeignDraft(Record):
 
 class ForeignChanges(Protocol):
     def add(self, draft: ForeignDraft) -> ForeignChange:
-        """Write one at `tx.now()`."""
+        """Record drift at `tx.now()`."""
 
     def move(self, seq: int, *, came_from: ForeignState, to: ForeignState, by: str, note: str = "") -> ForeignChange:
-        """Compare-and-swap; raises NotFound, IllegalMove.  An adopted one has no end and pauses nothing."""
+        """Compare-and-swap. Raises NotFound or IllegalMove. Adopted drift never expires or pauses anything."""
 
     def standing(self, services: Sequence[str] | None = None) -> Sequence[ForeignChange]:
-        """Those held whose hold has not ended, and those adopted, oldest first; of `services` alone where given."""
+        """Return adopted drift and unexpired holds, oldest first, optionally limited to `services`."""
 
     def due(self) -> Sequence[ForeignChange]:
-        """Those held whose hold has ended."""
+        """Return held drift whose hold has expired."""
 
     def list(self, page: Page) -> Sequence[ForeignChange]:
         """`target` filters by service, `state` by status, `kind` by field."""
 
 
 class Baselines(Protocol):
-    """What our last settled action, or the first look, left of each service."""
+    """Each service's state after its last settled action, or at its first observation."""
 
     def all(self) -> Mapping[str, Baseline]: ...
 

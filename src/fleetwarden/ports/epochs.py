@@ -1,7 +1,7 @@
-"""Epochs: since when a store's memory has a gap, and who answers for going on.
+"""Store epochs, which record restores and copies.
 
-A restored store does not know what was done after its backup was made, and what it does not know is not nothing: so it
-begins frozen, and stays so until somebody with authority has looked and says why it may go on.
+A restored store lacks everything that happened after its backup. It therefore starts frozen, until an authorised
+operator releases it and gives a reason.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ __all__ = ["Epoch", "Epochs"]
 
 
 class Epoch(Record):
-    """One beginning.  `freeze_seq`: the freeze that holds until `released_at`; None where nothing is unknown."""
+    """One epoch. `freeze_seq` is the freeze active until `released_at`, or None if no history was lost."""
 
     seq: int
     kind: str  # restored | copied
@@ -29,46 +29,45 @@ class Epoch(Record):
 
     @property
     def holds(self) -> bool:
-        """Whether the plane is frozen because of it."""
+        """Whether this epoch's freeze is still active."""
         return self.freeze_seq is not None and self.released_at is None
 
 
 class Epochs(Protocol):
-    """Beginnings of this store, oldest first; none in a store that was never restored or copied."""
+    """The store's epochs, oldest first. Empty if it was never restored or copied."""
 
     def jump(self, *, floor: int, leap: int, given: Mapping[str, int]) -> None:
-        """Make sure that nothing of an earlier epoch is mistaken for something of the one that begins.
+        """Advance sequences and fencing tokens so that the new epoch reuses none from an earlier one.
 
-        Every number and every fencing token that is given out from now on is above `floor` and above what is there.
-        But what people make and talk about (approvals, freezes, overrides, changes by others, quarantines) is
-        numbered from `leap` above what is there, or above what was `given` out by table in the store that is replaced.
-        Every lease is void; a mark that the store has moved away is gone.
+        New sequence numbers and tokens exceed both `floor` and all existing values. Ids that operators use (approvals,
+        freezes, overrides, drift, quarantines) instead resume `leap` above the existing maximum, or above `given`, the
+        replaced store's maximum per table. All leases are voided and the moved-away marker is cleared.
         """
 
     def begin(self, kind: str, origin: Mapping[str, JsonValue], *, freeze_seq: int | None) -> Epoch:
-        """Write a new epoch, after its jump."""
+        """Insert a new epoch. Call `jump` first."""
 
     def unsure(self, horizon_at: Micros) -> int:
-        """Make every authorised and every begun action one whose outcome is unknown, as far as the row goes.
+        """Treat every authorised or started action as having an unknown outcome, and return their count.
 
-        An authorised one may have been called since: it counts as called from the moment at which it was authorised,
-        and its effect may land until `horizon_at`.  That it was not done, only a person may say.  The records are left
-        `running`; the caller marks them.  Returns how many there are.
+        An authorised action may have run since the backup. It counts as started when it was authorised, and may take
+        effect until `horizon_at`. Only an operator can settle it as not executed. The records are left `running` for
+        the caller to mark.
         """
 
     def release(self, seq: int, *, by: str, reason: str) -> Epoch:
-        """End its freeze.  Raises NotFound; Conflict if it was released already or holds nothing."""
+        """Lift the epoch's freeze. Raises NotFound, or Conflict if it has no active freeze."""
 
     def all(self) -> Sequence[Epoch]: ...
 
     def holding(self) -> Sequence[Epoch]:
-        """Those whose freeze stands."""
+        """Return the epochs with an active freeze."""
 
     def move_away(self, to: str) -> None:
-        """Mark this store as copied to another one, which alone goes on."""
+        """Mark this store as superseded by its copy at `to`."""
 
     def moved_to(self) -> str:
         """Where this store was copied to, or ""."""
 
     def arriving(self) -> bool:
-        """Whether a copy into this store was begun and has not been finished."""
+        """Whether a copy into this store is incomplete."""

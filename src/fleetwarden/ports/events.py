@@ -1,8 +1,7 @@
-"""What the store keeps of what monitoring systems tell: events, and where each alert stands.
+"""Storage for monitoring events and alert state.
 
-Putting an event is all that happens when one arrives: it is kept, correlated with its alert, and one step of work is
-enqueued for it, in one transaction.  A delivery of something that is kept already changes nothing but the count of its
-deliveries.  Events are evidence: nothing here acts on one.
+Ingestion stores an event, correlates it with its alert and enqueues one work item, all in one transaction. A duplicate
+delivery only increments the delivery count. Events are evidence; nothing here acts on them.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ LOG_ENTRIES_MAX: Final = 200
 
 
 class Receipt(Record):
-    """What became of one event.  `duplicate`: it is a delivery of the event `seq`, and no work was enqueued."""
+    """Result of ingesting an event. A `duplicate` is a redelivery of event `seq` and enqueues no work."""
 
     seq: int
     duplicate: bool
@@ -32,9 +31,9 @@ class Receipt(Record):
 
 class Events(Protocol):
     def put(self, events: Sequence[FleetEvent]) -> Sequence[Receipt]:
-        """Keep them all, in this order, and enqueue a `TRIAGE` step for each that is new, with its service as target.
+        """Store events in order and enqueue a `TRIAGE` item for each new one, targeting its service.
 
-        The receipts are in the order of the events.  Raises Refused if one does not fit; none is kept then.
+        Receipts are in event order. Raises Refused, storing nothing, if any event exceeds a limit.
         """
 
     def get(self, seq: int) -> StoredEvent:
@@ -53,34 +52,37 @@ class Events(Protocol):
         """Set the remediation status.  Raises NotFound."""
 
     def down_events(self, service: str, since: Micros, *, limit: int = 100) -> Sequence[StoredEvent]:
-        """Outages of a service that were stored after `since` (exclusive), newest first: events of class down that
-        began one.  Reminders, late ones and doubled deliveries are none."""
+        """Return down events that started an outage after `since` (exclusive), newest first.
+
+        Reminders, out-of-order events and duplicates are excluded.
+        """
 
     def outages(self, service: str, since: Micros) -> int:
-        """How many outages those events tell of: what was stored at once is one, since a sender that groups its alerts
-        tells of one outage by several, one for each instance.  The newest 200 events are counted."""
+        """Count the outages in the latest 200 down events.
+
+        Events stored together count once, because a sender that groups alerts sends one per instance.
+        """
 
     def alerts(self, services: Sequence[str]) -> Sequence[AlertState]:
-        """Where the alerts of class down stand of these services, firing and resolved ones."""
+        """Return the firing and resolved down alerts of these services."""
 
     def standing(self, alerts: Sequence[str]) -> Mapping[str, AlertState]:
-        """Where these alerts stand, of whatever class; one that nothing was heard of is left out."""
+        """Return the state of these alerts, of any class. Unknown alerts are omitted."""
 
     def firing(self, origin: str) -> Sequence[AlertState]:
-        """The alerts that last, as a configured source said."""
+        """Return the firing alerts of a configured source."""
 
     def flaps(self, services: Sequence[str], since: Micros) -> Mapping[str, int]:
-        """How often outages of these services began again after they had ended, after `since` (exclusive)."""
+        """Count, per service, the resolved outages that fired again after `since` (exclusive)."""
 
     def counts(self) -> Mapping[tuple[str, str], int]:
-        """How many events are kept, by source and severity."""
+        """Count stored events by source and severity."""
 
     def number(self) -> int:
-        """How many events are kept."""
+        """Count stored events."""
 
     def prune(self, before: Micros, *, limit: int = 1_000) -> int:
-        """Delete events that were last delivered before, and alerts that nothing was heard of since; at most `limit`
-        of each.  Returns how many events."""
+        """Delete up to `limit` events and `limit` alerts last received before `before`. Return the event count."""
 
     def oldest(self) -> Micros | None:
-        """When the event that was delivered the longest ago was delivered; None if none is kept."""
+        """Return the earliest delivery time of a stored event, or None if there are none."""

@@ -1,7 +1,7 @@
-"""What was seen of a target right before it was touched: the last lines of its output, and how each replica stood.
+"""Pre-action diagnostics: the log tail and status of each replica.
 
-A restart destroys what would have said why it was needed, so it is read beforehand and kept outside the ledger's rows,
-for a bounded time.  Reading it is a courtesy to whoever asks later: it never holds up an action, and no rule reads it.
+A restart destroys the evidence of its cause, so this is captured first and retained outside the ledger for a limited
+time. Capture is best effort: it never blocks an action and policy never reads it.
 """
 
 from __future__ import annotations
@@ -17,8 +17,11 @@ __all__ = ["Captures", "EvidenceSource", "InstanceEvidence", "StoredCapture"]
 
 
 class InstanceEvidence(Record):
-    """One replica as it was.  `ended`: how its process ended, "" while it lives.  `lines`: the last of its output,
-    oldest first; `cut`: there was more of it."""
+    """Snapshot of one replica.
+
+    `ended` describes the process exit ("" while running). `lines` is the log tail, oldest first; `cut` means that it
+    was truncated.
+    """
 
     id: str
     status: str
@@ -32,22 +35,22 @@ class InstanceEvidence(Record):
 
 @runtime_checkable
 class EvidenceSource(Protocol):
-    """Reads evidence of one substrate.  Calls come from several threads at once."""
+    """Captures evidence from one substrate. Must be thread-safe."""
 
     substrate: str
 
     def capture(
         self, service: Service, only: frozenset[str] | None, *, lines_max: int, bytes_max: int
     ) -> Sequence[InstanceEvidence]:
-        """The replicas of `service` (`only` those with these ids), each with its last lines as they stand.
+        """Capture the status and log tail of the service's replicas, optionally `only` those with the given ids.
 
-        At most `lines_max` lines and `bytes_max` bytes for each.  Changes nothing.  Raises Retryable if nothing could
-        be read; output that cannot be read leaves its replica without lines.
+        Read-only, and limited to `lines_max` lines and `bytes_max` bytes per replica. A replica with an unreadable log
+        has no lines. Raises Retryable if nothing could be read.
         """
 
 
 class StoredCapture(Record):
-    """What is kept of one action.  `digest` is of the body; the execution record carries it."""
+    """Evidence stored for one action. `digest` covers the body and also appears in the execution record."""
 
     action_seq: int
     at: Micros
@@ -59,15 +62,15 @@ class Captures(Protocol):
     """Evidence by action."""
 
     def put(self, action_seq: int, body: Mapping[str, JsonValue]) -> StoredCapture:
-        """Keep it, dated `tx.now()`; what is kept of that action already stays.  Raises Refused if it is too large."""
+        """Store a capture at `tx.now()` unless the action already has one. Raises Refused if it is too large."""
 
     def of_action(self, action_seq: int) -> StoredCapture | None: ...
 
     def digest_of(self, action_seq: int) -> str | None:
-        """As above without reading the body."""
+        """Return the digest of the action's capture without reading its body."""
 
     def oldest(self) -> Micros | None:
-        """When the oldest was kept; None where there is none."""
+        """Return the time of the oldest capture, or None."""
 
     def prune(self, before: Micros) -> int:
-        """Delete what was kept before that; returns how many."""
+        """Delete captures older than `before` and return the count."""

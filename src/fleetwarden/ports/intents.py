@@ -1,7 +1,7 @@
-"""What the store keeps of scale intents: one sequence of revisions per service, moved by compare-and-swap only.
+"""Storage for scale intents: one revision sequence per service, updated only by compare-and-swap.
 
-The rows are the authority over who may change a native service's count.  Nothing is ever read first and written later
-outside one transaction, and a revision that somebody else took is a conflict, never overwritten.
+These rows decide who may change a natively autoscaled service's replica count. Every read-modify-write happens in one
+transaction. A revision written by someone else causes a conflict and is never overwritten.
 """
 
 from __future__ import annotations
@@ -23,24 +23,27 @@ __all__ = ["UNREAD", "Convergence", "IntentRow", "Intents", "NextRevision", "Unr
 
 
 class Convergence(Record, gc=False):
-    """What observers said after the execution.  `against_at`: the newest look that contradicted, if any since;
-    `want`: what ticks said of it before, while it was a question; None where none has said anything new."""
+    """Observations made after an intent was executed.
 
-    observed_at: Micros | None = None  # the first look that showed ready = desired
+    `against_at` is the latest contradicting observation, if any. `want` is the autoscaler's updated recommendation
+    while approval was pending, or None if it did not change.
+    """
+
+    observed_at: Micros | None = None  # first observation with ready == desired
     verified_at: Micros | None = None  # the second, strictly later one
     against_at: Micros | None = None
-    deadline: Micros | None = None  # until when it may converge
-    evidence: Mapping[str, JsonValue] = {}  # counts of the newest look that counted
+    deadline: Micros | None = None  # convergence deadline
+    evidence: Mapping[str, JsonValue] = {}  # replica counts from the latest usable observation
     want: Want | None = None
-    overtaken_by: int | None = None  # the newer revision's, carried out before this one was seen to hold
+    overtaken_by: int | None = None  # set when a newer revision was executed before this one was verified
 
     def with_want(self, want: Want) -> Convergence:
-        """The same with what a tick said of it."""
+        """Return a copy with the given recommendation."""
         return msgspec.structs.replace(self, want=want)
 
 
 class IntentRow(Record, gc=False):
-    """One revision with where it stands.  `approval_seq`: who was asked; `action_seq`: its newest outbox record."""
+    """One intent revision and its state. `action_seq` is its latest outbox record."""
 
     seq: int
     intent: ScaleIntent
@@ -50,7 +53,7 @@ class IntentRow(Record, gc=False):
     action_seq: int | None = None
     accepted_at: Micros | None = None
     moved_at: Micros
-    note: str = ""  # why it ended, when it did
+    note: str = ""  # why it ended, if it has
     convergence: Convergence = Convergence()
 
     @property
@@ -67,7 +70,7 @@ class NextRevision(Record, gc=False):
 
 
 class Unread(Enum):
-    """That the latest row was not read yet, as against there being none."""
+    """Sentinel that distinguishes a row not yet read from a missing row."""
 
     UNREAD = "unread"
 
@@ -87,26 +90,26 @@ class Intents(Protocol):
         approval_seq: int | None = None,
         latest: IntentRow | Unread | None = UNREAD,
     ) -> IntentRow:
-        """Write the next revision, in state proposed, intent_accepted, or (an override's) superseded.
+        """Insert the next revision as proposed, intent_accepted or (for an override) superseded.
 
-        Only if `expected_revision` is the latest revision of its service (0: there is none): else StaleRevision, unless
-        the latest is this very intent (same intent_id and idempotency_key), which is returned as it stands.  While the
-        latest one's outbox record is running or recovery_pending: Conflict.  Raises Refused for a revision that is not
-        expected_revision + 1.  `latest`: the service's latest row, if this transaction has read it under the admission
-        lock; a revision that somebody wrote all the same is met by the compare-and-swap.
+        Raises StaleRevision unless `expected_revision` is the service's latest revision (0 if none). A retry with the
+        latest row's intent_id and idempotency_key returns that row. Raises Conflict while the latest revision's outbox
+        record is running or recovery_pending, and Refused if the revision is not `expected_revision + 1`.
+
+        Pass `latest` if this transaction already read it under the admission lock. The compare-and-swap still catches a
+        concurrent write.
         """
 
     def accept_many(self, revisions: Sequence[NextRevision]) -> Sequence[IntentRow]:
-        """As `put` in state intent_accepted, for each of these in order, at a fraction of the cost.
+        """Batch form of `put` with state intent_accepted.
 
-        All of them are written, or the call fails, with what `put` raises; none may be of a service twice, nor have
-        been put before.
+        Inserts all revisions in order or raises as `put` does. Each must be new and for a different service.
         """
 
     def latest(self, service: str) -> IntentRow | None: ...
 
     def latest_of(self, services: Sequence[str]) -> Mapping[str, IntentRow]:
-        """The latest row of each of these that has one, in one query."""
+        """Return the latest row of each service that has one, in one query."""
 
     def get(self, seq: int) -> IntentRow:
         """Raises NotFound.  In a write transaction on PostgreSQL the row is locked."""
@@ -118,7 +121,7 @@ class Intents(Protocol):
     def by_action(self, action_seq: int) -> IntentRow | None: ...
 
     def in_state(self, *states: IntentState) -> Sequence[IntentRow]:
-        """All rows in these states that are no ends, oldest first."""
+        """Return all rows in these non-terminal states, oldest first."""
 
     def move(
         self, row: IntentRow, to: IntentState, *, note: str = "", convergence: Convergence | None = None
@@ -126,10 +129,10 @@ class Intents(Protocol):
         """Compare-and-swap on (intent id, revision, state of `row`) at `tx.now()`; raises IllegalMove."""
 
     def link(self, row: IntentRow, *, approval_seq: int | None = None, action_seq: int | None = None) -> IntentRow:
-        """Set what it led to; its state stays.  Raises IllegalMove if the row has moved on."""
+        """Link an approval or action without changing state. Raises IllegalMove if `row` is stale."""
 
     def note_convergence(self, row: IntentRow, convergence: Convergence) -> IntentRow:
-        """Keep what observers said without a move.  Raises IllegalMove if the row has moved on."""
+        """Update convergence data without changing state. Raises IllegalMove if `row` is stale."""
 
     def list(self, page: Page) -> Sequence[IntentRow]:
         """`target` filters by service, `state` by state, `kind` by operation."""

@@ -1,7 +1,7 @@
-"""The sealed ledger and the texts that it cites, as the store offers them; and where checkpoints of it go.
+"""Ports for the sealed ledger (audit log), the configuration texts it cites, and its checkpoints.
 
-A row of the ledger is entered in the transaction that writes it, by the store itself: nobody can forget to.  Sealing
-comes afterwards and changes no row.  What is handed out for export is read in short pages; nobody holds a snapshot.
+The store adds each ledger entry in the transaction that writes the row, so callers cannot omit it. Sealing happens
+later and changes no row. Exports read short pages and hold no long-lived snapshot.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ class Ledger(Protocol):
     """Entries of the ledger in the order of their positions, and the seals over them."""
 
     def due(self) -> bool:
-        """Whether there is an entry that can be sealed: one below every transaction that still runs."""
+        """Whether any unsealed entry is older than every open transaction."""
 
     def seal(self, most: int) -> Seal | None:
-        """Seal the next range, at most `most` entries; None if nothing is due.
+        """Seal the next range of up to `most` entries, or return None if none is due.
 
-        Raises Conflict if another plane sealed it at the same time: nothing of this transaction is kept then.
+        Raises Conflict, rolling back the transaction, if another plane sealed the range concurrently.
         """
 
     def tip(self) -> Seal | None:
@@ -52,14 +52,14 @@ class Ledger(Protocol):
         """The tables whose rows belong to the ledger."""
 
     def strays(self, kind: str, after: int, limit: int) -> tuple[Sequence[int], int | None]:
-        """Rows of that table that nobody entered, among the next `limit` rows; and where to go on, None at the end."""
+        """Scan the next `limit` rows for any without a ledger entry. Also return the cursor, None at the end."""
 
     def states(self, after: int, limit: int) -> Sequence[LedgerItem]:
-        """What approvals say of themselves now, with the last event and vote of each, for comparison."""
+        """Return each approval's current state, last event and last vote, for cross-checking."""
 
 
 class KeptText(Record):
-    """A text as it was in force.  `kind`: policy | registry; `name`: what findings called it; `at`: first in force."""
+    """A configuration snapshot. `kind` is policy or registry, `name` is as in findings, `at` is its first use."""
 
     digest: str
     kind: str
@@ -69,10 +69,10 @@ class KeptText(Record):
 
 
 class Texts(Protocol):
-    """Texts of configuration by the digest of their bytes.  Kept for ever."""
+    """Content-addressed configuration texts, retained indefinitely."""
 
     def keep(self, *, kind: str, name: str, body: str) -> str:
-        """Keep a text and return its digest; one that is there already stays as it is."""
+        """Store a text if it is new, and return its digest."""
 
     def get(self, digest: str) -> KeptText | None: ...
 
@@ -90,13 +90,13 @@ class Checkpoint(Record):
 
 
 class CheckpointLog(Protocol):
-    """Where the newest seal is signed and written down outside the store."""
+    """Log of signed seals, kept outside the store."""
 
     def write(self, seal: Seal, at: Micros) -> Checkpoint:
         """Sign and append.  Raises StoreUnavailable if that cannot be made durable, Misconfigured for a bad key."""
 
     def newest(self) -> Checkpoint | None:
-        """The one that was written last."""
+        """Return the latest checkpoint."""
 
     def all(self) -> Sequence[Checkpoint]:
-        """Every one, oldest first.  Raises StoreUnavailable: cannot be read, or is no list of checkpoints."""
+        """Return all checkpoints, oldest first. Raises StoreUnavailable if the log is unreadable or malformed."""

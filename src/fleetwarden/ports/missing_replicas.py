@@ -1,7 +1,7 @@
-"""Services whose replicas are not all there, and since when: kept while it lasts, so that people are told once.
+"""Tracks services with missing replicas, so that each shortfall is notified once.
 
-A row is written when it has lasted for a while, when people were told, and removed when the replicas are there; rows
-are no evidence, and no rule reads them.
+A row is written once the shortfall has persisted, updated on notification and removed on recovery. Rows are not
+evidence and policy never reads them.
 """
 
 from __future__ import annotations
@@ -16,8 +16,7 @@ __all__ = ["MissingReplicas", "MissingRow"]
 
 
 class MissingRow(Record):
-    """`since`: the first look without a gap that showed fewer replicas than were asked for; `told_at`: when people were
-    told, None if they were not."""
+    """A shortfall observed continuously from `since`. `told_at` is the notification time, if any."""
 
     service: str
     since: Micros
@@ -29,7 +28,7 @@ class MissingReplicas(Protocol):
         """Replace the service's row."""
 
     def forget(self, services: Sequence[str]) -> None:
-        """Their replicas are there, or are not asked for any more."""
+        """Delete the rows of services that no longer have a shortfall."""
 
     def all(self) -> Mapping[str, MissingRow]:
         """By service."""

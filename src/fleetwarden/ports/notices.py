@@ -1,7 +1,7 @@
-"""Messages to people: the rows that say what is on its way, and the way out.
+"""Ports for the notification queue and delivery channels.
 
-A row is written in the transaction that reads the notice from the journal, so that no notice is forgotten between the
-two; sending comes afterwards, outside of any transaction, and may happen twice but never not at all.
+A row is queued in the transaction that reads its notice from the journal, so none is lost. Sending happens later,
+outside any transaction, with at-least-once delivery.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ __all__ = ["BlockedRow", "BlockedServices", "Channel", "Deliveries", "Message", 
 
 
 class Message(Record):
-    """What goes out.  `title` is one line, `body` plain text."""
+    """An outgoing notification. `title` is one line and `body` is plain text."""
 
     severity: str
     title: str
@@ -27,25 +27,25 @@ class Message(Record):
 
 
 class Channel(Protocol):
-    """The way to a target."""
+    """Transport for sending notifications to a target."""
 
     def send(self, target: Target, message: Message) -> None:
-        """Deliver, within 10 s.  Raises Retryable or Misconfigured if it was not, with a reason free of secrets."""
+        """Deliver within 10 s. On failure, raises Retryable or Misconfigured with a reason that contains no secrets."""
 
 
 class NotifySource(Protocol):
-    """Who is told what."""
+    """Provides the notification routing configuration."""
 
     @property
     def unreadable(self) -> bool:
-        """Whether there is a file that cannot be used, and none before it that could: nobody knows who is told."""
+        """Whether the file is invalid and there is no earlier valid version to fall back on."""
 
     def current(self) -> NotifyDocument:
-        """What is in force."""
+        """Return the active routing configuration."""
 
 
 class TargetCount(Record):
-    """How many messages of one target are in one state, and when the oldest of them was made."""
+    """Number of a target's messages in one state, and the creation time of the oldest."""
 
     target: str
     state: str
@@ -57,25 +57,25 @@ class Deliveries(Protocol):
     """One row for each message.  See `domain.notifications.grouping` for what a row means."""
 
     def put(self, rows: Sequence[Delivery]) -> None:
-        """Add rows whose seq is 0; write the words, count and time of the others, as long as they were not tried."""
+        """Insert rows with seq 0. Update the text, count and time of the others, unless already attempted."""
 
     def recent(self, target: str, since: Micros) -> Sequence[Delivery]:
-        """A target's messages that wait untried, and those made at `since` or later, oldest first."""
+        """Return a target's unattempted messages and those created at or after `since`, oldest first."""
 
     def open(self, target: str, *, limit: int = 500) -> Sequence[Delivery]:
         """A target's messages that are not delivered and not dead, oldest first."""
 
     def open_targets(self) -> Sequence[str]:
-        """Whom they are for."""
+        """Return the targets with undelivered messages."""
 
     def claim(self, seq: int, *, until: Micros) -> Delivery:
-        """Take a message that is due, for sending; counts an attempt.  Raises Conflict if somebody else has it."""
+        """Claim a due message and count an attempt. Raises Conflict if it is already claimed."""
 
     def finish(self, claimed: Delivery, *, state: DeliveryState, not_before: Micros, error: str) -> None:
-        """What became of a claimed message.  Raises Conflict if the claim lapsed and somebody else took it."""
+        """Record a delivery result. Raises Conflict if the claim expired and was taken over."""
 
     def hasten(self, target: str, now: Micros) -> None:
-        """Let messages of that target that failed before be tried at once."""
+        """Skip the retry backoff of the target's failed messages."""
 
     def counts(self) -> Sequence[TargetCount]:
         """By target and state."""
@@ -87,11 +87,11 @@ class Deliveries(Protocol):
         """Raises NotFound."""
 
     def prune(self, before: Micros, *, limit: int = 500) -> int:
-        """Delete messages that ended before; how many."""
+        """Delete messages that finished before `before` and return the count."""
 
 
 class BlockedRow(Record):
-    """A service that is down and whose repair is held up since `since`.  `told_at`: when people were last told."""
+    """A down service whose repair has been blocked from `since`. `told_at` is the last notification time."""
 
     service: str
     since: Micros
@@ -106,7 +106,7 @@ class BlockedServices(Protocol):
         """Write that service's row."""
 
     def forget(self, services: Sequence[str]) -> None:
-        """It is over; nothing for those that have no row."""
+        """Delete these services' rows, if any."""
 
     def all(self) -> Mapping[str, BlockedRow]:
         """By service."""

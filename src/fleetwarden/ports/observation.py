@@ -1,7 +1,7 @@
-"""Seeing the fleet.
+"""Observer port for reading the fleet's state.
 
-An observer answers for many services in one call.  It reports what it read and nothing else: a service it could not
-read is absent from the answer, never down.  It must never change anything.
+An observer reads many services per call and never changes anything. A service that it could not read is omitted from
+the result, never reported as down.
 """
 
 from __future__ import annotations
@@ -16,20 +16,18 @@ __all__ = ["FleetObserver"]
 
 
 class FleetObserver(Protocol):
-    """One bulk observation per call.
+    """Observes services in bulk. Must be thread-safe.
 
-    `substrates` names what it serves ("process", …; "" for services without a substrate block).  Calls come from
-    several threads at once.
+    `substrates` lists the supported substrates, such as "process"; "" covers services without a substrate block.
     """
 
     name: str
     substrates: frozenset[str]
 
     def observe(self, services: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
-        """Read the services, each from its substrate, within a bounded time (10 s).
+        """Read the services from their substrates within 10 s.
 
-        `at` is the store's time, taken by the caller before the call; every answer's `observed_at` is `at` or earlier
-        (a cached reading is as old as it is), never the time the answer arrived.  Services that could not be
-        read, or that this observer does not serve, are left out.  Raises Retryable if nothing could be read; the caller
-        treats all as unobserved and asks again on a later pass.
+        `at` is the store's time before the call. Each `observed_at` is `at`, or earlier for a cached reading, and never
+        the response time. Unreadable and unsupported services are omitted. Raises Retryable if nothing could be read;
+        the caller then treats all services as unobserved and retries on a later pass.
         """

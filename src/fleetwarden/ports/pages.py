@@ -1,4 +1,4 @@
-"""How a list is asked for, whatever it lists.  A page names its filters; a list that lacks one refuses it."""
+"""Pagination and filters for list queries. A list rejects filters that it does not support."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Several planes over one store: where a service belongs, who answers for a host, and what was last seen there.
+"""Ports for several planes sharing a store: service placement, hosts and published observations.
 
-A service of local processes belongs to one host, and only a plane of that host looks at it and acts on it.  What such a
-plane sees it publishes, dated with the store's time at which its look began, so that whoever leads can judge it; what
-is too old is no evidence, and silence is never read as down.
+A process service belongs to one host, and only a plane on that host observes or acts on it. That plane publishes its
+observations for the leader, stamped with the store's time when each began. Stale observations are ignored, and a
+missing one never means down.
 """
 
 from __future__ import annotations
@@ -18,21 +18,24 @@ __all__ = ["Bell", "Host", "Hosts", "Placements"]
 
 
 class Placements(Protocol):
-    """Which host a service without a declared one belongs to: where it ran last, or was first started."""
+    """Host assignments for services with no declared host: where each last ran or was first started."""
 
     def claim(self, service: str, host: str) -> str:
-        """Give the service to `host` if nobody has it; returns whose it is."""
+        """Assign the service to `host` if it is unassigned, and return its host."""
 
     def move(self, service: str, host: str) -> None:
-        """Give the service to `host`, whoever has it."""
+        """Assign the service to `host` unconditionally."""
 
     def all(self) -> Mapping[str, str]:
         """Host by service."""
 
 
 class Host(Record):
-    """A host of this fleet.  `folder`: the id of the data folder that its processes are kept in; `looked_at`: when the
-    latest published look at it began (store time), None before the first."""
+    """A host of this fleet.
+
+    `folder` is the id of the data folder that tracks its processes. `looked_at` is the store's time when its latest
+    published observation began, or None before the first.
+    """
 
     host: str
     folder: str
@@ -41,33 +44,33 @@ class Host(Record):
 
 
 class Hosts(Protocol):
-    """Hosts, and what their planes last saw on them."""
+    """Registered hosts and their latest observations."""
 
     def register(self, host: str, folder: str, holder: str) -> Host:
-        """Make the host known; one that is known stays as it is.  Returns what is there: compare its folder."""
+        """Register the host if it is new. Returns the stored row, whose folder the caller must compare."""
 
     def publish(self, host: str, holder: str, looked_at: Micros, seen: Mapping[str, ObservedService]) -> bool | None:
-        """Replace what was seen on this host by a look that began at `looked_at`.
+        """Replace the host's observations with those begun at `looked_at`.
 
-        What is not among `seen` is unobserved from then on.  Returns whether anything but dates is new, and None, with
-        nothing changed, if a look that began later is there already.  Raises NotFound (a host that is not registered).
+        Services absent from `seen` become unobserved. Returns whether anything other than timestamps changed, or None,
+        without writing, if a later observation is already stored. Raises NotFound for an unregistered host.
         """
 
     def seen(self, *, besides: str) -> Mapping[tuple[str, str], ObservedService]:
-        """What was last seen on every other host, by host and service, each as old as it is."""
+        """Return the latest observations of all other hosts, with original timestamps, by (host, service)."""
 
     def all(self) -> Sequence[Host]:
         """By name."""
 
 
 class Bell(Protocol):
-    """Wake-ups between planes: a name, never a message.  One that is lost costs time up to the next poll."""
+    """Wake-up channel between planes. It carries only names; a lost wake-up delays work until the next poll."""
 
     def ring(self, name: str) -> None:
-        """Wake that controller in every other plane, soon.  Never waits, never raises."""
+        """Wake the named controller in all other planes. Never blocks or raises."""
 
     def start(self, heard: Callable[[str], None]) -> None:
-        """Begin to listen: `heard(name)` for what others ring, and `heard("")` when some may have been missed."""
+        """Start listening. Calls `heard(name)` per wake-up, and `heard("")` if some may have been missed."""
 
     def close(self) -> None:
-        """Stop listening and ringing."""
+        """Close the channel."""

@@ -1,7 +1,7 @@
-"""What the store keeps of pushed samples: the newest of each, and how far each source's sequence has come.
+"""Storage for the latest pushed samples and each source's sequence high-water mark.
 
-A sample replaces the one before it of the same source, service, unit and kind; no history is kept, and nothing of it
-enters a lifecycle, the ledger or a feed.
+A sample replaces the previous one with the same source, service, unit and kind. There is no history, and samples never
+enter a lifecycle, the ledger or a feed.
 """
 
 from __future__ import annotations
@@ -18,19 +18,21 @@ SampleKey: TypeAlias = tuple[str, str, str, str]  # service, source, unit of sca
 
 class PushedSamples(Protocol):
     def marks(self, sources: Sequence[str]) -> Mapping[str, int]:
-        """The highest sequence taken of each of these sources that has one."""
+        """Return the highest accepted sequence number of each source that has one."""
 
     def sources(self) -> int:
-        """How many sources the guard remembers."""
+        """Count the sources tracked for replay protection."""
 
     def advance(self, source: str, sequence: int) -> None:
-        """Remember a sequence; it never goes back."""
+        """Raise the source's high-water mark. It never decreases."""
 
     def put(self, sample: SentSample) -> None:
-        """Keep a sample, unless a newer one of the same source, service, unit and kind is kept."""
+        """Store a sample unless a newer one exists with the same source, service, unit and kind."""
 
     def page(
         self, services: Sequence[str], after: tuple[str, str, str, str] | None, limit: int
     ) -> Sequence[SentSample]:
-        """The samples that are kept of these services, at most `limit` behind `after`, by (service, source, unit of
-        scale, kind) in the database's own order of texts; None: from the first."""
+        """Return up to `limit` samples after the key `after`, or from the start if it is None.
+
+        Ordered by (service, source, scale unit, kind) in the database's collation.
+        """

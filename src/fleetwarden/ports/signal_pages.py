@@ -1,7 +1,6 @@
-"""A source of samples that is read page by page: for catalogues that fit into nobody's memory.
+"""Port for paginated signal sources, for catalogues too large to hold in memory.
 
-A source answers one bounded page at a time, always in the same order, and says of which query and of which of its
-states the page is.  It judges nothing: what may be believed is the reader's to say.
+A source returns bounded pages in a stable order, each tagged with its query and snapshot. The reader validates them.
 """
 
 from __future__ import annotations
@@ -16,8 +15,11 @@ __all__ = ["SignalPageSource", "SourcePage"]
 
 
 class SourcePage(Record):
-    """What a source answers.  `next`: where the page after begins, in the source's own words of at most 1,024
-    characters; "": there is none.  No samples means that it has none, and says nothing about any value."""
+    """One page of samples.
+
+    `next` is an opaque cursor of at most 1,024 characters, or "" on the last page. An empty page means no data and
+    implies no value.
+    """
 
     query_digest: str
     snapshot: str
@@ -26,18 +28,17 @@ class SourcePage(Record):
 
 
 class SignalPageSource(Protocol):
-    """Asked by one reader at a time.
+    """A paginated source, used by one reader at a time.
 
-    `remote`: samples come from outside this process, so that each has to be attested.
+    `remote` means that samples come from outside this process and must be attested.
     """
 
     name: str
     remote: bool
 
     def page(self, query: SignalQuery, query_digest: str, after: str, limit: int, timeout_s: float) -> SourcePage:
-        """The page that begins behind `after` ("": the first), at most `limit` samples, within `timeout_s` seconds.
+        """Return up to `limit` samples after the cursor `after` ("" to start) within `timeout_s` seconds.
 
-        The samples of one measuring source come in the order of their sequences.  The answer names the digest of the
-        query that it answers, as the source understood it, and its snapshot, which is the same for all pages of a
-        read.  Raises Retryable if it cannot answer now.
+        Each measuring source's samples are in sequence order. The page carries the digest of the query as the source
+        parsed it, and a snapshot id shared by all pages of a read. Raises Retryable if the source is unavailable.
         """

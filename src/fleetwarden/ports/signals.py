@@ -1,8 +1,7 @@
-"""Reading scaling signals.
+"""Port for reading scaling signals.
 
-A provider answers for many (service, signal) pairs in one bounded call.  It reports what it read: a pair without a
-usable value gets a NoSample with its reason, never a zero.  It must never change anything, and it cannot be told what
-to ask: only symbols that the deployment defined are answered.
+A provider reads many (service, signal) pairs in one bounded, read-only call. A pair without a usable value gets a
+NoSample with a reason, never zero. Callers cannot supply queries, only symbols that the deployment defined.
 """
 
 from __future__ import annotations
@@ -17,31 +16,31 @@ __all__ = ["ScalingSignalProvider", "SignalProvider", "SingleSignalProvider"]
 
 
 class ScalingSignalProvider(Protocol):
-    """One bulk call per tick.  Calls come from several threads at once."""
+    """Reads signals with one bulk call per tick. Must be thread-safe."""
 
     name: str
 
     def signal_values(self, pairs: Sequence[Pair], at: Micros) -> Mapping[Pair, Reading]:
-        """Answer for these pairs (no duplicates) within 10 s, whatever the source does.
+        """Read these distinct pairs within 10 s, even if the source hangs.
 
-        `at` is the store's time, taken before the call; a sample's `observed_at` is on that scale.  Every pair that was
-        asked has an answer; one that was rotated out of this batch is NoSample(not_asked).  Raises Retryable if the
-        source as a whole cannot be asked: then nothing is known about any pair, and health says so.
+        `at` is the store's time before the call; `observed_at` uses the same clock. Every pair gets a reading, which is
+        NoSample(not_asked) if it was rotated out of this batch. Raises Retryable if the whole source is unavailable,
+        which leaves all pairs unknown and is reported in health.
         """
 
 
 class SingleSignalProvider(Protocol):
-    """Answers for one pair at a time.  It is read pair by pair only where it says that it may be trusted in this
-    process; whatever asks over a network answers in bulk, so that a fault costs one time-out and not one for each pair.
+    """Reads one pair per call.
 
-    `trusted_in_process`: it answers from this process's own memory, at once, and cannot hang.
+    Used only if `trusted_in_process` is set, meaning that it reads from local memory and cannot hang. Network providers
+    must read in bulk, so that an outage costs one timeout instead of one per pair.
     """
 
     name: str
     trusted_in_process: bool
 
     def signal_value(self, pair: Pair, at: Micros) -> Reading:
-        """Answer for this pair; see ScalingSignalProvider for `at`.  Raises Retryable if it cannot say now."""
+        """Read one pair; see ScalingSignalProvider for `at`. Raises Retryable if it is unavailable."""
 
 
-SignalProvider: TypeAlias = ScalingSignalProvider | SingleSignalProvider  # what a deployment may put in
+SignalProvider: TypeAlias = ScalingSignalProvider | SingleSignalProvider  # accepted from a deployment

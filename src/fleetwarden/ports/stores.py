@@ -1,9 +1,9 @@
-"""The durable authority: one transaction at a time, compare-and-swap everywhere.
+"""The transactional store and its repositories. State changes use compare-and-swap.
 
-`store.transact(fn)` is the only way to write.  `fn(tx)` is SQL and pure domain code: it may be run again, does no
-I/O, and may not call `transact` (that raises).  What it registers with `tx.after_commit` runs only after the commit.
-Every time that a rule reads is `tx.now()`.  A read that fails raises StoreUnavailable; it is never an empty answer.
-Nothing is cut: a value over its column's limit is refused (Refused) and the transaction with it.
+All writes go through `store.transact(fn)`. `fn(tx)` may be retried, so it must contain only SQL and pure domain code.
+Nested `transact` calls raise. Callbacks registered with `tx.after_commit` run only after the commit. Rules read time
+only from `tx.now()`. A failed read raises StoreUnavailable and never returns an empty result. A value over its column's
+limit raises Refused and aborts the transaction instead of being truncated.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ T = TypeVar("T")
 
 
 class DecisionDraft(Record, gc=False):
-    """A decision before the store numbers and dates it."""
+    """A decision before the store assigns its sequence number and timestamp."""
 
     request: ActionRequest
     verdict: Verdict
@@ -66,13 +66,13 @@ class DecisionDraft(Record, gc=False):
 
 
 class Decisions(Protocol):
-    """The ledger of decisions.  Rows are never changed but for the links to what they led to."""
+    """The decision ledger. Rows are immutable except for their approval and action links."""
 
     def append(self, draft: DecisionDraft) -> ActionDecision:
-        """Number, date (`tx.now()`) and store a decision."""
+        """Store a decision with the next sequence number and the time `tx.now()`."""
 
     def append_many(self, drafts: Sequence[DecisionDraft]) -> Sequence[ActionDecision]:
-        """As `append`, for each in order, at a fraction of the cost: all of them are written, or the call fails."""
+        """Batch form of `append`. Atomic, and preserves order."""
 
     def link(self, seq: int, *, approval_seq: int | None = None, action_seq: int | None = None) -> None:
         """Set a link that is not set yet."""
@@ -105,7 +105,7 @@ class Decisions(Protocol):
         """The newest use of each distinct target of that kind after `since` (exclusive)."""
 
     def targets_at_most(self, kind: str, since: Micros, *, dry_run: bool) -> int:
-        """A number that is never below that of `targets`, and far cheaper to tell."""
+        """Return a cheap upper bound on the length of `targets`."""
 
     def list(self, page: Page) -> Sequence[ActionDecision]: ...
 
@@ -134,7 +134,7 @@ class Executions(Protocol):
         """One row per (action, state): the same pair again returns the row that is there."""
 
     def rebuild(self, targets: Iterable[str], since: Micros) -> int:
-        """Write, from the outbox, the missing rows of these targets' records that ended after `since`; how many."""
+        """Rebuild missing rows from these targets' outbox records that ended after `since`. Return the count."""
 
     def of_action(self, action_seq: int) -> Sequence[ActionExecution]:
         """Oldest first; empty if there is none."""
@@ -145,9 +145,9 @@ class Executions(Protocol):
     def latest_by_target(self, targets: Sequence[str]) -> Mapping[str, ActionExecution]: ...
 
     def failing(self, targets: Sequence[str], since: Micros) -> Sequence[Streak]:
-        """Requests on these targets that failed after `since` (exclusive) and did not succeed since then.
+        """Return consecutive failures on these targets after `since` (exclusive) with no later success.
 
-        A success of another kind on the target ends a row too.  Dry runs and unknown outcomes count for nothing.
+        A success of any kind on the target resets the streak. Dry runs and unknown outcomes are ignored.
         """
 
     def list(self, page: Page) -> Sequence[ActionExecution]: ...
@@ -189,7 +189,7 @@ class Outbox(Protocol):
         """All rows in these open states, oldest first."""
 
     def prepared(self, host: str, *, after: int, limit: int) -> Sequence[OutboxRecord]:
-        """Prepared rows behind the number `after`, oldest first: those of `host` and of no host; for "", all."""
+        """Return prepared rows after sequence `after`, oldest first, for `host` or no host ("" matches all)."""
 
     def lapsed(self) -> Sequence[OutboxRecord]:
         """Prepared rows that are past their expiry, oldest first."""
@@ -238,7 +238,7 @@ class ApprovalDraft(Record):
 
 
 class Approvals(Protocol):
-    """Requests to people.  At most one pending row per kind+target."""
+    """Approval requests. At most one is pending per kind and target."""
 
     def file(self, draft: ApprovalDraft) -> ActionApproval:
         """Write a pending row.  Raises Conflict if one is pending for the kind+target."""
@@ -247,25 +247,25 @@ class Approvals(Protocol):
         """Raises NotFound.  In a write transaction on PostgreSQL the row is locked."""
 
     def open_of(self, target: str, kind: str | None = None) -> Sequence[ActionApproval]:
-        """Pending and granted ones, oldest first."""
+        """Return pending and granted approvals, oldest first."""
 
     def rejected(self, targets: Sequence[str], since: Micros) -> Sequence[ActionApproval]:
-        """What a person rejected at or after `since`, of these targets, oldest first."""
+        """Return these targets' approvals rejected at or after `since`, oldest first."""
 
     def in_state(self, *states: ApprovalState) -> Sequence[ActionApproval]:
         """All rows in these open states, oldest first."""
 
     def vote(self, seq: int, vote: Vote) -> ActionApproval:
-        """Record a vote.  A second one by the same person raises Conflict; a row that is not pending too.
+        """Record a vote. Raises Conflict if the voter has already voted or the approval is not pending.
 
-        A yes by somebody who is in none of the teams that are needed raises Refused; `move` to granted counts people.
+        An approving vote from outside the required teams raises Refused. `move` checks the quorum when granting.
         """
 
     def replaced(self, seq: int, by: int) -> ActionApproval:
-        """Say which request took a superseded one's place, once.  Raises IllegalMove if it is not superseded."""
+        """Link a superseded approval to its replacement, once. Raises IllegalMove if it is not superseded."""
 
     def warned(self, seq: int) -> ActionApproval:
-        """Note at `tx.now()` that people were told of a pending one's coming end.  Raises IllegalMove if it ended."""
+        """Record the expiry warning at `tx.now()`. Raises IllegalMove if the approval is no longer pending."""
 
     def move(
         self,
@@ -284,7 +284,7 @@ class Approvals(Protocol):
 
 
 class WorkDraft(Record):
-    """A step to be done.  `key` dedups: while a row with it is ready or leased, enqueueing again changes nothing."""
+    """A work item to enqueue. It is deduplicated by `key` against ready and leased items."""
 
     kind: str
     key: str
@@ -318,48 +318,45 @@ class WorkItem(Record):
 
 
 class WorkItems(Protocol):
-    """Durable steps.  Every change after a claim names the claim's token and raises Fenced if a newer one exists."""
+    """Durable work queue. Updates pass the claim's fencing token and raise Fenced if it is stale."""
 
     def enqueue(self, draft: WorkDraft) -> WorkItem:
-        """Returns the open row with that key if there is one (its not_before is moved up, never back)."""
+        """Enqueue an item, or return the open one with the same key, whose `not_before` can only move earlier."""
 
     def claim(self, holder: str, kinds: Sequence[str], lease_us: Micros, limit: int) -> Sequence[WorkItem]:
-        """Lease due rows: ready with not_before ≤ now, or leased with a lapsed lease (attempts + 1, token + 1)."""
+        """Lease items that are ready and due or whose lease expired, incrementing attempts and token."""
 
     def extend(self, seq: int, token: int, lease_us: Micros) -> WorkItem: ...
 
     def complete(self, seq: int, token: int, result: Mapping[str, JsonValue]) -> WorkItem: ...
 
     def again(self, seq: int, token: int, *, not_before: Micros, error: str = "", count: bool = True) -> WorkItem:
-        """Back to ready.  `count` false: a planned next step, not a failure (attempts is not kept)."""
+        """Requeue an item. `count=False` marks a planned continuation, which is not a failed attempt."""
 
     def again_each(self, held: Mapping[int, int], *, not_before: Micros, note: str = "") -> Collection[int]:
-        """The planned next step of many, by number and token, as `again` with `count` false; returns which moved.
+        """Batch form of `again(count=False)`. `held` maps sequence numbers to tokens; returns those requeued.
 
-        One whose token is not the newest any more is left alone: another holder has it.
+        Items with a stale token belong to another holder and are skipped.
         """
 
     def bury(self, seq: int, token: int, error: str) -> WorkItem:
-        """Dead letter."""
+        """Dead-letter an item."""
 
     def get(self, seq: int) -> WorkItem: ...
 
     def list(self, page: Page) -> Sequence[WorkItem]: ...
 
     def mark(self) -> tuple[int, Micros]:
-        """How far the queue has changed: the newest item, and when any item last changed (enqueued, claimed, ended)."""
+        """Return a change marker: the newest item and the time of the last enqueue, claim or completion."""
 
     def next_due(self, kinds: Sequence[str] = ()) -> Micros | None:
-        """The earliest moment at which something (of these kinds; none: of any) can be claimed."""
+        """Return the earliest time at which an item of these kinds (any kind, if empty) can be claimed."""
 
     def depth(self) -> tuple[int, int]:
-        """How many items are due and wait to be claimed, and how many are due or claimed and not finished."""
+        """Count the due, unclaimed items, and the unfinished items that are due or claimed."""
 
     def void_all(self) -> int:
-        """End the lease of every item, as `Leases.void_all` does: each is ready again when it was due.
-
-        Attempts and tokens stay as they are.
-        """
+        """Void all item leases, like `Leases.void_all`. Due times, attempts and tokens are unchanged."""
 
 
 class Lease(Record):
@@ -372,10 +369,10 @@ class Leases(Protocol):
     """Leases keyed (cadence, shard), with tokens that only grow."""
 
     def acquire(self, cadence: str, shard: str, holder: str, ttl_us: Micros) -> LeaseFence | None:
-        """Take a free or lapsed lease with token + 1, or extend (never shorten) one's own; None if another holds it."""
+        """Acquire a free or expired lease with token + 1, or extend (never shorten) our own. None if it is taken."""
 
     def release(self, fence: LeaseFence) -> None:
-        """Give it up; a lease that is no longer ours is left alone."""
+        """Release the lease if we still hold it."""
 
     def check(self, fence: LeaseFence) -> Micros:
         """Lock the row (`FOR SHARE` on PostgreSQL) and return when it expires; raises Fenced if it is lost."""
@@ -398,7 +395,7 @@ class Freeze(Record):
     until: Micros | None = None
     lifted_at: Micros | None = None
     lifted_by: str = ""
-    told_at: Micros | None = None  # when it was written down that it ended by itself
+    told_at: Micros | None = None  # when its expiry was recorded
 
 
 class Freezes(Protocol):
@@ -410,13 +407,13 @@ class Freezes(Protocol):
         """Raises Conflict if it was lifted already."""
 
     def active(self) -> Sequence[Freeze]:
-        """Those neither lifted nor past their end, oldest first."""
+        """Return freezes that are neither lifted nor expired, oldest first."""
 
     def ended(self) -> Sequence[Freeze]:
-        """Those past their end that nobody has written down yet, oldest first."""
+        """Return expired freezes whose expiry has not been recorded, oldest first."""
 
     def told(self, seq: int) -> Freeze:
-        """Note at `tx.now()` that its end was written down.  Raises Conflict if it has not ended, or was told."""
+        """Record the expiry at `tx.now()`. Raises Conflict if it has not expired or is already recorded."""
 
     def list(self, page: Page) -> Sequence[Freeze]: ...
 
@@ -469,19 +466,19 @@ class Tokens(Protocol):
         """Raises Conflict if a live token has that name."""
 
     def by_digest(self, secret_digest: str) -> StoredToken | None:
-        """Only a live one: neither revoked nor expired."""
+        """Return the matching token unless it is revoked or expired."""
 
     def revoke(self, name: str) -> StoredToken:
         """Raises NotFound."""
 
     def retire(self, name: str, *, as_name: str, until: Micros) -> StoredToken:
-        """Give a live token another name and an end, which is never later than its own.  Raises NotFound."""
+        """Rename a live token and set its expiry, never extending it. Raises NotFound."""
 
     def all(self) -> Sequence[StoredToken]: ...
 
 
 class JournalEntry(Record):
-    """A line of the journal: a notice, or who changed what."""
+    """A journal entry: a notice or an audit record of a change."""
 
     seq: int
     at: Micros
@@ -491,16 +488,16 @@ class JournalEntry(Record):
     severity: str
     summary: str
     detail: Mapping[str, JsonValue] = {}
-    xact: int = 0  # the transaction that wrote it, where the database has several at a time
+    xact: int = 0  # id of the writing transaction, on databases with concurrent writers
 
     @property
     def mark(self) -> FeedMark:
-        """Where a reader that has this entry goes on."""
+        """The cursor for resuming after this entry."""
         return FeedMark(xact=self.xact, seq=self.seq)
 
 
 class FeedMark(Record):
-    """How far a reader of the journal has come, in the order in which entries became visible for good."""
+    """A journal cursor, ordered by when entries became permanently visible."""
 
     xact: int = 0
     seq: int = 0
@@ -524,10 +521,10 @@ class Journal(Protocol):
         """`kind` filters by topic, `target` by subject."""
 
     def after(self, mark: FeedMark, *, topic: str, limit: int) -> Sequence[JournalEntry]:
-        """Entries of that topic behind the mark, in the order of marks.
+        """Return the topic's entries after `mark`, in cursor order.
 
-        Only what lies below every transaction that still runs: no entry can turn up later between those handed out, so
-        that whoever goes on from the last one's mark skips none.
+        Only entries older than every open transaction are returned. None can later appear between them, so resuming
+        from the last mark skips nothing.
         """
 
 
@@ -549,7 +546,7 @@ class Reports(Protocol):
 
 
 class Facts(Protocol):
-    """Small named values that must survive: fleet id, hosts of services."""
+    """Small durable key-value data, such as the fleet id and service hosts."""
 
     def get(self, name: str) -> JsonValue | None: ...
 
@@ -557,7 +554,7 @@ class Facts(Protocol):
 
 
 class Tx(Protocol):
-    """One transaction.  A read transaction has the same face; its writes raise."""
+    """One transaction. In a read transaction, the write methods raise."""
 
     decisions: Decisions
     executions: Executions
@@ -595,8 +592,11 @@ class Tx(Protocol):
     quarantines: Quarantines
 
     def now(self) -> Micros:
-        """The store's time, one value for the whole transaction: the database's clock on PostgreSQL (taken after the
-        admission lock, if that was taken), on SQLite the clock, but always later than any time told before."""
+        """Return the store's time, which is constant within a transaction.
+
+        PostgreSQL uses the database clock, read after the admission lock if that was taken. SQLite uses the local
+        clock, adjusted to be strictly increasing.
+        """
 
     def lock_admission(self, *, exclusive: bool) -> None:
         """The fleet's one admission lock, until the end of the transaction (a no-op on SQLite).  Take it first."""
@@ -606,7 +606,7 @@ class Tx(Protocol):
 
 
 class StoreHealth(Record):
-    """What the store says about itself."""
+    """The store's self-reported health."""
 
     dialect: str  # sqlite | postgresql
     reachable: bool

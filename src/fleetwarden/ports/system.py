@@ -1,7 +1,7 @@
-"""Clock, ids and the notifier: what a controller takes from its surroundings as constructor parameters.
+"""Ports for the clock, id generation and notifications, injected into controllers.
 
-Nobody else in the product reads the time, sleeps, or draws a random number; that is what lets a seeded simulation run
-the real code.  An implementation must never block for longer than it was told to.
+No other code reads the time, sleeps or draws random numbers, so a seeded simulation can run the real code.
+Implementations must never block beyond the given timeout.
 """
 
 from __future__ import annotations
@@ -27,21 +27,21 @@ class Clock(Protocol):
         """Seconds since some fixed moment of this process."""
 
     def wait(self, event: Event, timeout_s: float) -> bool:
-        """Wait for the event, at most `timeout_s` (≥ 0); returns whether it is set.  Nobody waits otherwise."""
+        """Wait up to `timeout_s` (≥ 0) and return whether the event is set. All waits must use this method."""
 
 
 class IdSource(Protocol):
     """Unique names and jitter."""
 
     def new(self) -> str:
-        """16 hex digits, unique for ever in practice: for idempotency keys and plane names."""
+        """Return 16 practically unique hex digits, for idempotency keys and plane names."""
 
     def fraction(self) -> float:
         """A number in [0, 1), for jitter.  Never for anything that a rule reads."""
 
 
 class Notice(msgspec.Struct, frozen=True, kw_only=True):
-    """Something to tell people: one sentence, and the ids to look it up."""
+    """A notification: a one-sentence summary and the related ids."""
 
     severity: str  # critical | error | warning | info
     subject: str  # a service, or "" for the plane itself
@@ -50,9 +50,9 @@ class Notice(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Notifier(Protocol):
-    """Tells people.  Best effort: it must not raise for a delivery that failed, and must not block over 10 s.
+    """Sends best-effort notifications. Must not raise on delivery failure or block for more than 10 s.
 
-    The journal (in the store) is always written by the caller, in the transaction that made the news.
+    The caller always writes the journal entry, in the transaction that caused the notice.
     """
 
     name: str

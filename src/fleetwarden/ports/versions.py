@@ -1,7 +1,6 @@
-"""Which version of a service ran since when, and through which action.
+"""Version history: which version of a service ran from when, and the action that deployed it.
 
-Facts for people and for rules that come later: rows are appended where an action that chose a version has ended, and
-never changed.  They say what was rolled out, never whether it was any good.
+An immutable row is appended when an action that selected a version ends. It records the rollout, not its health.
 """
 
 from __future__ import annotations
@@ -16,8 +15,11 @@ __all__ = ["RanVersion", "VersionHistory"]
 
 
 class RanVersion(Record):
-    """`complete` false: the action ended before every replica ran the version.  `before`: what ran until then, ""
-    where that is not known; of a mixture, all of it, separated by commas."""
+    """One rollout.
+
+    `complete` is false if the action ended before every replica ran the version. `before` is the previous version: ""
+    if unknown, comma-separated if mixed.
+    """
 
     seq: int
     service: str
@@ -41,4 +43,4 @@ class VersionHistory(Protocol):
         """Newest first."""
 
     def latest(self, services: Sequence[str] | None = None) -> Mapping[str, RanVersion]:
-        """The newest row of every service that has one; of `services` alone where given."""
+        """Return each service's latest row, optionally limited to `services`."""

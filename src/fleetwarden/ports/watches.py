@@ -1,7 +1,7 @@
-"""Watches and quarantines in the store.
+"""Storage for deploy watches and version quarantines.
 
-A watch changes only while it runs; its end, what followed and what took its place are written once.  One runs for each
-service.  Nothing here judges.
+A service has at most one running watch, and only a running watch is mutable. Its result, follow-up and replacement are
+each written once. Evaluation happens elsewhere.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ __all__ = ["Quarantines", "Tally", "WatchDraft", "Watches"]
 
 
 class WatchDraft(Record):
-    """A watch before the store numbers and dates it."""
+    """A watch before the store assigns its sequence number and timestamp."""
 
     service: str
     action_seq: int | None
@@ -37,7 +37,7 @@ class WatchDraft(Record):
 
 
 class Tally(Record):
-    """Looks that said what the look before said: only their numbers move on."""
+    """Watches whose probe result is unchanged, so that only their counters need updating."""
 
     seqs: tuple[int, ...]
     usable: bool
@@ -54,33 +54,33 @@ class Watches(Protocol):
     def of_action(self, action_seq: int) -> DeployWatch | None: ...
 
     def these(self, seqs: Sequence[int]) -> Mapping[int, DeployWatch]:
-        """Those of these that there are, by number, in one query."""
+        """Return the existing watches among `seqs`, by sequence number, in one query."""
 
     def running(self, service: str) -> DeployWatch | None: ...
 
     def tally(self, tally: Tally) -> None:
-        """Count one more look of each of these running watches, at `tx.now()`."""
+        """Count one more probe for each of these running watches, at `tx.now()`."""
 
     def change(self, watch: DeployWatch) -> None:
-        """Write a running watch as it is now: terms, looks, or its end, then dated `tx.now()`.
+        """Update a running watch's terms, probes or result. A result is stamped `tx.now()`.
 
-        Raises Conflict if it does not run any more.
+        Raises Conflict if the watch is no longer running.
         """
 
     def replaced(self, seq: int, by: int) -> None:
-        """Say which watch took a replaced one's place.  Raises Conflict if it was not replaced, or that is said."""
+        """Link a watch to its replacement. Raises Conflict if it was not replaced or is already linked."""
 
     def followed(self, seq: int, what: str) -> None:
-        """Say what became of a failure whose follow-up was pending.  Raises Conflict if it is not."""
+        """Record a failed watch's follow-up. Raises Conflict unless the follow-up is pending."""
 
     def follow_again(self, seq: int) -> None:
-        """What a failure led to came to nothing: it is pending again.  Raises Conflict if the watch has not failed."""
+        """Reset an ineffective follow-up to pending. Raises Conflict if the watch has not failed."""
 
     def of_versions(self, service: str, limit: int) -> Sequence[DeployWatch]:
-        """Watches that say something of a version: successes that prove it and failures of its change, newest first."""
+        """Return watches that proved a version or failed its rollout, newest first."""
 
     def newest_change(self, service: str) -> DeployWatch | None:
-        """The newest watch of a change of version, whatever became of it."""
+        """Return the latest watch of a version change, in any state."""
 
     def list(self, page: Page) -> Sequence[DeployWatch]:
         """`state` filters by status, `target` by service."""
@@ -90,16 +90,16 @@ class Watches(Protocol):
 
 class Quarantines(Protocol):
     def add(self, service: str, version: str, *, watch_seq: int, reason: str) -> Quarantine:
-        """The standing quarantine of that version if there is one, else a new one."""
+        """Return the version's active quarantine, creating one if needed."""
 
     def standing(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
-        """Those that nobody has cleared, oldest first; of `services` alone where given."""
+        """Return active quarantines, oldest first, optionally limited to `services`."""
 
     def of_service(self, service: str, limit: int) -> Sequence[Quarantine]:
         """Newest first, cleared ones included."""
 
     def cleared_last(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
-        """Of each version of each service, the one that was cleared last; of `services` alone where given."""
+        """Return the last cleared quarantine per service and version, optionally limited to `services`."""
 
     def clear(self, seq: int, *, by: str, note: str) -> Quarantine:
         """Raises Conflict if it was cleared already, NotFound."""
