@@ -15,7 +15,7 @@ import pytest
 from tests.architecture.test_tidy import PACKAGE, ROOT, modules, parsed
 
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "SECURITY.md", *sorted((ROOT / "docs").rglob("*.md"))]
-LEVELS = {"IMPLEMENTED", "LAB-PROVEN"}
+LEVELS = {"IMPLEMENTED", "LAB-PROVEN", "LIVE", "1M-CERTIFIED"}
 METRIC_TYPES = {"Counter", "Gauge", "Histogram", "Summary", "Info", "Enum"}
 HTTP_METHODS = {"get", "post", "put", "patch", "delete"}
 
