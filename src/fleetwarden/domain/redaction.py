@@ -1,8 +1,7 @@
-"""Taking secrets out of what a program wrote, before it is kept.
+"""Secret redaction for program output, applied before it is stored.
 
-Bounded patterns over single lines: addresses with a password in them, Authorization headers, words that are named like
-a secret with a value beside them, and tokens that can be told by their form.  What is masked is gone for good.  It
-cannot know every secret that a program may print; it must never make a line longer without need, or fail.
+Bounded per-line patterns match URLs with passwords, Authorization headers, values of secret-like names and known token
+formats. Masking is irreversible and cannot catch every secret. It must never fail or lengthen a line needlessly.
 """
 
 from __future__ import annotations
@@ -13,19 +12,20 @@ from collections.abc import Iterator, Mapping, Sequence
 __all__ = ["MASK", "names_secret", "redact", "redact_output"]
 
 MASK = "***"
-_LINE_MAX = 4096  # characters that are looked at and kept of one line
+_LINE_MAX = 4096  # characters scanned and kept per line
 _WORD = (
     r"(?:password|passwd|passphrase|(?<=_)pass|pwd|secret|token|credentials?"
     r"|(?:api|access|private|secret|signing|encryption)[_-]?key)"
 )
 _NAMED = rf"(?:[A-Za-z0-9]+[_.-])*{_WORD}"
-# The end of a name.  Joined to another word it counts before `=` or a quote only: `InvalidToken: expired` is no secret.
+# Suffix of a secret name. In a compound word it matches only before `=` or a quote, which spares `InvalidToken:
+# expired`.
 _ENDS = rf"(?:(?<![A-Za-z0-9]){_WORD}|{_WORD}(?=[\"'=]))"
 _COLOUR = re.compile(r"\x1b\[[0-9;]{0,32}m")
 _KEY_EDGE = re.compile(r"-----(BEGIN|END) [A-Z ]{0,40}PRIVATE KEY-----")
 _VALUE_MIN = 6  # characters; a shorter value would be found in harmless text
 _NAMES = ("pass", "pwd", "secret", "token", "key", "credential")
-# What to look for first (in lower case), the pattern, and what takes its place.
+# Each rule: lower-case prefilter substrings, pattern, replacement.
 _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
     # scheme://user:password@host, scheme://token@host
     (("://",), re.compile(r"(?i)\b([a-z][a-z0-9+.-]{0,30}://)([^\s/@:]{0,256}):[^\s/]{1,1024}@"), rf"\1\2:{MASK}@"),
@@ -57,7 +57,7 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
         rf"\1\2{MASK}",
     ),
     (_NAMES, re.compile(rf"(?i)(--{_NAMED})\s{{1,8}}[^\s-][^\s]{{0,4096}}"), rf"\1 {MASK}"),
-    # by their form: our own tokens, JSON web tokens, well-known prefixes, keys
+    # known formats: our own tokens, JSON web tokens, well-known prefixes, keys
     (("fw_",), re.compile(r"\bfw_[A-Za-z0-9_-]{8,512}"), f"fw_{MASK}"),
     (("eyj",), re.compile(r"\beyJ[A-Za-z0-9_-]{8,4096}\.[A-Za-z0-9_-]{4,4096}\.[A-Za-z0-9_-]{0,4096}"), MASK),
     (
@@ -79,7 +79,7 @@ def names_secret(name: str) -> bool:
 
 
 def redact(line: str) -> str:
-    """The line without what looks like a secret and without control characters, at most 4,096 characters of it."""
+    """Mask likely secrets, replace control characters and truncate the line to 4,096 characters."""
     if len(line) > _LINE_MAX:
         line = line[:_LINE_MAX] + "…"
     low = line.lower()
@@ -88,17 +88,19 @@ def redact(line: str) -> str:
             line = pattern.sub(masked, line)
     if line.isprintable():
         return line
-    return "".join(one if one == "\t" or one.isprintable() else "�" for one in line)
+    return "".join(char if char == "\t" or char.isprintable() else "�" for char in line)
 
 
 def redact_output(lines: Sequence[str], environment: Mapping[str, str]) -> Iterator[str]:
-    """A program's lines, scrubbed, the last one first.
+    """Yield redacted output lines, last line first.
 
-    Also without what one line does not give away: the body of a private key, and the values of those variables of its
-    `environment` that are named like a secret.  Colours go first, as they stand between a name and its value.
+    Also masks private key bodies and the values of secret-like `environment` variables, which per-line patterns miss.
+    Colour codes are stripped first because they can separate a name from its value.
     """
     named = {part for name, value in environment.items() if names_secret(name) for part in value.splitlines()}
-    values = sorted((one for one in named if len(one) >= _VALUE_MIN), key=lambda one: (-len(one), one))
+    values = sorted(
+        (secret for secret in named if len(secret) >= _VALUE_MIN), key=lambda secret: (-len(secret), secret)
+    )
     hidden = _within_keys(lines)
     for index in reversed(range(len(lines))):
         line = MASK if index in hidden else _COLOUR.sub("", lines[index])
@@ -108,7 +110,7 @@ def redact_output(lines: Sequence[str], environment: Mapping[str, str]) -> Itera
 
 
 def _within_keys(lines: Sequence[str]) -> set[int]:
-    """Which lines are of a private key, also of one whose beginning or end is cut off."""
+    """Return the indexes of lines inside a private key, even a truncated one."""
     hidden: set[int] = set()
     first, is_open = 0, False
     for index, line in enumerate(lines):

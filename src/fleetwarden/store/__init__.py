@@ -1,8 +1,8 @@
-"""The durable authority, on SQLite or PostgreSQL.
+"""The durable store, on SQLite or PostgreSQL. Open it with `factory.open_store`.
 
-The only layer that knows SQL and database drivers.  It keeps the ledger, the outbox, approvals, work items, leases and
-what people changed at run time, and it implements `ports.stores` and nothing else: it never decides policy, never
-calls the world, and never hands out a cursor, a row or a driver's exception.  `opening.open_store` is the way in.
+This is the only layer that uses SQL and database drivers. It implements `ports.stores`: the ledger, outbox, approvals,
+work items, leases and runtime changes. It never evaluates policy, calls external systems, or exposes cursors, rows or
+driver exceptions.
 """
 
 __all__: list[str] = []

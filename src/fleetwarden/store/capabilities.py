@@ -1,8 +1,7 @@
-"""Does this store really keep its promises?  Asked of every store at start, ours or injected.
+"""Startup self-test of a store, whether built-in or injected.
 
-Everything rests on three of them: a transaction that is rolled back leaves nothing behind, a compare-and-swap lets
-exactly one through, and the outbox holds one open record per target.  A store that cannot do this is refused; nothing
-in the product falls back to reading first and writing later.
+It checks that a rollback leaves nothing behind, that a compare-and-swap has exactly one winner, and that the outbox
+allows one open record per target. A store that fails is refused; there is no non-atomic fallback.
 """
 
 from __future__ import annotations
@@ -30,21 +29,21 @@ _HINT = "the store has to offer real transactions, compare-and-swap and an outbo
 
 
 class _RolledBack(Exception):
-    """Raised to have the rehearsal rolled back."""
+    """Raised to roll back the test transaction."""
 
 
 def require_capabilities(store: object) -> Store:
-    """Return the store if it keeps its promises; raises Misconfigured naming the one that it does not keep.
+    """Return the store if it passes the self-test, else raise Misconfigured naming the failed check.
 
-    Rehearses an action in a transaction that is rolled back, and looks whether anything stayed.  Passes on
-    StoreUnavailable, which says nothing about what the store can do.
+    Runs a test action in a transaction, rolls it back and checks that nothing remains. StoreUnavailable propagates,
+    since it implies nothing about capabilities.
     """
-    lacking = [name for name in _CALLS if not callable(getattr(store, name, None))]
-    if lacking:
-        raise Misconfigured(f"{type(store).__name__} is no store: it lacks {', '.join(lacking)}", hint=_HINT)
-    asked: Any = store
+    missing = [name for name in _CALLS if not callable(getattr(store, name, None))]
+    if missing:
+        raise Misconfigured(f"{type(store).__name__} is no store: it lacks {', '.join(missing)}", hint=_HINT)
+    candidate: Any = store
     try:
-        asked.transact("capability check", _rehearse)
+        candidate.transact("capability check", _rehearse)
     except _RolledBack:
         pass
     except FleetError:
@@ -55,22 +54,22 @@ def require_capabilities(store: object) -> Store:
         ) from error
     else:
         raise Misconfigured(f"{type(store).__name__} swallows what a transaction's function raises", hint=_HINT)
-    if asked.read(lambda tx: tx.outbox.by_key(_NAME)) is not None:
+    if candidate.read(lambda tx: tx.outbox.by_key(_NAME)) is not None:
         raise Misconfigured(f"{type(store).__name__} keeps what a transaction that failed has written", hint=_HINT)
-    result: Store = asked
+    result: Store = candidate
     return result
 
 
 def _rehearse(tx: Tx) -> None:
-    """Prepare an action, fence it, and try what must be refused."""
-    lacking = [
+    """Prepare and fence an action, then check that invalid operations are refused."""
+    missing = [
         f"{part}.{call}"
         for part, calls in _PARTS.items()
         for call in calls
         if not callable(getattr(getattr(tx, part, None), call, None))
     ]
-    if lacking:
-        raise Misconfigured(f"the store's transactions lack {', '.join(lacking)}", hint=_HINT)
+    if missing:
+        raise Misconfigured(f"the store's transactions lack {', '.join(missing)}", hint=_HINT)
     decision = _decide(tx)
     first = _prepare(tx, decision, _NAME)
     try:

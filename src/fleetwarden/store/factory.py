@@ -1,8 +1,7 @@
-"""The way in: a URL or a path becomes a store that is known to work.
+"""Opens a store from a URL or path.
 
-Opening takes the ownership of a SQLite file, brings the schema up to date, lets the store show that it can do what
-everything rests on, and voids the leases of whoever owned the file before.  Drivers are loaded only for the database
-that is asked for.
+Opening locks a SQLite file, migrates the schema, runs the self-test and voids the previous owner's leases. Only the
+required driver is imported.
 """
 
 from __future__ import annotations
@@ -45,11 +44,11 @@ def sqlite_path(url: str) -> Path | None:
 def open_store(
     url: str | Callable[[], str], clock: Clock, *, synchronous_off: bool = False
 ) -> SqliteStore | PostgresqlStore:
-    """Open the store at `url`: `sqlite:///path`, a plain path, or `postgresql://…`, also as a function that says the
-    latter anew for each connection.
+    """Open the store at `url`: `sqlite:///path`, a plain path or `postgresql://…`.
 
-    `synchronous_off`, for simulations on SQLite only, does without waiting for the disk.  Raises Misconfigured (owned
-    by another process, no such folder, a newer schema, a missing driver) and StoreUnavailable (nobody answers there).
+    A callable `url` supplies the PostgreSQL URL for each new connection. `synchronous_off` disables fsync, for SQLite
+    simulations only. Raises Misconfigured (owned by another process, missing folder or driver, newer schema) or
+    StoreUnavailable (unreachable).
     """
     path = sqlite_path(url) if isinstance(url, str) else None
     store: SqliteStore | PostgresqlStore
@@ -76,7 +75,7 @@ def open_store(
 
 
 def _refuse_if_elsewhere(store: SqliteStore | PostgresqlStore) -> None:
-    """Of a store and its copy exactly one goes on: refuse the one that was left, and one that is not complete yet."""
+    """Refuse a store that was moved away or is an incomplete copy, so that only one of the two is used."""
     moved, arriving = store.read(lambda tx: (tx.epochs.moved_to(), tx.epochs.arriving()))
     if moved:
         raise Misconfigured(
@@ -91,9 +90,9 @@ def _refuse_if_elsewhere(store: SqliteStore | PostgresqlStore) -> None:
 
 
 def _take_from_the_dead(store: SqliteStore | PostgresqlStore) -> None:
-    """Void what an earlier owner of this file held: the file is ours, so that owner is gone.
+    """Void the previous owner's leases instead of waiting for them to expire.
 
-    Nobody waits for the end of its leases.  What it had begun is settled by recovery, as everywhere.
+    Holding the file lock proves that the owner is gone. Recovery settles its unfinished actions as usual.
     """
 
     def held(tx: Tx) -> bool:
@@ -114,7 +113,7 @@ def _open_postgresql(url: str | Callable[[], str], clock: Clock) -> PostgresqlSt
 
 
 def open_wakeup_channel(url: str | Callable[[], str], clock: Clock, *, plane: str) -> PostgresqlWakeupChannel | None:
-    """Wake-ups between the planes at `url`, for the plane of that name; None where there is only one plane."""
+    """Open this plane's wake-up channel, or return None for SQLite, which has only one plane."""
     if isinstance(url, str) and sqlite_path(url) is not None:
         return None
     from fleetwarden.store.postgresql.wakeups import PostgresqlWakeupChannel

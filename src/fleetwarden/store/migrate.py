@@ -1,8 +1,7 @@
-"""Which schema a database has, and how it gets the one that this code needs.
+"""Schema detection and migration.
 
-An empty database is given today's tables at once; an older one is moved up by the migrations; a newer or a foreign one
-is refused and left as it is.  Whether anything is to be done is one query, so that opening a database that is up to
-date costs nothing and loads nothing of Alembic.
+An empty database gets the current tables directly, an older one is migrated, and a newer or unrelated one is refused
+unchanged. Opening an up-to-date database takes one query and does not import Alembic.
 """
 
 from __future__ import annotations
@@ -37,11 +36,11 @@ __all__ = [
 HEAD = REVISIONS[-1]
 _READ_REVISION = f"SELECT version_num FROM {VERSION_TABLE}"  # noqa: S608 -- a constant of ours
 _WRITE_REVISION = f"INSERT INTO {VERSION_TABLE} (version_num) VALUES ('{HEAD}')"  # noqa: S608 -- as above
-_MIGRATION_LOCK = 0x666C_6565_7400  # one number that nobody else in the database is likely to lock
+_MIGRATION_LOCK = 0x666C_6565_7400  # advisory lock key, chosen to avoid collisions
 
 
 def creation(dialect: sa.Dialect) -> Sequence[str]:
-    """The statements that make today's tables and say so, in order."""
+    """Return the statements that create the current schema and record its revision."""
     statements: list[str] = []
     for table in (*METADATA.sorted_tables, version_table):
         statements.append(str(CreateTable(table).compile(dialect=dialect)))
@@ -51,10 +50,7 @@ def creation(dialect: sa.Dialect) -> Sequence[str]:
 
 
 def ensure_sqlite(connection: sqlite3.Connection, where: str) -> None:
-    """Bring the schema to HEAD.  Raises Misconfigured for a newer or a foreign database.
-
-    All of it is one transaction: killed in the middle, the database is as it was.
-    """
+    """Migrate to HEAD in one transaction. Raises Misconfigured for a newer or unrelated database."""
     revision = sqlite_revision(connection)
     if revision == HEAD:
         return
@@ -76,7 +72,7 @@ def ensure_sqlite(connection: sqlite3.Connection, where: str) -> None:
 
 
 def sqlite_revision(connection: sqlite3.Connection) -> str | None:
-    """Which schema a file has; None if it has none of ours."""
+    """Return the schema revision, or None if there is no fleetwarden schema."""
     try:
         row = connection.execute(_READ_REVISION).fetchone()
     except sqlite3.OperationalError as error:
@@ -94,9 +90,9 @@ def ensure_postgresql(connect: Callable[[], psycopg.Connection[Any]], where: str
     with connect() as connection:
         if postgresql_revision(connection) == HEAD:
             return
-        connection.execute("SET lock_timeout = 0")  # the other one's migration takes as long as it takes
+        connection.execute("SET lock_timeout = 0")  # wait for another plane's migration, however long
         connection.execute("SELECT pg_advisory_lock(%s)", [_MIGRATION_LOCK])
-        revision = postgresql_revision(connection)  # the one before us may have done it
+        revision = postgresql_revision(connection)  # another plane may have migrated meanwhile
         if revision == HEAD:
             return
         if revision is not None:
@@ -109,7 +105,7 @@ def ensure_postgresql(connect: Callable[[], psycopg.Connection[Any]], where: str
 
 
 def postgresql_revision(connection: psycopg.Connection[Any]) -> str | None:
-    """Which schema a database has; None if it has none of ours."""
+    """Return the schema revision, or None if there is no fleetwarden schema."""
     there = connection.execute("SELECT to_regclass(%s) IS NOT NULL", [VERSION_TABLE]).fetchone()
     if there is None or not there[0]:
         return None
@@ -137,7 +133,7 @@ def migrate(dialect: str, connect: Callable[[], Any], *, to: str = "head") -> No
     from alembic.config import Config
 
     engine = sa.create_engine(f"{dialect}://", creator=connect, poolclass=sa.StaticPool)
-    if engine.dialect.name == "sqlite":  # the driver is told to begin nothing by itself, so we do
+    if engine.dialect.name == "sqlite":  # the driver is in autocommit mode, so begin explicitly
         sa.event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN IMMEDIATE"))
     config = Config()
     config.set_main_option("script_location", "fleetwarden.store:migrations")

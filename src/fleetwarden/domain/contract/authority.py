@@ -1,8 +1,7 @@
-"""The authority: whether all records of a scaling contract hold together.
+"""Cross-record validation of the scaling contract.
 
-Every rule that needs more than one record is here, and each problem is named with the record that it is about; a
-catalogue with a problem about a unit accepts no intent for that unit.  Pure arithmetic over what was declared: nothing
-is read, and nothing is repaired by guessing.
+Each problem names its record, and a unit with a problem accepts no intents. The checks are pure and never repair a
+declaration.
 """
 
 from __future__ import annotations
@@ -29,9 +28,9 @@ _DELEGATES = {"external_hpa": DelegatedController.HPA, "external_keda": Delegate
 
 
 class ContractProblem(Record):
-    """What does not hold.  `unit` is "" where it is about a pool or workload as a whole; `units` are all that it stops.
+    """A contract violation. `about` names the record and `units` lists the units that it blocks.
 
-    `code` is a stable word: reference, cycle, bounds, quota, capacity, writers, registration.
+    `code` is stable: reference, cycle, bounds, quota, capacity, writers or registration.
     """
 
     code: str
@@ -41,7 +40,7 @@ class ContractProblem(Record):
 
 
 class Catalogue(Record):
-    """All records of one reading, by name.  `ample`: workloads in which nothing can ever run out."""
+    """All contract records by name. `ample` lists the workloads that can never run out of capacity."""
 
     pools: Mapping[str, ResourcePool] = {}
     workloads: Mapping[str, WorkloadClass] = {}
@@ -62,11 +61,11 @@ class Catalogue(Record):
         registrations: Sequence[ControllerRegistration],
         ample: frozenset[str] = frozenset(),
     ) -> Catalogue:
-        """The records with their index of writers."""
+        """Build a catalogue and index its writers."""
         writers: dict[str, ControllerRegistration | None] = {}
-        for one in registrations:
-            if one.writes_replicas:
-                writers[one.unit] = None if one.unit in writers else one
+        for registration in registrations:
+            if registration.writes_replicas:
+                writers[registration.unit] = None if registration.unit in writers else registration
         return cls(
             pools=pools,
             workloads=workloads,
@@ -83,7 +82,7 @@ class Catalogue(Record):
 
 
 def registrations_for(unit: ScaleUnit) -> tuple[ControllerRegistration, ...]:
-    """What follows from the unit's controller mode: we write, or the controller that it names does and we observe."""
+    """Derive registrations from the controller mode: either the plane writes, or it observes a delegate."""
     delegate = _DELEGATES.get(unit.controller_mode)
     if delegate is None:
         return (
@@ -109,7 +108,7 @@ def writer_of(catalogue: Catalogue, unit: str) -> ControllerRegistration | None:
 
 
 def check(catalogue: Catalogue) -> tuple[ContractProblem, ...]:
-    """Every problem of the catalogue, ordered by what it is about.  None means that intents may be accepted."""
+    """Return all problems, sorted by record. If there are none, intents may be accepted."""
     found = [
         *_references(catalogue),
         *_cycles(catalogue),
@@ -117,14 +116,13 @@ def check(catalogue: Catalogue) -> tuple[ContractProblem, ...]:
         *_capacities(catalogue),
         *_writers(catalogue),
     ]
-    return tuple(sorted(found, key=lambda one: (one.about, one.code, one.reason)))
+    return tuple(sorted(found, key=lambda problem: (problem.about, problem.code, problem.reason)))
 
 
 def domain_problem(catalogue: Catalogue, unit: ScaleUnit) -> str | None:
-    """Why this unit accepts no new intent because a failure domain that it rests on is offline, or None.
+    """Return why an offline failure domain blocks new intents for this unit, or None.
 
-    With `failover` or `shed` a new revision of a placement policy would be accepted; load following is none, so that
-    it is refused as well, and says what would be.
+    `failover` and `shed` accept only revisions from a placement policy, so autoscaling is refused in those modes too.
     """
     pool = catalogue.pool_of(unit)
     names = dict.fromkeys([unit.failure_domain, *([] if pool is None else [pool.failure_domain])])
@@ -150,7 +148,7 @@ def _references(catalogue: Catalogue) -> list[ContractProblem]:
             found.append(_problem("reference", f"pool {pool.name}", reason, users[pool.name]))
     for workload in catalogue.workloads.values():
         if workload.pool not in catalogue.pools:
-            units = [one.name for one in catalogue.units.values() if one.workload == workload.name]
+            units = [member.name for member in catalogue.units.values() if member.workload == workload.name]
             reason = f"pool {workload.pool!r} is not declared"
             found.append(_problem("reference", f"workload {workload.name}", reason, units))
     for unit in catalogue.units.values():
@@ -161,10 +159,10 @@ def _references(catalogue: Catalogue) -> list[ContractProblem]:
             missing.append(f"failure domain {unit.failure_domain!r} is not declared")
         missing += [f"unit {name!r}, which it depends on, does not exist" for name in _unknown(catalogue, unit)]
         found += [_problem("reference", f"unit {unit.name}", reason, [unit.name]) for reason in missing]
-    for one in catalogue.registrations:
-        if one.unit not in catalogue.units:
-            reason = f"controller {one.controller} is registered for it, and it does not exist"
-            found.append(_problem("reference", f"unit {one.unit}", reason, []))
+    for registration in catalogue.registrations:
+        if registration.unit not in catalogue.units:
+            reason = f"controller {registration.controller} is registered for it, and it does not exist"
+            found.append(_problem("reference", f"unit {registration.unit}", reason, []))
     return found
 
 
@@ -173,7 +171,7 @@ def _unknown(catalogue: Catalogue, unit: ScaleUnit) -> list[str]:
 
 
 def _cycles(catalogue: Catalogue) -> list[ContractProblem]:
-    """Each ring of dependencies once, told from its first unit by name."""
+    """Report each dependency cycle once, searching from units in name order."""
     found, done = [], set[str]()
     for start in sorted(catalogue.units):
         path: list[str] = []
@@ -191,10 +189,10 @@ def _cycles(catalogue: Catalogue) -> list[ContractProblem]:
                 del places[name]
                 done.add(name)
             elif step in places:
-                ring = path[places[step] :]
-                words = " → ".join([*ring, step])
-                reason = "it depends on itself" if len(ring) == 1 else f"these depend on each other: {words}"
-                found.append(_problem("cycle", f"unit {min(ring)}", reason, ring))
+                cycle = path[places[step] :]
+                description = " → ".join([*cycle, step])
+                reason = "it depends on itself" if len(cycle) == 1 else f"these depend on each other: {description}"
+                found.append(_problem("cycle", f"unit {min(cycle)}", reason, cycle))
             elif step not in done and step in catalogue.units:
                 places[step] = len(path)
                 path.append(step)
@@ -203,39 +201,39 @@ def _cycles(catalogue: Catalogue) -> list[ContractProblem]:
 
 
 def _quotas(catalogue: Catalogue) -> list[ContractProblem]:
-    """Floors fit into quotas, quotas into pools, and no ceiling lies above a hard one."""
+    """Check that minimums fit quotas, quotas fit pools and no maximum exceeds a hard limit."""
     found = []
     floors: dict[str, int] = defaultdict(int)
     names: dict[str, list[str]] = defaultdict(list)
     for unit in catalogue.units.values():
         floors[unit.workload] += unit.min_replicas
         names[unit.workload].append(unit.name)
-        most = unit.quota.max_units
+        max_units = unit.quota.max_units
         workload = catalogue.workloads.get(unit.workload)
-        about = f"unit {unit.name}"
-        if unit.min_replicas > most:
-            reason = f"its floor of {unit.min_replicas} is above its quota of {most} units"
-            found.append(_problem("quota", about, reason, [unit.name]))
-        elif unit.max_replicas > most:
-            reason = f"its ceiling of {unit.max_replicas} is above its quota's max_units, {most}"
-            found.append(_problem("quota", about, reason, [unit.name]))
+        subject = f"unit {unit.name}"
+        if unit.min_replicas > max_units:
+            reason = f"its floor of {unit.min_replicas} is above its quota of {max_units} units"
+            found.append(_problem("quota", subject, reason, [unit.name]))
+        elif unit.max_replicas > max_units:
+            reason = f"its ceiling of {unit.max_replicas} is above its quota's max_units, {max_units}"
+            found.append(_problem("quota", subject, reason, [unit.name]))
         if workload is not None and unit.max_replicas > workload.quota.max_units:
             reason = f"its ceiling of {unit.max_replicas} is above max_units of workload {workload.name}, "
-            found.append(_problem("quota", about, f"{reason}{workload.quota.max_units}", [unit.name]))
+            found.append(_problem("quota", subject, f"{reason}{workload.quota.max_units}", [unit.name]))
         pool = catalogue.pool_of(unit)
-        if pool is not None and most > pool.usable:
-            reason = f"its quota of {most} units is more than pool {pool.name} has to give, {pool.usable}"
-            found.append(_problem("quota", about, reason, [unit.name]))
+        if pool is not None and max_units > pool.usable:
+            reason = f"its quota of {max_units} units is more than pool {pool.name} has to give, {pool.usable}"
+            found.append(_problem("quota", subject, reason, [unit.name]))
     for workload in catalogue.workloads.values():
-        about, units = f"workload {workload.name}", names[workload.name]
-        most = workload.quota.max_units
-        if floors[workload.name] > most:
-            reason = f"its units' floors come to {floors[workload.name]}, its quota is {most} units"
-            found.append(_problem("quota", about, reason, units))
+        subject, units = f"workload {workload.name}", names[workload.name]
+        max_units = workload.quota.max_units
+        if floors[workload.name] > max_units:
+            reason = f"its units' floors come to {floors[workload.name]}, its quota is {max_units} units"
+            found.append(_problem("quota", subject, reason, units))
         pool = catalogue.pools.get(workload.pool)
-        if pool is not None and most > pool.usable:
-            reason = f"its quota of {most} units is more than pool {pool.name} has to give, {pool.usable}"
-            found.append(_problem("quota", about, reason, units))
+        if pool is not None and max_units > pool.usable:
+            reason = f"its quota of {max_units} units is more than pool {pool.name} has to give, {pool.usable}"
+            found.append(_problem("quota", subject, reason, units))
     return found
 
 
@@ -265,15 +263,15 @@ def _capacities(catalogue: Catalogue) -> list[ContractProblem]:
 def _writers(catalogue: Catalogue) -> list[ContractProblem]:
     found = []
     by_unit: dict[str, list[ControllerRegistration]] = defaultdict(list)
-    for one in catalogue.registrations:
-        by_unit[one.unit].append(one)
+    for registration in catalogue.registrations:
+        by_unit[registration.unit].append(registration)
     for unit in catalogue.units.values():
-        about, known = f"unit {unit.name}", by_unit[unit.name]
+        subject, known = f"unit {unit.name}", by_unit[unit.name]
         writers = [one for one in known if one.writes_replicas]
         if len(writers) != 1:
-            who = ", ".join(sorted(one.controller for one in writers)) or "nobody"
-            reason = f"exactly one controller may write its replicas, registered are {len(writers)} ({who})"
-            found.append(_problem("writers", about, reason, [unit.name]))
+            writer_names = ", ".join(sorted(one.controller for one in writers)) or "nobody"
+            reason = f"exactly one controller may write its replicas, registered are {len(writers)} ({writer_names})"
+            found.append(_problem("writers", subject, reason, [unit.name]))
         found += _strangers(unit, known)
     return found
 
@@ -283,10 +281,15 @@ def _strangers(unit: ScaleUnit, known: Sequence[ControllerRegistration]) -> list
     delegate = _DELEGATES.get(unit.controller_mode)
     mode = RegistrationMode.NATIVE if delegate is None else RegistrationMode.DELEGATED
     found = []
-    for one in known:
-        if (one.mode, one.delegate) != (mode, delegate):
-            said = one.mode.value + (f" to {one.delegate.value}" if one.delegate else "")
-            reason = f"controller {one.controller} is registered as {said}, the unit is {unit.controller_mode}"
+    for registration in known:
+        if (registration.mode, registration.delegate) != (mode, delegate):
+            registered_mode = registration.mode.value + (
+                f" to {registration.delegate.value}" if registration.delegate else ""
+            )
+            reason = (
+                f"controller {registration.controller} is registered as {registered_mode}, "
+                f"the unit is {unit.controller_mode}"
+            )
             found.append(_problem("registration", f"unit {unit.name}", reason, [unit.name]))
     return found
 

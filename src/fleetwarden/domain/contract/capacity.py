@@ -1,8 +1,7 @@
-"""Whether one unit may get one count now: bounds, quotas, capacity, maintenance, ownership.
+"""Admission checks for a replica count: bounds, quotas, capacity, maintenance and ownership.
 
-The same question is asked when a count is wanted and again right before it is set, with what was read in that very
-transaction.  It answers with the first thing that stands in the way, in figures; it never changes a wish to one that
-would fit.
+They run when a count is proposed and again just before it is applied, on data read in that transaction. The first
+failure is reported with its figures. A request is never adjusted to fit.
 """
 
 from __future__ import annotations
@@ -20,21 +19,20 @@ __all__ = ["CountChange", "Room", "UnitRefusal", "refusal"]
 
 
 class CountChange(Record):
-    """A wish for one unit.  `current`: its wanted count now; `follows_load`: nobody in person asks for it."""
+    """A requested count for one unit. `current` is its desired count now; `follows_load` marks autoscaling."""
 
     unit: str
     current: int
     desired: int
     follows_load: bool
-    any_time: bool = False  # the glass is broken: windows do not count, everything else does
+    any_time: bool = False  # break-glass: bypasses maintenance windows only
 
 
 class Room:
-    """What is taken in one catalogue, summed up once for any number of questions.
+    """Capacity usage of a catalogue, summed once and reused across checks.
 
-    `allocated`: by unit, what its last change left it with; `declared`: the same where nothing was changed yet;
-    `under_way`: the counts that changes which have begun will leave.  Of two counts of a unit the larger counts, since
-    either may come true.
+    `allocated` is each unit's count after its last change, with `declared` as the fallback. `under_way` holds the
+    targets of in-flight changes. The larger of a unit's two counts is used, since either may be the result.
     """
 
     def __init__(
@@ -52,31 +50,31 @@ class Room:
         for unit in catalogue.units.values():
             self._workload[unit.workload] += self._of(unit)
             self._busy[unit.workload] += unit.name in under_way
-        for name, one in catalogue.workloads.items():
-            self._pool[one.pool] += self._workload[name]
+        for name, workload in catalogue.workloads.items():
+            self._pool[workload.pool] += self._workload[name]
 
     def busy_beside(self, unit: ScaleUnit) -> int:
         """How many other units of its workload are changing."""
         return self._busy[unit.workload] - (unit.name in self._under_way)
 
     def taken_beside(self, unit: ScaleUnit) -> int:
-        """What the other units of its workload take."""
+        """Return the capacity used by the other units of the workload."""
         return self._workload[unit.workload] - self._of(unit)
 
     def taken_in(self, pool: ResourcePool, unit: ScaleUnit) -> int:
-        """What the other units of its pool take."""
+        """Return the capacity used by the other units of the pool."""
         return self._pool[pool.name] - self._of(unit)
 
     def _of(self, unit: ScaleUnit) -> int:
-        stands = self._allocated.get(unit.name, self._declared.get(unit.name, unit.min_replicas))
-        return max(stands, self._under_way.get(unit.name, 0))
+        allocated = self._allocated.get(unit.name, self._declared.get(unit.name, unit.min_replicas))
+        return max(allocated, self._under_way.get(unit.name, 0))
 
 
 class UnitRefusal(Record):
-    """Why not.  `code`: contract, writers, bounds, quota, capacity, concurrency, domain, maintenance.
+    """A failed check. `code` is contract, writers, bounds, quota, capacity, concurrency, domain or maintenance.
 
-    `lasting`: waiting does not cure it.  `queues_until`: outside a window that queues, when it opens: then the wish
-    waits for that moment, and nobody is asked.
+    `lasting` means that waiting will not help. `queues_until` is when a queueing maintenance window next opens; the
+    request waits until then without an approval request.
     """
 
     code: str
@@ -88,10 +86,10 @@ class UnitRefusal(Record):
 def refusal(
     catalogue: Catalogue, problems: Mapping[str, str], change: CountChange, room: Callable[[], Room], now: Micros
 ) -> UnitRefusal | None:
-    """The first thing that stands in the way at `now`, or None.  A service that is no elastic unit is not limited.
+    """Return the first failed check at `now`, or None. A service that is not an elastic unit always passes.
 
-    `problems`: by unit, what its records break; load following stops there, a person's own wish does not.  `room` is
-    asked only where something may run out.
+    `problems` holds contract violations by unit, which block autoscaling but not operator requests. `room` is called
+    only if capacity can run out.
     """
     unit = catalogue.units.get(change.unit)
     if unit is None:
@@ -109,15 +107,17 @@ def refusal(
 def _ownership(catalogue: Catalogue, problems: Mapping[str, str], unit: ScaleUnit) -> UnitRefusal | None:
     writer = writer_of(catalogue, unit.name)
     if writer is None or writer.mode is not RegistrationMode.NATIVE:
-        who = "nobody" if writer is None else writer.controller
-        return UnitRefusal(code="writers", reason=f"the replicas of {unit.name} are written by {who}", lasting=True)
+        writer_name = "nobody" if writer is None else writer.controller
+        return UnitRefusal(
+            code="writers", reason=f"the replicas of {unit.name} are written by {writer_name}", lasting=True
+        )
     if (broken := problems.get(unit.name)) is not None:
         return UnitRefusal(code="contract", reason=f"the scaling contract does not hold: {broken}")
     return None
 
 
 def _bounds(unit: ScaleUnit, change: CountChange) -> UnitRefusal | None:
-    """Outside its bounds a count may only come nearer to them."""
+    """Allow an out-of-bounds count only if it moves towards the bounds."""
     low, high = unit.min_replicas, unit.max_replicas
     above = change.desired > high and change.desired >= change.current
     below = change.desired < low and change.desired <= change.current
@@ -138,21 +138,24 @@ def _growth(catalogue: Catalogue, unit: ScaleUnit, change: CountChange, room: Ca
     workload = catalogue.workloads.get(unit.workload)
     pool = catalogue.pool_of(unit)
     if workload is None or pool is None or unit.workload in catalogue.ample:
-        return None  # without a pool the contract does not hold: load following stops there, a person may repair
+        return None  # a missing pool already blocks autoscaling; let an operator repair the service
     taken = room()
     if (busy := taken.busy_beside(unit)) >= workload.concurrency:
         reason = f"{busy} other units of workload {workload.name} are changing, {workload.concurrency} may at once"
         return UnitRefusal(code="concurrency", reason=reason)
-    most = workload.quota.max_units - (workload.quota.burst_units if change.follows_load else 0)
-    beside = taken.taken_beside(unit)
-    if beside + change.desired > most:
-        reason = f"workload {workload.name} may have {most} units: others take {beside}, {change.desired} are wanted"
+    max_units = workload.quota.max_units - (workload.quota.burst_units if change.follows_load else 0)
+    used_by_others = taken.taken_beside(unit)
+    if used_by_others + change.desired > max_units:
+        reason = (
+            f"workload {workload.name} may have {max_units} units: "
+            f"others take {used_by_others}, {change.desired} are wanted"
+        )
         return UnitRefusal(code="quota", reason=reason)
-    beside = taken.taken_in(pool, unit)
-    if beside + change.desired > pool.limit:
+    used_by_others = taken.taken_in(pool, unit)
+    if used_by_others + change.desired > pool.limit:
         reason = (
             f"pool {pool.name} has {pool.limit} units to give ({pool.capacity} less {pool.headroom} reserved):"
-            f" others take {beside}, {change.desired} are wanted"
+            f" others take {used_by_others}, {change.desired} are wanted"
         )
         return UnitRefusal(code="capacity", reason=reason)
     return None

@@ -1,7 +1,7 @@
-"""The lifecycle records of the scaling contract: what is wanted for one unit, and by what evidence.
+"""Lifecycle records of the scaling contract: intent, decision, execution and outcome.
 
-One ScaleIntent type exists, and this is it.  It is written once, with its decision, and never changes: where it stands
-is its row's state.  No record carries raw samples or the text of a query.
+A ScaleIntent is written once, with its decision; its state lives in the store's row. No record contains raw samples or
+query text.
 """
 
 from __future__ import annotations
@@ -33,13 +33,13 @@ __all__ = [
 SCHEMA_VERSION = "1"
 FAILURE_CODES = frozenset(
     {
-        "refused",  # the substrate said no, or could not do it
+        "refused",  # the substrate rejected or failed the call
         "not_called",  # the call was never begun
         "conflict",  # the substrate's object had changed
         "timed_out",
         "exception",
         "unknown",  # the outcome is not known
-        "not_converged",  # done, and never seen to hold
+        "not_converged",  # executed but never verified
         "settled_failed",  # settled by evidence or by a person
     }
 )
@@ -47,10 +47,10 @@ _TERMINAL_FAILURES = frozenset({"failed", "recovery_pending"})
 
 
 class IntentOperation(StrEnum):
-    """Why a count changes: to follow load, back to where a failed change began, or because a person says so.
+    """The cause of a count change: autoscaling, rollback of a failed change, or an operator override.
 
-    An `override` is a person's: it takes a revision so that nobody's older read can be put over it, and it is never
-    executed as an intent (the override itself is desired state).
+    An `override` takes a revision so that a stale writer cannot overwrite it. It is never executed as an intent,
+    because the override itself is desired state.
     """
 
     SCALE = "scale"
@@ -59,16 +59,16 @@ class IntentOperation(StrEnum):
 
 
 class SignalSummaryRef(Record, gc=False):
-    """A bounded pointer to what the signals said: a digest and its window, never samples or query text.
+    """A reference to signal values by digest and time window, without samples or query text.
 
-    `digest` is of the canonical JSON of the signals' summary (name, value, aggregation, unit, observed_at, source).
+    `digest` covers the canonical JSON of the summary (name, value, aggregation, unit, observed_at, source).
     """
 
     schema_version: str = SCHEMA_VERSION
     digest: str
     window_start: Micros
     window_end: Micros
-    signals: int = 1  # how many signals it sums up, 0 for a person's override
+    signals: int = 1  # number of signals summarised; 0 for an override
 
 
 class ScaleIntent(Record, gc=False):
@@ -87,7 +87,7 @@ class ScaleIntent(Record, gc=False):
     observed_replicas: int
     signal: SignalSummaryRef
     fence: LeaseFence
-    decision_id: str  # "" only for an override, which is decided when it is carried out
+    decision_id: str  # "" only for an override, which is decided at execution
     created_at: Micros
 
     def __post_init__(self) -> None:
@@ -102,15 +102,15 @@ class ScaleIntent(Record, gc=False):
 
 
 def intent_id(service: str, controller_mode: str, expected_revision: int, operation: str, desired_replicas: int) -> str:
-    """The intent's identity: equal wishes on the same revision are the same intent, whoever has them.
+    """Derive an intent's id from its content and expected revision.
 
-    Evidence, times and lease holders are left out on purpose, so that a second controller's equal put is a re-put.
+    Evidence, times and lease holders are excluded, so the same intent from a second controller is an idempotent retry.
     """
     return digest([service, controller_mode, expected_revision, operation, desired_replicas])
 
 
 class ScaleDecision(Record):
-    """What policy said about one revision.  `observe_only`: a delegated unit, for which nothing can be executed."""
+    """The policy verdict on one revision. `observe_only` marks a delegated unit, for which nothing is executed."""
 
     schema_version: str = SCHEMA_VERSION
     intent_id: str
@@ -122,7 +122,7 @@ class ScaleDecision(Record):
 
 
 class ExecutionPhase(StrEnum):
-    """How far a revision's side effect has come."""
+    """Progress of a revision's side effect."""
 
     PREPARED = "prepared"
     SIMULATED = "simulated"
@@ -135,9 +135,8 @@ class ExecutionPhase(StrEnum):
 class ScaleExecution(Record):
     """One revision's side effect.
 
-    `completed_at` belongs to succeeded and failed, and to nothing else: a simulated one completed nothing.
-    `failure_code`, of the closed set, belongs to failed and recovery_pending.  `target_replicas` is what a rollback
-    returns to.
+    `completed_at` is set only for succeeded and failed, not for simulated. `failure_code` comes from a fixed set and is
+    set for failed and recovery_pending. `target_replicas` is the count that a rollback restores.
     """
 
     schema_version: str = SCHEMA_VERSION
@@ -173,7 +172,7 @@ class OutcomeStatus(StrEnum):
 
 
 class OutcomeEvidence(Record):
-    """One look at a unit: its counts, who looked, and when the look began."""
+    """One observation of a unit: its counts, observer and start time."""
 
     observed_at: Micros
     ready: int
@@ -182,7 +181,7 @@ class OutcomeEvidence(Record):
 
 
 class RollbackEvidence(Record):
-    """What a rollback returned from and to, and the look that shows it (None: none has yet)."""
+    """A rollback's counts, and the observation that confirms it, if any."""
 
     from_replicas: int
     to_replicas: int
@@ -190,7 +189,7 @@ class RollbackEvidence(Record):
 
 
 class ObservedOutcome(Record):
-    """What observers say about one executed revision.  `converged` takes two looks, the second strictly later."""
+    """The observed result of an executed revision. `converged` needs two observations at distinct times."""
 
     schema_version: str = SCHEMA_VERSION
     intent_id: str
@@ -201,7 +200,7 @@ class ObservedOutcome(Record):
     rollback: RollbackEvidence | None = None
 
     def __post_init__(self) -> None:
-        times = [one.observed_at for one in self.evidence]
+        times = [observation.observed_at for observation in self.evidence]
         if any(later <= earlier for earlier, later in pairwise(times)):
             raise ValueError("evidence: looks are told oldest first, each later than the one before")
         if self.status is OutcomeStatus.CONVERGED and len(times) < 2:
@@ -214,20 +213,20 @@ def chain_problems(
     execution: ScaleExecution | None = None,
     outcome: ObservedOutcome | None = None,
 ) -> tuple[str, ...]:
-    """Why these records are not one chain: another intent, a stale revision, or another fence anywhere in it.
+    """Check that the records share one intent, revision and fence, and return the mismatches.
 
-    A chain is rejected as a whole, never merged.  Who recovers a revision may hold a newer lease; that lease stands in
-    the outbox, and the chain keeps the one that the intent was put under.
+    An inconsistent chain is rejected, never merged. Recovery may run under a newer lease, which is recorded in the
+    outbox; the chain keeps the intent's original fence.
     """
     found = []
-    for name, one in (("decision", decision), ("execution", execution), ("outcome", outcome)):
-        if one is None:
+    for name, record in (("decision", decision), ("execution", execution), ("outcome", outcome)):
+        if record is None:
             continue
-        if one.intent_id != intent.intent_id:
+        if record.intent_id != intent.intent_id:
             found.append(f"the {name} belongs to another intent")
-        if one.revision != intent.revision:
-            found.append(f"the {name} is of revision {one.revision}, the intent is revision {intent.revision}")
-        if one.fence != intent.fence:
+        if record.revision != intent.revision:
+            found.append(f"the {name} is of revision {record.revision}, the intent is revision {intent.revision}")
+        if record.fence != intent.fence:
             found.append(f"the {name} carries another lease fence than the intent")
     if decision is not None and decision.decision_id != intent.decision_id:
         found.append("the decision is not the one that the intent names")

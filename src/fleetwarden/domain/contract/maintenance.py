@@ -13,7 +13,7 @@ __all__ = ["window_of"]
 
 @lru_cache(maxsize=1024)
 def window_of(maintenance: UnitMaintenance) -> MaintenanceWindow:
-    """The window that a record describes.  Raises ValueError, naming the field, if it describes none."""
+    """Build the record's window. Raises ValueError naming the invalid field."""
     plain: dict[str, object] = {"hours": maintenance.hours, "zone": maintenance.zone}
     if maintenance.days:
         plain["days"] = list(maintenance.days)

@@ -1,8 +1,7 @@
-"""What `fleet.yml` may say about the scaling contract: pools, workloads, failure domains, and the `unit:` of a service.
+"""Parser for the scaling contract in `fleet.yml`: pools, workloads, failure domains and `unit:` blocks.
 
-All of it is optional.  What is left out is generated, and generated so that it never refuses anything: one pool that is
-as large as the units in it need, one workload a pool, one failure domain.  What is written is never filled up with a
-guess that would make it valid: a pool that cannot be read does not exist, and the units in it accept no new count.
+All are optional. The generated defaults never refuse anything: one pool sized to its units, one workload per pool and
+one failure domain. Invalid entries get no defaults: an invalid pool is dropped and its units accept no new count.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ _UNIT = (
 
 
 class Declared(Record):
-    """Pools, workloads and failure domains as they were written, those that could be read."""
+    """The valid pools, workloads and failure domains declared in the file."""
 
     pools: Mapping[str, ResourcePool] = {}
     workloads: Mapping[str, WorkloadClass] = {}
@@ -59,7 +58,7 @@ class Declared(Record):
 
 
 class UnitSpec(Record):
-    """A service's `unit:` as it was written; "" and None are what is to be generated."""
+    """A service's `unit:` block. "" and None select generated defaults."""
 
     pool: str = ""
     workload: str = ""
@@ -74,7 +73,7 @@ class UnitSpec(Record):
 
 
 class CountBounds(Record):
-    """What a service says about its count: the bounds, who writes it, and its `unit:` if it has one."""
+    """A service's replica bounds, controller mode and optional `unit:` block."""
 
     service: str
     low: int
@@ -85,7 +84,7 @@ class CountBounds(Record):
 
 
 def read_declared(found: Findings, keys: Mapping[str, Node]) -> Declared:
-    """The top-level `pools`, `workloads` and `failure_domains`.  An entry with a finding is left out alone."""
+    """Parse the top-level `pools`, `workloads` and `failure_domains`, skipping invalid entries."""
     domains = _named(found, keys.get("failure_domains"), "failure_domains", _read_domain)
     pools = _named(found, keys.get("pools"), "pools", _read_pool)
     workloads = _named(found, keys.get("workloads"), "workloads", _read_workload)
@@ -100,7 +99,7 @@ def read_declared(found: Findings, keys: Mapping[str, Node]) -> Declared:
 def _named(
     found: Findings, node: Node | None, what: str, read: Callable[[Findings, str, Node], T | None]
 ) -> dict[str, T]:
-    """A mapping of names, each entry read alone."""
+    """Parse a mapping of named entries, each independently."""
     entries: dict[str, T] = {}
     if node is None or node.value is None:
         return entries
@@ -110,14 +109,14 @@ def _named(
     seen: set[str] = set()
     for key, value in node.pairs():
         own = Findings()
-        about = f"{what}.{key.value}"
+        field = f"{what}.{key.value}"
         if problem := name_problem(key.value):
             own.problem(key, f"{what}: {problem}")
         elif key.value in seen:
-            own.problem(key, f"{about} stands here twice: neither is used")
+            own.problem(key, f"{field} stands here twice: neither is used")
             entries.pop(key.value, None)
         elif value.value is not None and not value.mapping:
-            own.problem(value, f"{about}: {quoted(value)} is {value.shape}, a mapping is needed")
+            own.problem(value, f"{field}: {quoted(value)} is {value.shape}, a mapping is needed")
         seen.add(str(key.value))
         entry = None if own.problems else read(own, str(key.value), _or_empty(value))
         if entry is not None and not own.problems:
@@ -140,18 +139,18 @@ def _read_domain(own: Findings, name: str, node: Node) -> FailureDomain | None:
 
 
 def _read_pool(own: Findings, name: str, node: Node) -> ResourcePool | None:
-    about = f"pools.{name}"
+    field = f"pools.{name}"
     keys = own.keys(node, _POOL)
     if "capacity" not in keys:
-        own.problem(node, f"{about}: capacity is missing")
-    capacity = whole(own, f"{about}.capacity", keys["capacity"], 0, UNITS_MAX) if "capacity" in keys else None
-    headroom = whole(own, f"{about}.headroom", keys["headroom"], 0, capacity or 0) if "headroom" in keys else 0
+        own.problem(node, f"{field}: capacity is missing")
+    capacity = whole(own, f"{field}.capacity", keys["capacity"], 0, UNITS_MAX) if "capacity" in keys else None
+    headroom = whole(own, f"{field}.headroom", keys["headroom"], 0, capacity or 0) if "headroom" in keys else 0
     quota = None
     if "quota" in keys and capacity is not None and headroom is not None:
-        quota = whole(own, f"{about}.quota", keys["quota"], 0, capacity - headroom)
-    domain = _name(own, f"{about}.failure_domain", keys.get("failure_domain"))
+        quota = whole(own, f"{field}.quota", keys["quota"], 0, capacity - headroom)
+    domain = _name(own, f"{field}.failure_domain", keys.get("failure_domain"))
     offline = (
-        word(own, f"{about}.offline", keys["offline"], [one.value for one in OfflineRecovery])
+        word(own, f"{field}.offline", keys["offline"], [choice.value for choice in OfflineRecovery])
         if "offline" in keys
         else OfflineRecovery.HOLD.value
     )
@@ -168,35 +167,37 @@ def _read_pool(own: Findings, name: str, node: Node) -> ResourcePool | None:
 
 
 def _read_workload(own: Findings, name: str, node: Node) -> WorkloadClass | None:
-    about = f"workloads.{name}"
+    field = f"workloads.{name}"
     keys = own.keys(node, _WORKLOAD)
     for needed in ("max_units", "pool"):
         if needed not in keys:
-            own.problem(node, f"{about}: {needed} is missing")
-    most = whole(own, f"{about}.max_units", keys["max_units"], 1, UNITS_MAX) if "max_units" in keys else None
-    burst = whole(own, f"{about}.burst_units", keys["burst_units"], 0, most or 0) if "burst_units" in keys else 0
-    concurrency = whole(own, f"{about}.concurrency", keys["concurrency"], 1, most or 1) if "concurrency" in keys else 1
-    cadence = (  # nothing adjusts units at another pace yet, and a word that changes nothing is refused
-        word(own, f"{about}.cadence", keys["cadence"], [Cadence.SERVICE_REPLICA.value])
+            own.problem(node, f"{field}: {needed} is missing")
+    max_units = whole(own, f"{field}.max_units", keys["max_units"], 1, UNITS_MAX) if "max_units" in keys else None
+    burst = whole(own, f"{field}.burst_units", keys["burst_units"], 0, max_units or 0) if "burst_units" in keys else 0
+    concurrency = (
+        whole(own, f"{field}.concurrency", keys["concurrency"], 1, max_units or 1) if "concurrency" in keys else 1
+    )
+    cadence = (  # other cadences are not implemented, so reject them
+        word(own, f"{field}.cadence", keys["cadence"], [Cadence.SERVICE_REPLICA.value])
         if "cadence" in keys
         else Cadence.SERVICE_REPLICA.value
     )
-    names = {one: _name(own, f"{about}.{one}", keys.get(one)) for one in ("tenant", "workload", "pool")}
-    if own.problems or most is None or burst is None or cadence is None:
+    names = {key: _name(own, f"{field}.{key}", keys.get(key)) for key in ("tenant", "workload", "pool")}
+    if own.problems or max_units is None or burst is None or cadence is None:
         return None
     return WorkloadClass(
         name=name,
         tenant=names["tenant"] or DEFAULT,
         workload=names["workload"] or name,
         cadence=Cadence(cadence),
-        concurrency=concurrency if "concurrency" in keys and concurrency is not None else most,
-        quota=UnitQuota(max_units=most, burst_units=burst),
+        concurrency=concurrency if "concurrency" in keys and concurrency is not None else max_units,
+        quota=UnitQuota(max_units=max_units, burst_units=burst),
         pool=names["pool"],
     )
 
 
 def _name(own: Findings, field: str, node: Node | None) -> str:
-    """A name, or "" where none stands or it is none."""
+    """Parse a name. Return "" if it is absent or invalid."""
     if node is None:
         return ""
     found = text_of(own, field, node) or ""
@@ -225,7 +226,7 @@ def read_unit(findings: Findings, node: Node) -> UnitSpec | None:
         own.problem(keys["burst_units"], f"unit.burst_units: {burst} is more than max_units, {max_units}")
     rollback = RollbackPolicy.PREVIOUS.value
     if "rollback" in keys:
-        rollback = word(own, "unit.rollback", keys["rollback"], [one.value for one in RollbackPolicy]) or rollback
+        rollback = word(own, "unit.rollback", keys["rollback"], [choice.value for choice in RollbackPolicy]) or rollback
     if "depends_on" in keys:
         own.problem(
             keys["depends_on"],
@@ -264,7 +265,7 @@ def _maintenance(own: Findings, node: Node) -> UnitMaintenance | None:
     if len(keys) < 2:
         return None
     window = read_window(keys["window"], own)
-    outside = word(own, "unit.maintenance.outside", keys["outside"], [one.value for one in OutsideWindow])
+    outside = word(own, "unit.maintenance.outside", keys["outside"], [choice.value for choice in OutsideWindow])
     if window is None or outside is None:
         return None
     return UnitMaintenance(
@@ -277,31 +278,31 @@ def _maintenance(own: Findings, node: Node) -> UnitMaintenance | None:
 
 
 def assemble(declared: Declared, services: Sequence[CountBounds]) -> Catalogue:
-    """All records of this reading: what is declared, and what has to be generated for the rest.
+    """Build the catalogue from the declared records and generated defaults.
 
-    A unit is named as its service.  It depends on those of its service's dependencies that are units themselves.
+    A unit takes its service's name, and depends on those of the service's dependencies that are also units.
     """
-    named = {one.service for one in services}
+    named = {bounds.service for bounds in services}
     workloads, pools, domains = dict(declared.workloads), dict(declared.pools), dict(declared.domains)
     units: dict[str, ScaleUnit] = {}
-    for one in services:
-        spec = one.unit or UnitSpec()
+    for bounds in services:
+        spec = bounds.unit or UnitSpec()
         workload, own_pool = _workload_of(spec, declared)
         pool = pools.get(own_pool)
-        most = spec.max_units if spec.max_units is not None else one.high
-        units[one.service] = ScaleUnit(
-            name=one.service,
-            service=one.service,
+        max_units = spec.max_units if spec.max_units is not None else bounds.high
+        units[bounds.service] = ScaleUnit(
+            name=bounds.service,
+            service=bounds.service,
             workload=workload,
-            min_replicas=one.low,
-            max_replicas=one.high,
+            min_replicas=bounds.low,
+            max_replicas=bounds.high,
             headroom=spec.headroom,
-            quota=UnitQuota(max_units=most, burst_units=spec.burst_units),
+            quota=UnitQuota(max_units=max_units, burst_units=spec.burst_units),
             failure_domain=spec.failure_domain or (pool.failure_domain if pool is not None else DEFAULT),
             maintenance=spec.maintenance,
             rollback=spec.rollback,
-            depends_on=tuple(name for name in one.depends_on if name in named),
-            controller_mode=one.controller_mode,
+            depends_on=tuple(name for name in bounds.depends_on if name in named),
+            controller_mode=bounds.controller_mode,
         )
     _generate(units, workloads, pools, domains, declared)
     return Catalogue.of(
@@ -310,12 +311,12 @@ def assemble(declared: Declared, services: Sequence[CountBounds]) -> Catalogue:
         workloads=workloads,
         domains=domains,
         units=units,
-        registrations=tuple(made for unit in units.values() for made in registrations_for(unit)),
+        registrations=tuple(registration for unit in units.values() for registration in registrations_for(unit)),
     )
 
 
 def _workload_of(spec: UnitSpec, declared: Declared) -> tuple[str, str]:
-    """The names of the workload and pool that a unit is in.  One that names a pool is in that pool's own workload."""
+    """Return a unit's workload and pool names. Naming only a pool selects that pool's default workload."""
     if spec.workload:
         known = declared.workloads.get(spec.workload)
         return spec.workload, known.pool if known is not None else ""
@@ -329,11 +330,13 @@ def _generate(
     domains: dict[str, FailureDomain],
     declared: Declared,
 ) -> None:
-    """Add the workload that each pool has of its own, the default pool, and the default domain, where they are used."""
+    """Add each pool's default workload, the default pool and the default domain, where they are used."""
     used = {unit.workload for unit in units.values()} - workloads.keys()
     if DEFAULT in used and DEFAULT not in pools:
-        mine = [one for one in units.values() if one.workload == DEFAULT]
-        together = min(UNITS_MAX, sum(max(one.max_replicas, one.quota.max_units) + one.headroom for one in mine))
+        default_units = [unit for unit in units.values() if unit.workload == DEFAULT]
+        together = min(
+            UNITS_MAX, sum(max(unit.max_replicas, unit.quota.max_units) + unit.headroom for unit in default_units)
+        )
         pools[DEFAULT] = ResourcePool(name=DEFAULT, capacity=together, failure_domain=DEFAULT)
     for name in sorted(used & pools.keys()):
         usable = pools[name].usable
@@ -345,7 +348,7 @@ def _generate(
             quota=UnitQuota(max_units=usable),
             pool=name,
         )
-    in_use = {one.failure_domain for one in units.values()} | {one.failure_domain for one in pools.values()}
+    in_use = {unit.failure_domain for unit in units.values()} | {pool.failure_domain for pool in pools.values()}
     if DEFAULT in in_use and DEFAULT not in declared.domains:
         domains[DEFAULT] = FailureDomain(name=DEFAULT)
 
@@ -353,22 +356,22 @@ def _generate(
 def _ample(
     units: Mapping[str, ScaleUnit], workloads: Mapping[str, WorkloadClass], pools: Mapping[str, ResourcePool]
 ) -> frozenset[str]:
-    """Workloads of which all units may have all that they are allowed at the same time."""
+    """Return the workloads whose units can all be at their maximum at once."""
     by_workload: dict[str, int] = {}
     count: dict[str, int] = {}
     for unit in units.values():
         by_workload[unit.workload] = by_workload.get(unit.workload, 0) + unit.quota.max_units
         count[unit.workload] = count.get(unit.workload, 0) + 1
     by_pool: dict[str, int] = {}
-    for name, most in by_workload.items():
+    for name, max_units in by_workload.items():
         if name in workloads:
-            by_pool[workloads[name].pool] = by_pool.get(workloads[name].pool, 0) + most
+            by_pool[workloads[name].pool] = by_pool.get(workloads[name].pool, 0) + max_units
     return frozenset(
         name
         for name, most in by_workload.items()
-        if (one := workloads.get(name)) is not None
-        and one.pool in pools
-        and most <= one.quota.max_units - one.quota.burst_units
-        and count[name] <= one.concurrency
-        and by_pool[one.pool] <= pools[one.pool].limit
+        if (workload := workloads.get(name)) is not None
+        and workload.pool in pools
+        and most <= workload.quota.max_units - workload.quota.burst_units
+        and count[name] <= workload.concurrency
+        and by_pool[workload.pool] <= pools[workload.pool].limit
     )

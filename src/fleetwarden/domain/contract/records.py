@@ -1,8 +1,7 @@
-"""What a deployment declares about its elastic units: pools, workloads, units, domains, and who writes replicas.
+"""Declared contract records: pools, workloads, units, failure domains and controller registrations.
 
-Each record is valid by itself or it is not made: a wrong number or an unknown word raises ValueError, naming the field.
-What only shows when records are held against each other is the authority's to say.  Counts are in units of capacity,
-of which a replica takes exactly one.  Nothing here can be changed once it is made, at any depth.
+Each record is deeply immutable and validates itself, raising ValueError that names the field. Cross-record checks are
+in `authority`. One replica uses one unit of capacity.
 """
 
 from __future__ import annotations
@@ -37,10 +36,10 @@ NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 
 
 class Cadence(StrEnum):
-    """The four speeds at which something is adjusted, each with a controller, an interval and a lease of its own.
+    """The four control loop cadences, each with its own controller, interval and lease.
 
-    `engine_local` works inside one process (admission, grouping of writes, back-pressure) and never has an intent; the
-    other three write lifecycle records.
+    `engine_local` is in-process (admission, write batching, back-pressure) and has no intents. The other three write
+    lifecycle records.
     """
 
     ENGINE_LOCAL = "engine_local"
@@ -53,9 +52,9 @@ LIFECYCLE_CADENCES = frozenset({Cadence.SHARD_PLACEMENT, Cadence.SERVICE_REPLICA
 
 
 class OfflineRecovery(StrEnum):
-    """What may be done with a unit whose failure domain is offline.
+    """Handling of a unit whose failure domain is offline.
 
-    `hold`: nothing new.  `failover` and `shed`: only what a placement policy puts as a new revision.
+    `hold` blocks all changes. `failover` and `shed` allow only new revisions from a placement policy.
     """
 
     HOLD = "hold"
@@ -64,21 +63,21 @@ class OfflineRecovery(StrEnum):
 
 
 class OutsideWindow(StrEnum):
-    """What becomes of a change outside its unit's maintenance window: it waits, or it is refused."""
+    """Whether a change outside the maintenance window is queued or denied."""
 
     QUEUE = "queue"
     DENY = "deny"
 
 
 class RollbackPolicy(StrEnum):
-    """Whether a change that did not hold may be taken back to the count before it: by us, or by a person only."""
+    """Whether a failed change is rolled back automatically or only by an operator."""
 
     PREVIOUS = "previous"
     MANUAL = "manual"
 
 
 class RegistrationMode(StrEnum):
-    """Who owns the replica field: we ourselves, or a controller that we only watch."""
+    """Owner of the replica count: the plane, or an external controller that it only observes."""
 
     NATIVE = "native"
     DELEGATED = "delegated"
@@ -90,7 +89,7 @@ class DelegatedController(StrEnum):
 
 
 class FailureDomain(Record):
-    """A part of the world that fails together.  `offline` is declared by people; nothing here measures it."""
+    """Resources that fail together. `offline` is declared by operators, not detected."""
 
     schema_version: str = SCHEMA_VERSION
     name: str
@@ -102,11 +101,10 @@ class FailureDomain(Record):
 
 
 class ResourcePool(Record):
-    """A bounded amount of capacity.
+    """A pool with a total `capacity`.
 
-    `capacity`: units that exist; `allocated`: units in use when the record was written (live figures are the store's);
-    `headroom`: reserved units that no unit may count on; `quota`: units that all units together may have, at most
-    capacity - headroom (None: just that).
+    `allocated` is the usage when the record was written; live figures are in the store. `headroom` is reserved. `quota`
+    caps the combined usage; its maximum and default is `capacity - headroom`.
     """
 
     schema_version: str = SCHEMA_VERSION
@@ -135,13 +133,12 @@ class ResourcePool(Record):
 
     @property
     def limit(self) -> int:
-        """Units that all units of the pool together may have."""
+        """The maximum combined allocation in this pool."""
         return self.usable if self.quota is None else self.quota
 
 
 class UnitQuota(Record):
-    """`max_units`: the hard ceiling on replicas and on concurrency.  `burst_units`: how many of these are kept for
-    sudden admissions; a part of the ceiling, never a way past it."""
+    """A hard limit on replicas and concurrency. `burst_units` is reserved within `max_units`, not added to it."""
 
     max_units: int
     burst_units: int = 0
@@ -173,8 +170,11 @@ class WorkloadClass(Record):
 
 
 class UnitMaintenance(Record):
-    """When a unit may be changed: `hours` ("22:00-04:00") on `days` (mon … sun; () is every day) by the clock of
-    `zone`, except on `except_dates`.  `outside` has no default: what happens then has to be said."""
+    """A unit's maintenance window.
+
+    It is open during `hours` ("22:00-04:00") in `zone` on `days` (mon … sun; empty means daily), apart from
+    `except_dates`. `outside` deliberately has no default.
+    """
 
     hours: str
     zone: str = "UTC"
@@ -218,7 +218,7 @@ class ScaleUnit(Record):
 
 
 class ControllerRegistration(Record):
-    """Who deals with one unit.  Exactly one registration of a unit has `writes_replicas`; the others only observe."""
+    """A controller of one unit. Exactly one per unit has `writes_replicas`; the others only observe."""
 
     schema_version: str = SCHEMA_VERSION
     unit: str

@@ -1,8 +1,7 @@
-"""Notices folded into messages: what belongs together, and when a message is due.
+"""Notification grouping, rate limiting and retry backoff, as pure functions.
 
-Pure.  A message is for one target.  Notices of the same kind about the same subject that come within a window are one
-message with a count, and a target gets a bounded number of messages a window: what comes beyond it is counted in one
-message that says so.  A notice is never dropped, only counted where it says what another one says.
+For each target, notices with the same kind and subject within a window form one message with a count. Messages beyond
+the per-window limit are counted in one overflow message, so no notice goes uncounted.
 """
 
 from __future__ import annotations
@@ -32,13 +31,13 @@ __all__ = [
 ]
 
 CRITICAL: Final = "critical"
-WINDOW: Final[Micros] = 30 * SECOND  # what is not critical waits this long for more of its kind
-PER_WINDOW_MAX: Final = 20  # messages a target gets in a window, besides the one that counts the rest
-LINES_MAX: Final = 10  # different sentences that one message keeps
+WINDOW: Final[Micros] = 30 * SECOND  # grouping delay for non-critical notices
+PER_WINDOW_MAX: Final = 20  # messages per target and window, excluding the overflow message
+LINES_MAX: Final = 10  # distinct summaries per message
 ATTEMPTS_MAX: Final = 20  # about 75 minutes
 _BACKOFF_FIRST: Final[Micros] = 5 * SECOND
 _BACKOFF_MAX: Final[Micros] = 300 * SECOND
-_REST: Final = "*"  # the kind of the message that counts what came beyond the bound
+_REST: Final = "*"  # kind of the overflow message
 _WORST_FIRST = (CRITICAL, "error", "warning", "info")
 OPEN_MESSAGES: Final = ("waiting", "sending")  # states, as the store spells them
 
@@ -53,7 +52,7 @@ class DeliveryState(StrEnum):
 
 
 class Line(Record):
-    """One sentence, when it was first said, and how often."""
+    """A summary with its first occurrence and count."""
 
     at: Micros
     summary: str
@@ -61,7 +60,7 @@ class Line(Record):
 
 
 class RoutedNotice(Record):
-    """One notice on its way to one target.  `kind`: what sort of news it is; `entry`: its number in the journal."""
+    """A notice routed to one target. `entry` is its journal sequence number."""
 
     entry: int
     at: Micros
@@ -72,9 +71,9 @@ class RoutedNotice(Record):
 
 
 class Delivery(Record):
-    """One message for one target.  `count`: the notices in it, from journal entry `first_entry` to `last_entry`.
+    """A message for one target, covering `count` notices from journal entry `first_entry` to `last_entry`.
 
-    `not_before`: when it may be sent next; `claimed_until`: until when nobody else may send it, while it is sent.
+    `not_before` is the earliest next attempt. `claimed_until` is when the current sender's claim expires.
     """
 
     seq: int = 0
@@ -104,49 +103,50 @@ class Delivery(Record):
 
 
 def retry_after(attempts: int) -> Micros:
-    """How long to wait after that many attempts failed (≥ 1): 5 s, doubled each time, at most 300 s."""
+    """Exponential backoff (5 s to 300 s) after `attempts` ≥ 1 failures."""
     return min(_BACKOFF_FIRST << min(attempts - 1, 16), _BACKOFF_MAX)
 
 
 def fold(target: str, recent: Sequence[Delivery], news: Iterable[RoutedNotice], now: Micros) -> list[Delivery]:
-    """The messages for `target` that are new or changed, in order; new ones have seq 0.
+    """Group notices and return the target's new (seq 0) and changed messages, in order.
 
-    `recent`: its messages that wait, and those made within the last window whatever became of them.
+    `recent` holds its waiting messages and all those created within the last window.
     """
     kept, changed = list(recent), dict[int, Delivery]()
-    for one in news:
-        place = _place(kept, one)
+    for notice in news:
+        place = _place(kept, notice)
         if place is not None:
-            kept[place] = changed[place] = _joined(kept[place], one)
+            kept[place] = changed[place] = _joined(kept[place], notice)
             continue
-        critical = one.severity == CRITICAL
+        critical = notice.severity == CRITICAL
         if _room(kept, critical, now):
-            kept.append(_message(target, one, one.kind, one.subject, _due(kept, one, now), now))
+            kept.append(_message(target, notice, notice.kind, notice.subject, _due(kept, notice, now), now))
         elif (rest := _rest(kept, critical)) is not None:
-            kept[rest] = changed[rest] = _joined(kept[rest], one)
+            kept[rest] = changed[rest] = _joined(kept[rest], notice)
             continue
         else:
-            kept.append(_message(target, one, _REST, "", now + WINDOW, now))
+            kept.append(_message(target, notice, _REST, "", now + WINDOW, now))
         changed[len(kept) - 1] = kept[-1]
         if critical:
-            changed |= _flushed(kept, one.subject, now)
+            changed |= _flushed(kept, notice.subject, now)
     return [changed[place] for place in sorted(changed)]
 
 
 def _room(kept: Sequence[Delivery], critical: bool, now: Micros) -> bool:
-    """Whether one more message may be made.  What waits counts, too: a target that fails gets no pile afterwards."""
-    made = sum(
-        each.critical == critical and each.kind != _REST and (each.at > now - WINDOW or _untried(each)) for each in kept
+    """Whether the rate limit allows another message. Waiting ones count, to avoid a flood after an outage."""
+    count = sum(
+        delivery.critical == critical and delivery.kind != _REST and (delivery.at > now - WINDOW or _untried(delivery))
+        for delivery in kept
     )
-    return made < PER_WINDOW_MAX
+    return count < PER_WINDOW_MAX
 
 
 def _flushed(kept: list[Delivery], subject: str, now: Micros) -> dict[int, Delivery]:
-    """Earlier news of the same subject go before a critical one, so that the order stays what it was."""
+    """Make earlier messages on the same subject due now, so that a critical one does not overtake them."""
     found = {}
-    for place, each in enumerate(kept):
-        if _untried(each) and not each.critical and each.subject == subject and each.not_before > now:
-            kept[place] = found[place] = msgspec.structs.replace(each, not_before=now)
+    for place, delivery in enumerate(kept):
+        if _untried(delivery) and not delivery.critical and delivery.subject == subject and delivery.not_before > now:
+            kept[place] = found[place] = msgspec.structs.replace(delivery, not_before=now)
     return found
 
 
@@ -155,26 +155,34 @@ def _untried(one: Delivery) -> bool:
 
 
 def _place(kept: Sequence[Delivery], one: RoutedNotice) -> int | None:
-    """The waiting message that this notice belongs to.  A critical one never joins one that is due later."""
+    """Find the waiting message to merge this notice into. Critical and non-critical ones never mix."""
     critical = one.severity == CRITICAL
-    for place, each in enumerate(kept):
-        if _untried(each) and (each.kind, each.subject) == (one.kind, one.subject) and each.critical == critical:
+    for place, delivery in enumerate(kept):
+        if (
+            _untried(delivery)
+            and (delivery.kind, delivery.subject) == (one.kind, one.subject)
+            and delivery.critical == critical
+        ):
             return place
     return None
 
 
 def _rest(kept: Sequence[Delivery], critical: bool) -> int | None:
-    for place, each in enumerate(kept):
-        if _untried(each) and each.kind == _REST and each.critical == critical:
+    for place, delivery in enumerate(kept):
+        if _untried(delivery) and delivery.kind == _REST and delivery.critical == critical:
             return place
     return None
 
 
 def _due(kept: Sequence[Delivery], one: RoutedNotice, now: Micros) -> Micros:
-    """A critical notice goes at once, unless the same was told within the window: then when that is over."""
+    """Return the send time. A critical notice is immediate, but a repeat waits for the end of the window."""
     if one.severity != CRITICAL:
         return now + WINDOW
-    same = [each.at for each in kept if each.critical and (each.kind, each.subject) == (one.kind, one.subject)]
+    same = [
+        delivery.at
+        for delivery in kept
+        if delivery.critical and (delivery.kind, delivery.subject) == (one.kind, one.subject)
+    ]
     return max([now, *(at + WINDOW for at in same)])
 
 

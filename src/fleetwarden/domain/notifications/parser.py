@@ -1,8 +1,7 @@
-"""`notify.yml`: who is told what, read strictly.
+"""Strict parser for `notify.yml`: notification targets and routes.
 
-A target is a place that messages go to; a route says which notices go to which targets.  A file with any finding is
-refused as a whole, because half of the routes is half of the people.  What a target's address holds is a secret: it
-never stands in a message of this module.
+Any error rejects the whole file, because partial routing would silently skip recipients. Target URLs are secret and
+never appear in error messages.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{1,31}://\S+")
 
 
 class Target(Record):
-    """One place.  Exactly one of `url`, `url_file` (a path from the configuration folder) and `plugin` is given."""
+    """A destination, with exactly one of `url`, `url_file` (relative to the configuration folder) and `plugin`."""
 
     name: str
     url: str = ""
@@ -37,21 +36,21 @@ class Target(Record):
 
 
 class Route(Record):
-    """Which notices go where.  `group`: a glob, "" for every notice; `severity`: empty for all of them."""
+    """A routing rule. `group` is a glob; an empty `group` or `severity` matches everything."""
 
     to: tuple[str, ...]
     group: str = ""
     severity: tuple[str, ...] = ()
 
     def matches(self, group: str, severity: str) -> bool:
-        """Whether a notice of that group ("": of none) and severity goes this way."""
+        """Whether the route matches this group ("" for none) and severity."""
         if self.severity and severity not in self.severity:
             return False
         return not self.group or (bool(group) and Glob(self.group).matches(group))
 
 
 class NotifyDocument(Record):
-    """What is in force."""
+    """A parsed `notify.yml`."""
 
     targets: Mapping[str, Target] = {}
     routes: tuple[Route, ...] = ()
@@ -59,11 +58,13 @@ class NotifyDocument(Record):
 
     def told(self, group: str, severity: str) -> tuple[str, ...]:
         """Every target of every route that matches, each once, in the order of the file."""
-        return tuple(dict.fromkeys(name for one in self.routes if one.matches(group, severity) for name in one.to))
+        return tuple(
+            dict.fromkeys(name for route in self.routes if route.matches(group, severity) for name in route.to)
+        )
 
 
 def read_notify_file(node: Node, *, digest: str = "") -> NotifyDocument:
-    """The document.  Raises Misconfigured naming every problem with its line."""
+    """Parse the file. Raises Misconfigured listing every problem with its line."""
     found = Findings()
     if not node.mapping:
         found.problem(node, f"the file is {quoted(node)}, a mapping with targets: and routes: is needed")
@@ -79,13 +80,13 @@ def read_notify_file(node: Node, *, digest: str = "") -> NotifyDocument:
 
 
 def _targets(found: Findings, node: Node | None) -> tuple[set[str], dict[str, Target]]:
-    """The names that stand there, and the targets that can be used."""
-    names, made = set[str](), dict[str, Target]()
+    """Return all declared target names, and the valid targets."""
+    names, targets = set[str](), dict[str, Target]()
     if node is None or node.value is None:
-        return names, made
+        return names, targets
     if not node.mapping:
         found.problem(node, f"targets: {node.shape} stands here, a mapping of names is needed")
-        return names, made
+        return names, targets
     if len(node.pairs()) > TARGETS_MAX:
         found.problem(node, f"targets: {len(node.pairs())} entries, at most {TARGETS_MAX} can be kept")
     for key, value in node.pairs():
@@ -95,9 +96,9 @@ def _targets(found: Findings, node: Node | None) -> tuple[set[str], dict[str, Ta
             found.problem(key, f"targets.{key.value} stands here twice")
         else:
             names.add(key.value)
-            if (one := _target(found, key, value)) is not None:
-                made[key.value] = one
-    return names, made
+            if (target := _target(found, key, value)) is not None:
+                targets[key.value] = target
+    return names, targets
 
 
 def _target(found: Findings, key: Node, value: Node) -> Target | None:
@@ -133,8 +134,8 @@ def _routes(found: Findings, node: Node | None, names: set[str]) -> tuple[Route,
         return ()
     if len(node.items()) > ROUTES_MAX:
         found.problem(node, f"routes: {len(node.items())} entries, at most {ROUTES_MAX} can be kept")
-    made = [_route(found, f"routes[{place}]", one, names) for place, one in enumerate(node.items())]
-    return tuple(one for one in made if one is not None)
+    routes = [_route(found, f"routes[{place}]", item, names) for place, item in enumerate(node.items())]
+    return tuple(route for route in routes if route is not None)
 
 
 def _route(found: Findings, about: str, node: Node, names: set[str]) -> Route | None:
@@ -147,24 +148,24 @@ def _route(found: Findings, about: str, node: Node, names: set[str]) -> Route | 
         found.problem(keys["group"], f"{about}.group: a [ is never closed")
     severities = tuple(
         name
-        for one in _each(found, f"{about}.severity", keys.get("severity"))
-        if (name := word(found, f"{about}.severity", one, SEVERITIES)) is not None
+        for item in _each(found, f"{about}.severity", keys.get("severity"))
+        if (name := word(found, f"{about}.severity", item, SEVERITIES)) is not None
     )
     if "to" not in keys:
         found.problem(node, f"{about}: to: is missing, so nobody would be told")
         return None
-    told = []
-    for one in _each(found, f"{about}.to", keys["to"]):
-        name = text(found, f"{about}.to", one, longest=63)
+    recipients = []
+    for item in _each(found, f"{about}.to", keys["to"]):
+        name = text(found, f"{about}.to", item, longest=63)
         if name is not None and name not in names:
-            found.problem(one, f"{about}.to: {quoted(one)} is no target of this file{close(name, names)}")
+            found.problem(item, f"{about}.to: {quoted(item)} is no target of this file{close(name, names)}")
         elif name is not None:
-            told.append(name)
-    return Route(to=tuple(told), group=group or "", severity=severities)
+            recipients.append(name)
+    return Route(to=tuple(recipients), group=group or "", severity=severities)
 
 
 def _each(found: Findings, about: str, node: Node | None) -> tuple[Node, ...]:
-    """The entries of a list that must not be empty; one word alone stands for a list of one."""
+    """Return the items of a non-empty list. A scalar counts as a one-item list."""
     if node is None:
         return ()
     if not node.is_list:

@@ -1,8 +1,7 @@
-"""A parsed file as values that know where they stand.
+"""A syntax tree whose values carry their file and line.
 
-An adapter turns text into this tree; the rules about what may stand where live in `domain`.  Every refusal can name
-file, line and reason because no value is ever separated from its line.  A scalar keeps its source text, so that a
-rule can tell `off` (text) from `false`.
+An adapter builds the tree and `domain` validates it, so every error can name its location. Scalars keep their source
+text, which distinguishes `off` from `false`.
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ class Node(msgspec.Struct, frozen=True, gc=False):
         return next((value for name, value in self.pairs() if name.value == key), None)
 
     def plain(self) -> JsonValue:
-        """The value without places."""
+        """Return the value without source locations."""
         if self.mapping:
             return {str(key.value): value.plain() for key, value in self.pairs()}
         if self.is_list:
@@ -61,7 +60,7 @@ class Node(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def shape(self) -> str:
-        """What it is, in words for a message."""
+        """The value's type, as worded in error messages."""
         if self.mapping:
             return "a mapping"
         if self.is_list:
@@ -71,7 +70,7 @@ class Node(msgspec.Struct, frozen=True, gc=False):
 
 
 class Findings:
-    """Collects problems while a tree is read, so that one reading names all of them."""
+    """Collects problems during parsing so that all are reported at once."""
 
     def __init__(self) -> None:
         self.problems: list[Problem] = []
@@ -84,7 +83,7 @@ class Findings:
         self.warnings.append(Problem(node.file, node.line, reason))
 
     def keys(self, node: Node, known: Iterable[str], later: Iterable[str] = ()) -> dict[str, Node]:
-        """The entries of a mapping, with a finding for each that is unknown, doubled, or not supported yet."""
+        """Return a mapping's entries, reporting unknown, duplicate and unsupported keys."""
         known, later = tuple(known), frozenset(later)
         found: dict[str, Node] = {}
         for key, value in node.pairs():
@@ -110,7 +109,7 @@ class Findings:
 
 
 def located(value: JsonValue, file: str, line: int = 0) -> Node:
-    """Wrap plain values (an API body, a stored override) as a tree whose every place is `file:line`."""
+    """Wrap plain values (an API body, a stored override) in a tree with every node at `file:line`."""
     return Node(_wrap(value, file, line), file, line, text=_text(value), mapping=isinstance(value, dict))
 
 

@@ -1,8 +1,7 @@
-"""Single values of a located tree, read strictly: each comes out typed and within its range, or as a finding.
+"""Strict readers for typed, range-checked values.
 
-Every reader takes the field's name for its message and returns None after it has recorded a problem, so that one
-reading can name all problems of an entry.  Nothing is converted: "3" is text and not a count, true is not 1, and 1.10
-is a number that has already lost its zero.  No reader knows what a field is for.
+On error a reader records a problem under the field's name and returns None, so that parsing can continue. There is no
+coercion: "3" is not a count, true is not 1, and 1.10 is a number that has already lost its trailing zero.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ CONTROL = frozenset(map(chr, (*range(32), 127)))
 
 
 def quoted(node: Node) -> str:
-    """The value as a message shows it: bounded, quotes around text."""
+    """Format a value for an error message, truncated and with strings quoted."""
     if node.mapping or node.is_list or node.value is None:
         return node.shape
     shown = node.text if len(node.text) <= SHOWN_MAX else node.text[:SHOWN_MAX] + "…"
@@ -33,7 +32,7 @@ def close(name: str, known: Iterable[str]) -> str:
 
 
 def problem_of_whole(node: Node, low: int, high: int) -> str | None:
-    """Why this is no whole number from `low` to `high`, or None."""
+    """Return an error unless the value is an integer in [low, high]."""
     value = node.value
     wanted = f"a whole number from {low:,} to {high:,}"
     if type(value) is not int:
@@ -44,7 +43,7 @@ def problem_of_whole(node: Node, low: int, high: int) -> str | None:
 
 
 def problem_of_number(node: Node, low: float, high: float, *, above: bool = False) -> str | None:
-    """Why this is no finite number from `low` (`above`: greater than `low`) to `high`, or None."""
+    """Return an error unless the value is a finite number in [low, high], or (low, high] if `above`."""
     value = node.value
     wanted = f"a number {'above' if above else 'from'} {low:,g} to {high:,g}"
     if type(value) not in (int, float):
@@ -96,7 +95,7 @@ def text(
 
 
 def texts(findings: Findings, field: str, node: Node) -> tuple[str, ...] | None:
-    """A list of one or more texts, such as the words of a command."""
+    """Read a non-empty list of strings, such as command arguments."""
     if not node.is_list:
         example = '["python", "server.py"]'
         findings.problem(node, f"{field}: {quoted(node)} is {node.shape}, a list of words is needed, such as {example}")
@@ -104,19 +103,19 @@ def texts(findings: Findings, field: str, node: Node) -> tuple[str, ...] | None:
     if not node.items():
         findings.problem(node, f"{field}: an empty list")
         return None
-    words = [_word_of_list(findings, f"{field}[{place}]", item) for place, item in enumerate(node.items())]
-    found = tuple(one for one in words if one is not None)
-    return found if len(found) == len(words) else None
+    items = [_word_of_list(findings, f"{field}[{place}]", item) for place, item in enumerate(node.items())]
+    found = tuple(item for item in items if item is not None)
+    return found if len(found) == len(items) else None
 
 
 def _word_of_list(findings: Findings, field: str, node: Node) -> str | None:
     if isinstance(node.value, str) and "\0" not in node.value:
-        return node.value  # a script with line breaks, or an empty word, is a word of a command
+        return node.value  # command arguments may be empty or multi-line
     return text(findings, field, node)
 
 
 def word(findings: Findings, field: str, node: Node, known: Iterable[str]) -> str | None:
-    """One of the known words."""
+    """Read one of the `known` values."""
     known = tuple(known)
     if isinstance(node.value, str) and node.value in known:
         return node.value

@@ -1,11 +1,10 @@
-"""What is done about an event: playbooks, which are short fixed lists of steps, and which one answers which event.
+"""Remediation playbooks: matching an event to a playbook and choosing its next step, as pure functions.
 
-Pure: an event and what was done about it so far in, the next step out.  A playbook proposes and never decides: its
-`decide` step goes through policy like anybody's request, and evidence from before the step counts for nothing.  What is
-over, what is about no service of ours and what is old is answered by no playbook that acts.
+A playbook only proposes. Its `decide` step goes through policy like any other request and ignores evidence from before
+that step. Resolved, stale and unmatched events never trigger an action.
 
-A playbook's steps are: confirm (look at the service), decide (ask policy), act (wait for what was authorised), watch
-(wait for what becomes of it), notify, escalate (put it before a person), wait.
+The steps are confirm (probe the service), decide (evaluate policy), act (wait for the authorised action), watch (wait
+for its result), notify, escalate (hand over to an operator) and wait.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ __all__ = [
 
 FLAP_WINDOW: Micros = 1800 * SECOND
 FLAPS_MIN = 3  # outages of a service within the window that make it flapping
-FAILURES_MAX = 3  # in a row, before the failure itself is put before a person
+FAILURES_MAX = 3  # consecutive failures before escalating
 REMEDIATED = (Severity.CRITICAL, Severity.ERROR)  # a warning ends with the default playbook
 ESCALATE_KINDS = (Kind.RESTART, Kind.INVESTIGATE)
 BUILT_IN = ("service_down", "service_flapping", "resource_pressure", "tell")
@@ -65,7 +64,7 @@ class StepKind(StrEnum):
 
 
 class When(StrEnum):
-    """When a notify or escalate step is taken: whatever came before, or only after a step that failed, or none did."""
+    """Condition for a notify or escalate step: always, after a failed step, or if none failed."""
 
     ALWAYS = "always"
     FAILED = "failed"
@@ -73,7 +72,7 @@ class When(StrEnum):
 
 
 class PlaybookStep(Record):
-    """One step.  `action`: the kind that decide and escalate ask for; `text`: of a notice; `wait_s`: 0 to 3600."""
+    """One step. `action` is the kind that decide and escalate request; `wait_s` is 0 to 3600."""
 
     kind: StepKind
     action: str = Kind.RESTART
@@ -83,7 +82,7 @@ class PlaybookStep(Record):
 
 
 class End(Record):
-    """Nothing more is to be done.  `status` is the event's remediation status from here on."""
+    """The end of a playbook, with the event's final remediation status."""
 
     status: str
     reason: str = ""
@@ -93,8 +92,11 @@ Playbook = Callable[[StoredEvent, ObservedService | None, Sequence[Entry]], Play
 
 
 class PlaybookEntry(Record):
-    """A playbook that answers events.  `on`: `source:severity`, or a source; `class_` "": any; `services`: globs, ():
-    any.  `steps` () is one that is written in Python, and found by its name."""
+    """A playbook and its selectors.
+
+    `on` holds `source` or `source:severity` keys. An empty `class_` or `services` (globs) matches everything. Empty
+    `steps` denotes a Python playbook, looked up by name.
+    """
 
     name: str
     on: tuple[str, ...]
@@ -104,17 +106,17 @@ class PlaybookEntry(Record):
     where: str = ""
 
     def answers(self, event: StoredEvent, key: str) -> bool:
-        """Whether it is for this event, found under this key."""
-        told = event.event
+        """Whether this playbook matches the event under `key`."""
+        fleet_event = event.event
         return (
             _spelled(key) in map(_spelled, self.on)
-            and self.class_ in ("", told.class_)
-            and (not self.services or any(fnmatchcase(told.service or "", one) for one in self.services))
+            and self.class_ in ("", fleet_event.class_)
+            and (not self.services or any(fnmatchcase(fleet_event.service or "", pattern) for pattern in self.services))
         )
 
 
 def _spelled(key: str) -> str:
-    """A key in which the source is written as events have it."""
+    """Normalise the source part of a key."""
     source, colon, severity = key.partition(":")
     return f"{source_of(source)}{colon}{severity}"
 
@@ -135,9 +137,9 @@ _TELL = (PlaybookStep(kind=StepKind.NOTIFY),)
 
 
 def built_in(event: StoredEvent, outages: int) -> tuple[str, tuple[PlaybookStep, ...]]:
-    """The shipped playbook for an event, by its class: pressure first, then flapping, then down; else people are told.
+    """Select a built-in playbook by event class: pressure, then flapping, then down, else notify only.
 
-    `outages`: how often the service went down within the flap window, this time included.
+    `outages` counts the service's outages within the flap window, including this one.
     """
     kind = event.event.class_
     if kind is EventClass.PRESSURE:
@@ -150,16 +152,15 @@ def built_in(event: StoredEvent, outages: int) -> tuple[str, tuple[PlaybookStep,
 
 
 def inert(event: StoredEvent, now: Micros, max_age: Micros) -> End | None:
-    """Why no playbook but the default one answers this event, or None.
+    """Return why only the default playbook handles this event, or None.
 
-    What is over never acts; a reminder, a statement that came too late or a test is no new outage; a warning ends with
-    the default playbook; what is about no service of ours is kept and left alone.  What is older than `max_age` is only
-    told.
+    This covers resolved events, reminders, out-of-order and test events, warnings and events that match no service.
+    Events older than `max_age` only notify.
     """
-    told = event.event
-    if told.phase is Phase.RESOLVED:
+    fleet_event = event.event
+    if fleet_event.phase is Phase.RESOLVED:
         return End(status="resolved", reason="it is over: nothing is done")
-    if told.phase is Phase.NOTE:
+    if fleet_event.phase is Phase.NOTE:
         return End(status="noted", reason="it says of nothing that it began or ended")
     if event.late:
         return End(status="late", reason="something newer is known of this alert")
@@ -167,45 +168,45 @@ def inert(event: StoredEvent, now: Micros, max_age: Micros) -> End | None:
         return End(status="repeat", reason="a reminder of an outage that is dealt with already")
     if event.ended_at is not None:
         return End(status="resolved", reason="it ended before anything was done")
-    if told.severity not in REMEDIATED:
-        return End(status="triaged", reason=f"{told.severity}: the default playbook is all")
-    if told.service is None:
-        return End(status="unmatched", reason=f"{told.subject} is no service of this fleet: nothing is done")
+    if fleet_event.severity not in REMEDIATED:
+        return End(status="triaged", reason=f"{fleet_event.severity}: the default playbook is all")
+    if fleet_event.service is None:
+        return End(status="unmatched", reason=f"{fleet_event.subject} is no service of this fleet: nothing is done")
     if now - event.at > max_age:
         return End(status="too_old", reason="too old to act on: people are told")
     return None
 
 
 def look_up(entries: Sequence[PlaybookEntry], event: StoredEvent) -> PlaybookEntry | None:
-    """The playbook of this deployment for an event: by source and severity first, then by source.  First one wins.
+    """Find the first custom playbook that matches by source and severity, or else by source alone.
 
-    A source is one of `events.yml` by its name, then the kind of sender.
+    The source's name in `events.yml` is tried before the sender type.
     """
-    told = event.event
-    sources = [one for one in (told.origin, told.source) if one]
-    for key in (*(f"{one}:{told.severity}" for one in sources), *sources):
-        for one in entries:
-            if one.answers(event, key):
-                return one
+    fleet_event = event.event
+    sources = [source for source in (fleet_event.origin, fleet_event.source) if source]
+    for key in (*(f"{source}:{fleet_event.severity}" for source in sources), *sources):
+        for entry in entries:
+            if entry.answers(event, key):
+                return entry
     return None
 
 
 def done_by(log: Sequence[Entry], name: str) -> list[Entry]:
-    """What this playbook has done about the event so far, oldest first."""
-    return [one for one in log if one.get("playbook") == name and one.get("step") is not None]
+    """Return this playbook's step entries in the remediation log, oldest first."""
+    return [entry for entry in log if entry.get("playbook") == name and entry.get("step") is not None]
 
 
 def linear(steps: Sequence[PlaybookStep], log: Sequence[Entry]) -> tuple[int, PlaybookStep] | End:
-    """The next step of a fixed list and its place in it, given what its steps came to (each entry names its `step`).
+    """Return the index and next step of a fixed list, given the log of completed steps.
 
-    After a step that failed, only notify and escalate steps that are meant for it follow.
+    After a failure, only notify and escalate steps whose condition allows it run.
     """
-    failed = next((one for one in log if one.get("ok") is False), None)
-    taken = max((one["step"] for one in log if isinstance(one.get("step"), int)), default=-1)
+    failed = next((entry for entry in log if entry.get("ok") is False), None)
+    taken = max((entry["step"] for entry in log if isinstance(entry.get("step"), int)), default=-1)
     for place, step in enumerate(steps):
         if place > taken and _is_due(step, failed is not None):
             return place, step
-    kinds = {str(one.get("kind")) for one in log if one.get("ok") is not False}
+    kinds = {str(entry.get("kind")) for entry in log if entry.get("ok") is not False}
     if StepKind.ESCALATE in kinds:
         return End(status="escalated", reason=str((failed or {}).get("outcome") or ""))
     if failed is not None:
@@ -220,14 +221,14 @@ def _is_due(step: PlaybookStep, failed: bool) -> bool:
 
 
 def failures_in_a_row(outages: Sequence[StoredEvent]) -> list[StoredEvent]:
-    """The outages of one service in a row, newest first, that were not healed: one event of each.
+    """Return one event per consecutive unremediated outage, newest first.
 
-    Events that were stored at once tell of one outage.
+    Events stored together count as one outage.
     """
     found: dict[Micros, StoredEvent] = {}
-    for one in outages:
-        if one.remediation_status in _HEALED:
+    for outage in outages:
+        if outage.remediation_status in _HEALED:
             break
-        if one.event.severity in REMEDIATED:
-            found.setdefault(one.at, one)
+        if outage.event.severity in REMEDIATED:
+            found.setdefault(outage.at, outage)
     return list(found.values())

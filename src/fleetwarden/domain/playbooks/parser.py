@@ -1,7 +1,6 @@
-"""`playbooks.yml`: a deployment's own playbooks, each a fixed list of the same steps that the shipped ones have.
+"""Strict parser for `playbooks.yml`: custom playbooks composed of the built-in steps.
 
-Strict: one finding refuses the whole file, each with its line, because a playbook that is half understood would act
-half as meant.  Nothing is run from it: a step names what is done, never a command.
+Any error rejects the whole file, so that a partly parsed playbook never runs. Steps cannot contain commands.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ __all__ = [
 
 PLAYBOOKS_MAX = 100
 STEPS_MAX = 20
-TAKEN_MAX = 100  # steps of a playbook in Python, which makes them up as it goes
+TAKEN_MAX = 100  # step limit for Python playbooks, which generate steps dynamically
 WAIT_MAX_S = 3600.0
 _NAME = re.compile(r"[a-z][a-z0-9_-]{0,63}")
 _KEY = re.compile(r"[a-z][a-z0-9_.-]{0,63}(:[a-z]+)?")
@@ -69,8 +68,8 @@ def read_playbooks_file(node: Node) -> tuple[PlaybookEntry, ...]:
         else:
             if len(listed.items()) > PLAYBOOKS_MAX:
                 found.problem(listed, f"playbooks: {len(listed.items())} entries, at most {PLAYBOOKS_MAX} are kept")
-            for one in listed.items():
-                _entry(found, one, entries)
+            for item in listed.items():
+                _entry(found, item, entries)
     found.raise_if_any(f"{node.file} cannot be used")
     return tuple(entries.values())
 
@@ -93,14 +92,14 @@ def _entry(found: Findings, node: Node, entries: dict[str, PlaybookEntry]) -> No
     elif name in entries:
         found.problem(keys["name"], f"playbook {name!r} stands here twice, first at {entries[str(name)].where}")
     on = texts(found, "on", keys["on"]) if "on" in keys else None
-    for one in on or ():
-        if problem := key_problem(one):
+    for key in on or ():
+        if problem := key_problem(key):
             found.problem(keys["on"], f"on: {problem}")
-    kind = word(found, "class", keys["class"], [one.value for one in EventClass]) if "class" in keys else ""
+    kind = word(found, "class", keys["class"], [choice.value for choice in EventClass]) if "class" in keys else ""
     services = texts(found, "services", keys["services"]) if "services" in keys else ()
-    for one in services or ():
-        if Glob(one).unclosed:
-            found.problem(keys["services"], f"services: {one!r} has a '[' that is never closed")
+    for key in services or ():
+        if Glob(key).unclosed:
+            found.problem(keys["services"], f"services: {key!r} has a '[' that is never closed")
     steps = _steps(found, keys["steps"]) if "steps" in keys else ()
     if name and on and kind is not None and services is not None and name not in entries:
         entries[name] = PlaybookEntry(
@@ -109,7 +108,7 @@ def _entry(found: Findings, node: Node, entries: dict[str, PlaybookEntry]) -> No
 
 
 def key_problem(key: str) -> str | None:
-    """Why this is no key of a playbook: `source` or `source:severity`."""
+    """Return an error unless `key` has the form `source` or `source:severity`."""
     if not _KEY.fullmatch(key):
         return f"{key!r} is no key: a source such as alertmanager, or a source and a severity: alertmanager:critical"
     _, _, severity = key.partition(":")
@@ -125,19 +124,19 @@ def _steps(found: Findings, node: Node) -> tuple[PlaybookStep, ...]:
     if len(node.items()) > STEPS_MAX:
         found.problem(node, f"steps: {len(node.items())} steps, at most {STEPS_MAX} are taken")
         return ()
-    made = [(one, step) for one in node.items() if (step := _step(found, one)) is not None]
+    parsed = [(item, step) for item in node.items() if (step := _step(found, item)) is not None]
     known: set[StepKind] = set()
-    for one, step in made:
+    for item, step in parsed:
         if (before := _NEEDS.get(step.kind)) is not None and before not in known:
-            found.problem(one, f"{step.kind}: {_AN[before]} step has to stand before it")
+            found.problem(item, f"{step.kind}: {_AN[before]} step has to stand before it")
         if step.kind in known and step.kind in (StepKind.DECIDE, StepKind.ACT, StepKind.WATCH):
-            found.problem(one, f"{step.kind}: stands here twice; a playbook asks for one action")
+            found.problem(item, f"{step.kind}: stands here twice; a playbook asks for one action")
         known.add(step.kind)
-    return tuple(step for _, step in made)
+    return tuple(step for _, step in parsed)
 
 
 def steps_problem(steps: tuple[PlaybookStep, ...]) -> str | None:
-    """What is wrong with steps that are given in Python, in the words of the file's rules; None if nothing is."""
+    """Validate steps defined in Python by the file's rules. Return the error or None."""
     known: set[StepKind] = set()
     if not 1 <= len(steps) <= STEPS_MAX:
         return f"{len(steps)} steps: a playbook has 1 to {STEPS_MAX}"
@@ -153,7 +152,7 @@ def steps_problem(steps: tuple[PlaybookStep, ...]) -> str | None:
 
 
 def _step_problem(step: PlaybookStep) -> str | None:
-    """What is wrong with one step, whatever stands before it."""
+    """Validate one step in isolation."""
     if step.kind is StepKind.DECIDE and step.action != Kind.RESTART:
         return f"decide {step.action}: a playbook may ask for {Kind.RESTART} only"
     if step.kind is StepKind.ESCALATE and step.action not in ESCALATE_KINDS:
@@ -168,9 +167,9 @@ def _step_problem(step: PlaybookStep) -> str | None:
 
 
 def asked_problem(asked: Any, taken: Sequence[Entry]) -> str | None:
-    """What is wrong with what a playbook in Python asks for next, after the steps that it has `taken`."""
+    """Validate a Python playbook's next step, given the steps already `taken`."""
     if isinstance(asked, End):
-        status, reason = (str(one) if isinstance(one, str) else "" for one in msgspec.structs.astuple(asked))
+        status, reason = (str(value) if isinstance(value, str) else "" for value in msgspec.structs.astuple(asked))
         known = _STATUS.fullmatch(status) is not None and status != "running" and reason == asked.reason
         return None if known else "ends with a status that is no word of its own, or a reason that is no text"
     if not isinstance(asked, PlaybookStep):
@@ -178,7 +177,7 @@ def asked_problem(asked: Any, taken: Sequence[Entry]) -> str | None:
     if len(taken) >= TAKEN_MAX:
         return f"has taken {TAKEN_MAX} steps and asks for more"
     once = (StepKind.DECIDE, StepKind.ACT, StepKind.WATCH)
-    if asked.kind in once and any(one.get("kind") == asked.kind for one in taken):
+    if asked.kind in once and any(entry.get("kind") == asked.kind for entry in taken):
         return f"asks to {asked.kind} twice: a playbook asks for one action"
     return _step_problem(asked)
 
@@ -186,7 +185,7 @@ def asked_problem(asked: Any, taken: Sequence[Entry]) -> str | None:
 def _step(found: Findings, node: Node) -> PlaybookStep | None:
     """`confirm`, or `{wait: 30}`, or `{notify: {text: …, when: failed}}`."""
     if isinstance(node.value, str):
-        kind = word(found, "step", node, [one.value for one in _PLAIN])
+        kind = word(found, "step", node, [choice.value for choice in _PLAIN])
         return None if kind is None else _plain(StepKind(kind))
     if not node.mapping or len(node.pairs()) != 1:
         found.problem(
@@ -194,7 +193,7 @@ def _step(found: Findings, node: Node) -> PlaybookStep | None:
         )
         return None
     [(key, value)] = node.pairs()
-    kind = word(found, "step", key, [one.value for one in StepKind])
+    kind = word(found, "step", key, [choice.value for choice in StepKind])
     if kind is None:
         return None
     step = _plain(StepKind(kind))
@@ -211,7 +210,7 @@ def _step(found: Findings, node: Node) -> PlaybookStep | None:
 
 
 def _plain(kind: StepKind) -> PlaybookStep:
-    """A step as a word alone: an escalation is for what failed before it."""
+    """Build a step written without options. A bare `escalate` runs only after a failure."""
     return PlaybookStep(kind=kind, when=When.FAILED if kind is StepKind.ESCALATE else When.ALWAYS)
 
 
@@ -223,10 +222,10 @@ def _told(found: Findings, step: PlaybookStep, node: Node) -> PlaybookStep | Non
         )
         return None
     keys: Mapping[str, Node] = found.keys(node, ("text", "when", *(("action",) if name == StepKind.ESCALATE else ())))
-    said = text(found, f"{name}.text", keys["text"], longest=500) if "text" in keys else ""
-    when = word(found, f"{name}.when", keys["when"], [one.value for one in When]) if "when" in keys else step.when
-    kinds = [one.value for one in ESCALATE_KINDS]
+    message = text(found, f"{name}.text", keys["text"], longest=500) if "text" in keys else ""
+    when = word(found, f"{name}.when", keys["when"], [choice.value for choice in When]) if "when" in keys else step.when
+    kinds = [choice.value for choice in ESCALATE_KINDS]
     action = word(found, "escalate.action", keys["action"], kinds) if "action" in keys else Kind.RESTART
-    if said is None or when is None or action is None:
+    if message is None or when is None or action is None:
         return None
-    return PlaybookStep(kind=step.kind, action=str(action), text=said, when=When(when))
+    return PlaybookStep(kind=step.kind, action=str(action), text=message, when=When(when))

@@ -1,7 +1,6 @@
-"""What a `scaling:` block says, typed: bounds, targets, and how fast a count may follow them.
+"""Typed form of a validated `scaling:` block: bounds, targets and rate limits.
 
-Every field of the file is a field here, so that whatever was accepted can be acted upon.  These records hold values
-that were checked already; they judge nothing and evaluate nothing.
+Every field accepted in the file has a field here. These records do no validation or evaluation.
 """
 
 from __future__ import annotations
@@ -31,34 +30,34 @@ __all__ = [
 
 
 class SignalTarget(Record):
-    """One signal, and the value of it that one replica is meant to carry."""
+    """A signal and its target value per replica."""
 
     signal: str
     target: float
 
 
 class Step(Record):
-    """How far one change may go: so many replicas, or so many percent of those that there are (at least one)."""
+    """Maximum size of one change, in replicas or as a percentage of the current count (at least one replica)."""
 
     amount: int = 1
     percent: bool = False
 
     def of(self, current: int) -> int:
-        """The step at this count.  Percents are exact: what is not whole counts as one more replica."""
+        """Return the step in replicas, rounding percentages up with integer arithmetic."""
         if not self.percent:
             return self.amount
         return max(1, -(-max(current, 1) * self.amount // 100))
 
 
 class Schedule(Record, frozen=True):
-    """A floor that holds while its window is open."""
+    """A minimum replica count that applies while its window is open."""
 
     window: MaintenanceWindow
     min: int
 
 
 class CostCeiling(Record):
-    """What the replicas of a service may cost together, per hour, in whatever currency both are in."""
+    """Hourly cost limit of a service. Both amounts use the same currency."""
 
     per_replica_hour: Decimal
     ceiling_per_hour: Decimal
@@ -75,7 +74,7 @@ class PolicyType(StrEnum):
 
 
 class Select(StrEnum):
-    """Which of several policies counts: that which allows the largest change, the smallest, or none at all."""
+    """Selects the rate policy that allows the largest or smallest change, or disables scaling."""
 
     MAX = "Max"
     MIN = "Min"
@@ -83,7 +82,7 @@ class Select(StrEnum):
 
 
 class RatePolicy(Record):
-    """At most so much change within any period of `period_s` seconds (1 to 1800)."""
+    """Maximum change within any `period_s` seconds (1 to 1800)."""
 
     type: PolicyType
     value: int
@@ -100,7 +99,7 @@ class Rules(Record):
 
 
 class Behavior(Record):
-    """HPA's own field, with HPA's own defaults (autoscaling/v2)."""
+    """The HPA `behavior` field, with the autoscaling/v2 defaults."""
 
     up: Rules
     down: Rules
@@ -118,11 +117,11 @@ HPA_BEHAVIOR: Final = Behavior(
 
 
 class ScalingBlock(Record):
-    """A block that is valid as a whole.  `raw` is it as it was written, for people.
+    """A validated `scaling:` block. `raw` is the original, for display.
 
-    Counts 0 to 100,000; `deadband` a share of the target; `samples`: how many in a row a direction needs; `cooldown_*`
-    seconds; `activation`: the demand above which a service that may rest at zero is needed; `warmup_s`: how long fresh
-    replicas make per-replica values a mixture that says nothing.
+    Counts range from 0 to 100,000. `deadband` is a fraction of the target. `samples` is the number of consecutive
+    samples needed to scale. Cooldowns are in seconds. `activation` is the demand above which a service scales up from
+    zero. `warmup_s` is how long new replicas distort per-replica values.
     """
 
     line: int
@@ -147,5 +146,5 @@ class ScalingBlock(Record):
     paused: bool = False
 
     def cooldown_s(self, *, up: bool) -> float:
-        """The pause after a change, for a move in that direction."""
+        """Return the cooldown for scaling in this direction."""
         return self.cooldown_up_s if up else self.cooldown_down_s

@@ -1,6 +1,6 @@
-"""The `watch:` block of a service: how long its watches last, how often they look, and which signals they check.
+"""A service's `watch:` block: watch duration, probe interval and signal checks.
 
-What is not written is left to the settings.  It says how to look and never what is done about what is seen.
+Omitted fields default to the settings. The block configures probing only, not the response to a failure.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _SIGNAL = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:-]{0,127}")
 
 
 class SignalCheck(Record):
-    """A bound on a signal of the service: the value has to lie within it, edges included.  At least one is set."""
+    """Inclusive bounds on one of the service's signals. At least one bound is set."""
 
     signal: str
     max: float | None = None
@@ -40,7 +40,10 @@ class SignalCheck(Record):
 
 
 class WatchBlock(Record):
-    """Seconds; None: as the settings say.  `window_s` 1 to 86,400, `poll_s` 1 to 3,600, `grace_s` 0 to 3,600."""
+    """Durations in seconds, or None for the default.
+
+    `window_s` 1 to 86,400, `poll_s` 1 to 3,600, `grace_s` 0 to 3,600.
+    """
 
     window_s: float | None = None
     poll_s: float | None = None
@@ -49,7 +52,7 @@ class WatchBlock(Record):
 
 
 def read_watch(findings: Findings, node: Node) -> WatchBlock | None:
-    """The block, or None with findings for what is wrong with it."""
+    """Parse the block, or record findings and return None."""
     before = len(findings.problems)
     if not node.mapping:
         findings.problem(node, f"watch: {quoted(node)} is {node.shape}, a block such as {{window_s: 300}} is needed")
@@ -77,11 +80,11 @@ def _checks(findings: Findings, node: Node) -> tuple[SignalCheck, ...]:
         findings.problem(node, f"watch checks: {len(node.items())} of them, the limit is {CHECKS_MAX}")
     found: list[SignalCheck] = []
     for item in node.items():
-        one = _check(findings, item)
-        if one is not None and any(one.signal == other.signal for other in found):
-            findings.problem(item, f"watch checks: {one.signal} stands here twice")
-        elif one is not None:
-            found.append(one)
+        check = _check(findings, item)
+        if check is not None and any(check.signal == other.signal for other in found):
+            findings.problem(item, f"watch checks: {check.signal} stands here twice")
+        elif check is not None:
+            found.append(check)
     return tuple(found)
 
 
@@ -105,8 +108,8 @@ def _check(findings: Findings, node: Node) -> SignalCheck | None:
         findings.problem(node, "watch checks: a check needs max or min")
     if signal is None or not bounds or None in bounds.values():
         return None
-    most, least = bounds.get("max"), bounds.get("min")
-    if most is not None and least is not None and least > most:
-        findings.problem(keys["min"], f"watch checks min: {least:g} lies above max {most:g}")
+    maximum, least = bounds.get("max"), bounds.get("min")
+    if maximum is not None and least is not None and least > maximum:
+        findings.problem(keys["min"], f"watch checks min: {least:g} lies above max {maximum:g}")
         return None
-    return SignalCheck(signal=signal, max=most, min=least)
+    return SignalCheck(signal=signal, max=maximum, min=least)

@@ -70,14 +70,15 @@ class MaintenanceWindow:
         return minute < self.end_minute and self._opens_on(today - _ONE_DAY)
 
     def opens_at(self, now: Micros) -> Micros:
-        """The first moment at or after `now` at which it is open.
+        """Return the first time at or after `now` when the window is open.
 
-        Costs about 10 us for each day looked at, which are seven unless exceptions lie ahead.
+        Costs about 10 us per day scanned: seven days, unless exceptions lie ahead.
         """
         if self.is_open(now):
             return now
         last = max(self.except_dates, default=date.min)
-        days_ahead = max(0, (last - moment(now).date()).days) + 28  # some day of four weeks without exceptions opens
+        # it must open within four weeks of the last exception
+        days_ahead = max(0, (last - moment(now).date()).days) + 28
         for day in range(days_ahead):
             begin = now + day * DAY_US
             openings = [at for at in self._candidates(begin, begin + DAY_US) if self.is_open(at)]
@@ -86,7 +87,7 @@ class MaintenanceWindow:
         raise AssertionError(f"the window {self.words()} never opens")
 
     def words(self) -> str:
-        """As a person would say it: `22:00-04:00 Europe/Berlin, mon tue, not on 2027-12-24`."""
+        """Display form, such as `22:00-04:00 Europe/Berlin, mon tue, not on 2027-12-24`."""
         text = f"{self.hours} {self.zone_name}"
         if len(self.days) < len(DAYS):
             text += ", " + " ".join(DAYS[day] for day in sorted(self.days))
@@ -95,7 +96,7 @@ class MaintenanceWindow:
         return text
 
     def plain(self) -> JsonValue:
-        """As it may be written in a policy file."""
+        """Return the window in policy file syntax."""
         if self.zone_name == "UTC" and self.every_day:
             return self.hours
         return {
@@ -109,7 +110,7 @@ class MaintenanceWindow:
         return day.weekday() in self.days and day not in self.except_dates
 
     def _candidates(self, begin: Micros, end: Micros) -> Iterator[Micros]:
-        """Every moment in (begin, end] at which it may open: its start on the wall clock, or a jump of that clock."""
+        """Yield possible opening times in (begin, end]: local start times and UTC offset changes."""
         first, last = (moment(at).astimezone(self.zone).date() for at in (begin, end))
         start = time(self.start_minute // 60, self.start_minute % 60)
         day = first
@@ -193,8 +194,8 @@ def _hours(node: Node, name: str, findings: Findings) -> tuple[int, int] | None:
         findings.problem(node, f"{name}: {quoted(node)}: hours go from 00:00 to 23:59 (24:00 as an end is midnight)")
         return None
     if start == end:
-        meant = "leave the window out (or write 00:00-24:00) for always, tier: forbidden for never"
-        findings.problem(node, f"{name}: {quoted(node)} ends where it begins: {meant}")
+        hint = "leave the window out (or write 00:00-24:00) for always, tier: forbidden for never"
+        findings.problem(node, f"{name}: {quoted(node)} ends where it begins: {hint}")
         return None
     return start, end
 
@@ -207,7 +208,7 @@ def _zone(node: Node, findings: Findings) -> tuple[str, tzinfo]:
         try:
             return name, zoneinfo.ZoneInfo(name)
         except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
-            pass  # said below, with the nearest name
+            pass  # reported below, with a suggestion
     hint = close(name[:64], zoneinfo.available_timezones()) if isinstance(name, str) else ""
     findings.problem(
         node, f"{_NAME}.zone: {quoted(node)} is no time zone{hint or ' (IANA names look like Europe/Berlin)'}"
@@ -218,8 +219,8 @@ def _zone(node: Node, findings: Findings) -> tuple[str, tzinfo]:
 def _days(node: Node, findings: Findings) -> frozenset[int]:
     name = f"{_NAME}.days"
     if not node.is_list or not node.items():
-        what = "an empty list is never open" if node.is_list else f"{quoted(node)} is no list"
-        findings.problem(node, f"{name}: {what}: write days such as [mon, tue]")
+        reason = "an empty list is never open" if node.is_list else f"{quoted(node)} is no list"
+        findings.problem(node, f"{name}: {reason}: write days such as [mon, tue]")
         return frozenset()
     days: set[int] = set()
     for item in node.items():

@@ -1,9 +1,8 @@
-"""A backup: one file, the same for both databases, complete at one moment and able to show that it is whole.
+"""Backup files: consistent, checksummed and in one format for both databases.
 
-It is a SQLite database with the store's own tables, so that anybody can look into it, and one table more that says what
-it was made of and holds the sum of every other table.  It is made under another name and appears whole or not at all.
-A backup of a running plane takes one read snapshot and is in nobody's way.  Token secrets are not in it, their digests
-are: it is readable by its owner only.
+A backup is a SQLite database with the store's tables and a manifest table that holds its origin and per-table
+checksums. It is written under a temporary name and published atomically. It uses one read snapshot and does not block a
+running plane. It contains token digests (not secrets), so only its owner can read it.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ _RESTORABLE = "only what 'fleetwarden db backup' wrote can be restored"
 
 
 class Manifest(Record):
-    """What a backup says of itself.  `at`: when its snapshot was taken, by the clock of whoever made it."""
+    """Backup metadata. `at` is the snapshot time by the clock of the process that took it."""
 
     version: str
     revision: str
@@ -40,13 +39,13 @@ class Manifest(Record):
 
     @property
     def rows(self) -> int:
-        return sum(one.rows for one in self.tables.values())
+        return sum(table.rows for table in self.tables.values())
 
 
 def back_up_sqlite(database: Path, file: Path, *, version: str, at: Micros) -> Manifest:
-    """Back the database up while whoever owns it goes on.
+    """Take an online backup of a SQLite store.
 
-    Raises Conflict (`file` exists), Misconfigured (it cannot be written, no store of ours), StoreUnavailable.
+    Raises Conflict (`file` exists), Misconfigured (unwritable, or not a fleetwarden store) or StoreUnavailable.
     """
 
     def fill(target: sqlite3.Connection, _: Path) -> None:
@@ -68,7 +67,7 @@ def _written(
 ) -> Manifest:
     fresh = file.with_name(f".{file.name}.{os.getpid()}.partial")
     try:
-        os.close(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))  # the name is ours now
+        os.close(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))  # reserve the name
     except FileExistsError as error:
         raise Conflict(f"{file} exists already; it is not overwritten", hint="name another file") from error
     except OSError as error:
@@ -77,21 +76,21 @@ def _written(
         os.close(os.open(fresh, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600))
         with closing(sqlite3.connect(fresh, isolation_level=None)) as target:
             fill(target, fresh)
-            target.execute("PRAGMA journal_mode = DELETE")  # one file, without companions
-            made = _sealed(target, file, version=version, source=source, at=at)
+            target.execute("PRAGMA journal_mode = DELETE")  # no WAL or shared-memory files
+            manifest = _sealed(target, file, version=version, source=source, at=at)
         _to_disk(fresh)
         fresh.replace(file)
         _to_disk(file.parent)
     except BaseException as error:
-        for one in (fresh, file):
+        for path in (fresh, file):
             with suppress(OSError):
-                one.unlink()
+                path.unlink()
         if isinstance(error, sqlite3.Error):
             raise translated(error, str(file)) from error
         if isinstance(error, OSError):
             raise StoreUnavailable(f"{file} cannot be written: {error.strerror}") from error
         raise
-    return made
+    return manifest
 
 
 def _sealed(target: sqlite3.Connection, file: Path, *, version: str, source: str, at: Micros) -> Manifest:
@@ -107,7 +106,7 @@ def _sealed(target: sqlite3.Connection, file: Path, *, version: str, source: str
 
 
 def sums_of(connection: sqlite3.Connection) -> dict[str, TableSum]:
-    """The sum of every table of a store's file."""
+    """Return the checksum of every table."""
     return {
         table.table: backup_rows.digest_of(backup_rows.rows_of(connection, table))
         for table in backup_rows.tables_of(connection)
@@ -115,9 +114,9 @@ def sums_of(connection: sqlite3.Connection) -> dict[str, TableSum]:
 
 
 def read_manifest(file: Path) -> Manifest:
-    """Look through a backup, and return what it says of itself.
+    """Verify a backup and return its manifest.
 
-    Raises Misconfigured (no backup, a newer schema) and StoreUnavailable (damaged, or not what it says).
+    Raises Misconfigured (not a backup, newer schema) or StoreUnavailable (corrupt, checksum mismatch).
     """
     if not file.is_file():
         raise Misconfigured(f"there is no backup {file}")
@@ -138,11 +137,11 @@ def _checked(connection: sqlite3.Connection, file: Path) -> Manifest:
         raise Misconfigured(f"{file} is no backup", hint=_RESTORABLE) from error
     migrate.refuse_if_unknown(manifest.revision, str(file))
     backup_rows.check_integrity(connection, file)
-    told: list[str] = backup_rows.differences(manifest.tables, sums_of(connection))
+    mismatches: list[str] = backup_rows.differences(manifest.tables, sums_of(connection))
     if migrate.sqlite_revision(connection) != manifest.revision:
-        told.append("its schema is another one than it says")
-    if told:
-        raise StoreUnavailable(f"{file} is not what was backed up: {'; '.join(told)}", hint="take another backup")
+        mismatches.append("its schema is another one than it says")
+    if mismatches:
+        raise StoreUnavailable(f"{file} is not what was backed up: {'; '.join(mismatches)}", hint="take another backup")
     return manifest
 
 

@@ -1,8 +1,7 @@
-"""Whole stores in and out of PostgreSQL.
+"""Export and import of a whole PostgreSQL store.
 
-Out: every table in one REPEATABLE READ snapshot, while planes go on.  In: everything in one transaction that locks the
-tables, into an empty database or instead of what is there, with the counters set and every row read back and compared
-before it commits.  A store in which a plane is at work is refused.
+Export reads one REPEATABLE READ snapshot while planes keep running. Import locks the tables, loads or replaces their
+content, sets the sequences and verifies every row, all in one transaction. It refuses a store with an active plane.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ AHEAD_MAX = 5 * SECOND
 
 @contextmanager
 def _session(url: str) -> Iterator[psycopg.Connection[Row]]:
-    """A connection for long work, whose errors are ours."""
+    """Open a connection for long-running work and translate its errors."""
     with closing(connect(url)) as connection:
         try:
             connection.execute(_UNHURRIED)
@@ -47,13 +46,13 @@ def _session(url: str) -> Iterator[psycopg.Connection[Row]]:
 
 
 def revision_of(url: str) -> str | None:
-    """Which schema the database has; None if it has none of ours."""
+    """Return the schema revision, or None if there is no fleetwarden schema."""
     with _session(url) as connection:
         return migrate.postgresql_revision(connection)
 
 
 def exporter(url: str) -> Callable[[sqlite3.Connection, Path], None]:
-    """What fills an empty SQLite file with the database's content, at one moment."""
+    """Return a function that copies a snapshot of the database into an empty SQLite file."""
 
     def fill(target: sqlite3.Connection, _: Path) -> None:
         with _session(url) as source:
@@ -73,7 +72,7 @@ def exporter(url: str) -> Callable[[sqlite3.Connection, Path], None]:
 
 
 def _make_tables(target: sqlite3.Connection, revision: str) -> None:
-    """The tables of that schema, as they were then."""
+    """Create the tables of the given schema revision."""
     if revision != migrate.HEAD:
         migrate.migrate("sqlite", lambda: target, to=revision)
         return
@@ -96,11 +95,11 @@ def _rows(source: psycopg.Connection[Row], table: Columns) -> Iterator[Row]:
 
 
 def load(file: Path, url: str, *, replace: bool, arriving: str = "") -> dict[str, TableSum]:
-    """Put a store's file into the database, and return the sums of what stands there then.
+    """Import a store file that has the current schema, and return the resulting checksums.
 
-    `replace` takes away what is there.  `arriving`: leave the mark that it is not finished, with these words; such a
-    beginning is taken away by the next try.  The file has today's schema.  Raises Conflict (not empty, a plane is at
-    work), Misconfigured (its clock is behind), StoreUnavailable.
+    `replace` deletes existing content. A non-empty `arriving` is stored as the incomplete-copy marker; the next attempt
+    replaces such a copy. Raises Conflict (not empty, active plane), Misconfigured (the database clock is behind) or
+    StoreUnavailable.
     """
     migrate.ensure_postgresql(lambda: connect(url), place(url))
     with closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=ro", uri=True)) as source, _session(url) as target:
@@ -115,8 +114,10 @@ def load(file: Path, url: str, *, replace: bool, arriving: str = "") -> dict[str
             _load_table(source, target, table)
         found = {table.table: rows.digest_of(_rows(target, table)) for table in tables}
         wanted = {table.table: rows.digest_of(rows.rows_of(source, table)) for table in tables}
-        if told := rows.differences(wanted, found):
-            raise StoreUnavailable(f"{place(url)} does not hold what was copied, nothing was kept: {'; '.join(told)}")
+        if mismatches := rows.differences(wanted, found):
+            raise StoreUnavailable(
+                f"{place(url)} does not hold what was copied, nothing was kept: {'; '.join(mismatches)}"
+            )
         _set_counters(target, tables, _floors(source))
         if arriving:
             target.execute(
@@ -127,7 +128,7 @@ def load(file: Path, url: str, *, replace: bool, arriving: str = "") -> dict[str
 
 
 def _in_order(source: sqlite3.Connection) -> list[Columns]:
-    """The tables, each after those that it refers to."""
+    """Return the tables in foreign key order."""
     known = {table.table: table for table in rows.tables_of(source)}
     return [known[table.name] for table in schema.METADATA.sorted_tables]
 
@@ -141,10 +142,12 @@ def _lock(target: psycopg.Connection[Row], url: str) -> None:
 
 
 def _refuse_unless_free(target: psycopg.Connection[Row], url: str, tables: list[Columns], *, replace: bool) -> None:
-    held = target.execute(b"SELECT holder FROM leases WHERE holder <> '' AND expires_at > (" + _NOW + b")").fetchall()
-    if held:
+    holders = target.execute(
+        b"SELECT holder FROM leases WHERE holder <> '' AND expires_at > (" + _NOW + b")"
+    ).fetchall()
+    if holders:
         raise Conflict(
-            f"a plane is at work in {place(url)}: {held[0][0]}",
+            f"a plane is at work in {place(url)}: {holders[0][0]}",
             code="plane_at_work",
             hint="end it first; one that was killed is gone when its leases have lapsed",
         )
@@ -199,13 +202,13 @@ def _is_arriving(connection: psycopg.Connection[Any]) -> bool:
 
 
 def arrived(url: str) -> None:
-    """Take the mark away: from now on this is the store."""
+    """Clear the incomplete-copy marker, making the store usable."""
     with _session(url) as connection:
         connection.execute(b"DELETE FROM facts WHERE name = %s", [ARRIVING])
 
 
 def highest_numbers(url: str) -> Mapping[str, int]:
-    """By table, the highest number or token that this store has given out, as far as its rows tell."""
+    """Return the highest sequence number or token in each table."""
     highest: dict[str, int] = {}
     with _session(url) as connection:
         if migrate.postgresql_revision(connection) is None:
@@ -225,7 +228,7 @@ def highest_numbers(url: str) -> Mapping[str, int]:
 
 
 def sums(url: str) -> dict[str, TableSum]:
-    """The sum of every table of the database's store, at one moment."""
+    """Return the checksum of every table, from one snapshot."""
     with _session(url) as connection:
         connection.execute(b"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
         found = {

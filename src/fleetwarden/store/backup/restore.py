@@ -1,9 +1,8 @@
-"""A store put back from its backup, and a store moved to PostgreSQL.
+"""Restoring a store from a backup, and moving a store to PostgreSQL.
 
-Both end with exactly one store that goes on.  A restored one is made complete under another name, with its new epoch
-in it, before it takes the place of the old one, which is kept beside it.  A moved one is marked, so that no plane goes
-on with it; until the move is finished no plane begins on the new one either.  Killed in between, the same command again
-finishes it.
+Both leave exactly one usable store. A restore is prepared under a temporary name, with its new epoch, and then replaces
+the old file, which is kept. A move marks the source as unusable, and the target stays unusable until the move finishes.
+Rerunning an interrupted command completes it.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ _COMPANIONS = ("-wal", "-shm", "-journal")
 
 
 def schema_of(database: Path) -> str | None:
-    """Which schema a file has, without opening it as a store; None for none, or no file.  Raises StoreUnavailable."""
+    """Return a file's schema revision, or None, without opening it as a store. Raises StoreUnavailable."""
     if not database.is_file():
         return None
     try:
@@ -58,7 +57,7 @@ def _reader(database: Path) -> sqlite3.Connection:
 
 
 def holds_rows(database: Path) -> bool:
-    """Whether there is anything in the file; one that cannot be read counts as full."""
+    """Whether the file contains any rows. An unreadable file counts as non-empty."""
     if not database.exists() or not database.stat().st_size:
         return False
     try:
@@ -70,7 +69,7 @@ def holds_rows(database: Path) -> bool:
 
 
 def highest_numbers(database: Path) -> Mapping[str, int]:
-    """By table, the highest number or token that this store has given out; none if it cannot be read."""
+    """Return the highest sequence number or token in each table; empty if the file is unreadable."""
     highest: dict[str, int] = {}
     if not database.exists():
         return highest
@@ -97,10 +96,10 @@ def moved_away(database: Path) -> bool:
 def restore_sqlite(
     file: Path, database: Path, clock: Clock, begin: Callable[[Tx], None], *, replace: bool, kept: Path
 ) -> Manifest:
-    """Put a backup in the place of a database.  `begin` writes the new epoch; `kept`: where the old file goes.
+    """Replace a database with a backup. `begin` writes the new epoch, and the old file moves to `kept`.
 
-    Raises Misconfigured (no backup, a newer schema, a plane holds the database), Conflict (not empty, and `replace` is
-    not said), StoreUnavailable (damaged).
+    Raises Misconfigured (not a backup, newer schema, database in use), Conflict (not empty and `replace` is false) or
+    StoreUnavailable (corrupt).
     """
     ownership = Ownership(database, clock.now())
     try:
@@ -123,7 +122,7 @@ def restore_sqlite(
 def restore_postgresql(
     file: Path, url: str, folder: Path, clock: Clock, begin: Callable[[Tx], None], *, replace: bool
 ) -> Manifest:
-    """Put a backup into a PostgreSQL database, by way of a file in `folder`.  Raises as `restore_sqlite` does."""
+    """Restore a backup into PostgreSQL through a temporary file in `folder`. Raises like `restore_sqlite`."""
     from fleetwarden.store.backup import postgresql
 
     scratch = folder / f".restoring.{os.getpid()}"
@@ -136,13 +135,13 @@ def restore_postgresql(
 
 
 def _made_ready(file: Path, scratch: Path, clock: Clock, begin: Callable[[Tx], None]) -> Manifest:
-    """A whole store of today's schema in its new epoch, made of a backup, under another name."""
+    """Copy a backup to `scratch`, migrate it and start its new epoch."""
     _remove(scratch)
     read_manifest(file)
     try:
         os.close(os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
         shutil.copyfile(file, scratch)
-        manifest = read_manifest(scratch)  # what was copied, and not only what was read
+        manifest = read_manifest(scratch)  # verify the copy as well as the source
         with closing(sqlite3.connect(scratch, isolation_level=None)) as connection:
             connection.execute(f"DROP TABLE {BACKUP_TABLE}")
         store = SqliteStore(scratch, clock)
@@ -160,12 +159,12 @@ def _made_ready(file: Path, scratch: Path, clock: Clock, begin: Callable[[Tx], N
 
 
 def _set_aside(database: Path, kept: Path) -> None:
-    """Keep the old file, and see that nothing of its log is taken for the new one's.
+    """Preserve the old file and make sure that its WAL is not applied to the new one.
 
-    The database's own name never names nothing: a plane that starts in between finds the old store and the lock.
+    The database path exists throughout, so a plane that starts meanwhile finds the old store and the lock.
     """
     with suppress(sqlite3.Error), closing(sqlite3.connect(database, isolation_level=None)) as connection:
-        connection.execute("PRAGMA journal_mode = DELETE")  # moves the log into the file
+        connection.execute("PRAGMA journal_mode = DELETE")  # checkpoints the WAL
     for companion in _COMPANIONS:  # left over only where the file could not be read
         there = database.with_name(database.name + companion)
         if there.exists():
@@ -178,8 +177,8 @@ def _set_aside(database: Path, kept: Path) -> None:
 
 
 def _remove(scratch: Path) -> None:
-    for one in (scratch, *(scratch.with_name(scratch.name + end) for end in _COMPANIONS), lock_path(scratch)):
-        one.unlink(missing_ok=True)
+    for path in (scratch, *(scratch.with_name(scratch.name + end) for end in _COMPANIONS), lock_path(scratch)):
+        path.unlink(missing_ok=True)
 
 
 def _folder_to_disk(file: Path) -> None:
@@ -193,10 +192,10 @@ def _folder_to_disk(file: Path) -> None:
 def move_to_postgresql(
     database: Path, url: str, clock: Clock, begin: Callable[[Tx], None], *, there: str
 ) -> dict[str, TableSum]:
-    """Copy a whole store to an empty PostgreSQL database; `there` names it without its password.
+    """Copy a store to an empty PostgreSQL database and return the resulting checksums.
 
-    Returns the sums of what stands there.  Raises Misconfigured (a plane holds the file; it was copied elsewhere
-    already), Conflict (the target is not empty, or a plane is at work there), StoreUnavailable.
+    `there` is the target's name without its password. Raises Misconfigured (file in use or already moved), Conflict
+    (target not empty or in use) or StoreUnavailable.
     """
     from fleetwarden.store.backup import postgresql
 

@@ -1,8 +1,7 @@
-"""A store's content as rows that mean the same everywhere, and what shows that none was lost or changed.
+"""Portable table rows and order-independent checksums.
 
-Tables and columns are read from a SQLite file itself, never from today's schema, so that a store of an older schema is
-carried just as well.  What means something to one server only (a transaction's number there) is left behind as 0.
-A table's digest does not depend on the order of its rows.
+Tables and columns are introspected from the SQLite file, so older schemas work too. Server-local values (transaction
+ids) are reset to 0.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ __all__ = [
 ]
 
 BACKUP_TABLE = "fleetwarden_backup"
-LOCAL = "xact"  # a column, or a field of a stored fact, that counts one server's own transactions
+LOCAL = "xact"  # column or fact field that holds a server-local transaction id
 _MODULUS = 1 << 256
 _ENCODER = msgspec.json.Encoder()
 
@@ -47,11 +46,11 @@ class TableSum(Record):
 
 
 class Columns(NamedTuple):
-    """A table as a file has it."""
+    """A table's columns as found in a file."""
 
     table: str
     names: tuple[str, ...]
-    integers: tuple[bool, ...]  # of each column, whether it is one; else it is text
+    integers: tuple[bool, ...]  # per column: true for integer, false for text
 
     @property
     def quoted(self) -> str:
@@ -60,7 +59,7 @@ class Columns(NamedTuple):
 
 
 def tables_of(connection: sqlite3.Connection) -> list[Columns]:
-    """The tables of a store's file, by name, without those that speak of the file itself."""
+    """Return the store's tables by name, excluding the version and manifest tables."""
     found = connection.execute(
         "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%' ORDER BY name"
     ).fetchall()
@@ -73,13 +72,13 @@ def _columns(connection: sqlite3.Connection, name: str) -> Columns:
 
 
 def rows_of(connection: sqlite3.Connection, table: Columns) -> Iterator[Row]:
-    """Every row of a table, settled."""
+    """Yield every row of a table in portable form."""
     for row in connection.execute(f'SELECT {table.quoted} FROM "{table.table}"'):  # noqa: S608 -- the file's own names
         yield settled_row(table, row)
 
 
 def settled_row(table: Columns, row: Sequence[object]) -> Row:
-    """The row without what only its own server understands."""
+    """Reset the row's server-local values."""
     if LOCAL in table.names:
         at = table.names.index(LOCAL)
         return (*row[:at], 0, *row[at + 1 :])
@@ -99,7 +98,7 @@ def _settled_fact(value: str) -> str:
 
 
 def digest_of(rows: Iterable[Row]) -> TableSum:
-    """The sum over rows, whatever their order."""
+    """Compute an order-independent checksum of the rows."""
     count = total = 0
     for row in rows:
         total += int.from_bytes(hashlib.sha256(_ENCODER.encode(row)).digest(), "big")
@@ -108,24 +107,24 @@ def digest_of(rows: Iterable[Row]) -> TableSum:
 
 
 def differences(wanted: Mapping[str, TableSum], found: Mapping[str, TableSum]) -> list[str]:
-    """What is not the same, in words."""
-    told = []
+    """Describe the differences between two sets of checksums."""
+    mismatches = []
     for name in sorted({*wanted, *found}):
         left, right = wanted.get(name), found.get(name)
         if left is None or right is None:
-            told.append(f"{name}: {'is missing' if right is None else 'does not belong there'}")
+            mismatches.append(f"{name}: {'is missing' if right is None else 'does not belong there'}")
         elif left.rows != right.rows:
-            told.append(f"{name}: {right.rows} rows instead of {left.rows}")
+            mismatches.append(f"{name}: {right.rows} rows instead of {left.rows}")
         elif left.digest != right.digest:
-            told.append(f"{name}: the content of its rows differs")
-    return told
+            mismatches.append(f"{name}: the content of its rows differs")
+    return mismatches
 
 
 def check_integrity(connection: sqlite3.Connection, where: Path) -> None:
-    """Let SQLite look through the whole file.  Raises StoreUnavailable."""
+    """Run SQLite's integrity check. Raises StoreUnavailable."""
     try:
-        answers = [row[0] for row in connection.execute("PRAGMA integrity_check(5)")]
+        results = [row[0] for row in connection.execute("PRAGMA integrity_check(5)")]
     except sqlite3.Error as error:
         raise translated(error, str(where)) from error
-    if answers != ["ok"]:
-        raise StoreUnavailable(f"{where} is damaged: {'; '.join(map(str, answers))}")
+    if results != ["ok"]:
+        raise StoreUnavailable(f"{where} is damaged: {'; '.join(map(str, results))}")
