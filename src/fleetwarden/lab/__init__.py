@@ -1,4 +1,4 @@
-"""The lab: what would have happened, by the very code that runs live.
+"""Offline backtests that run the production autoscaling code.
 
-Nothing here touches a fleet or a running plane, and nothing sleeps; time is what a recording or a fake clock says.
+Nothing here touches a fleet or a running plane, or sleeps. Time comes from a recording or a fake clock.
 """

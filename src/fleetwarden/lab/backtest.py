@@ -1,8 +1,7 @@
-"""Backtest: a recorded load against a `scaling:` block, evaluated as a running plane evaluates it.
+"""Backtest: replay recorded load against a `scaling:` block.
 
-Equation, windows, samples in a row, steps, rates and cooldown are the product's own; a tick here is a tick there, with
-what the recording has for it in hand.  A recommendation is carried out at once, whatever a policy, a freeze or a quota
-would say: those are not played.  New replicas may take a while to be ready.
+It uses the live autoscaler's formula, windows, consecutive samples, steps, rate limits and cooldown. Recommendations
+apply immediately; policy, freezes and quotas are not simulated. New replicas can have a readiness delay.
 """
 
 from __future__ import annotations
@@ -38,8 +37,11 @@ Ints = NDArray[np.int64]
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """What had to be carried at each tick.  `totals`: by signal, of all replicas together, NaN for no sample; `needed`:
-    the replicas that the equation asks for, by the targets of one block, -1 where no signal has a sample."""
+    """The load at each tick.
+
+    `totals` is the sum over replicas per signal, NaN without a sample. `needed` is the replica count that one block's
+    targets require, or -1 if no signal has a sample.
+    """
 
     ticks: Ticks
     totals: Mapping[str, Floats]
@@ -49,7 +51,7 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """One change of the count, and the reason that asked for it."""
+    """A change of the replica count, and its reason."""
 
     at: Micros
     before: int
@@ -63,11 +65,11 @@ class Action:
 
 @dataclass(frozen=True, slots=True)
 class Backtest:
-    """`replicas`: the count after each tick, `ready`: those of them that carry load.
+    """Result of a backtest. `replicas` and `ready` are the counts after each tick.
 
-    Seconds and replica-hours are sums over ticks, each of which lasts until the next.  `short_s`: fewer ready replicas
-    than the load needed, whatever the block's maximum says; `at_max_s`: as much of it with the maximum reached;
-    `reversals`: changes that turn the change before round; `reasons`: ticks by reason.
+    Seconds and replica-hours are summed over tick intervals. `short_s` is the time with fewer ready replicas than
+    needed, ignoring the block's maximum, and `at_max_s` is the part of it spent at the maximum. `reversals` counts
+    changes of direction. `reasons` counts ticks by reason.
     """
 
     block: ScalingBlock
@@ -88,7 +90,7 @@ class Backtest:
 
     @property
     def ups(self) -> int:
-        return sum(one.up for one in self.actions)
+        return sum(action.up for action in self.actions)
 
     @property
     def downs(self) -> int:
@@ -98,10 +100,10 @@ class Backtest:
 def load_of(
     ticks: Ticks, block: ScalingBlock, aggregation: Mapping[str, Aggregation], recorded_replicas: int | None = None
 ) -> Load:
-    """The load behind the recorded values; `block`: whose targets say what is needed.
+    """Derive total load from the recorded values, and needed replicas from the targets of `block`.
 
-    An average over replicas says what there was to carry only together with their number: that of the recording, else
-    `recorded_replicas`.  Raises Misconfigured where neither is known.
+    Per-replica averages need a replica count, from the recording or else `recorded_replicas`. Raises Misconfigured if
+    neither is known.
     """
     per_replica = frozenset(name for name in ticks.values if aggregation.get(name) is Aggregation.PER_REPLICA)
     totals: dict[str, Floats] = {}
@@ -118,18 +120,18 @@ def load_of(
                 hint="add a column replicas, or give --recorded-replicas N if there were always as many",
             )
     needed = np.full(len(ticks.times), -1, np.int64)
-    for one in block.signals:
-        column = totals[one.signal]
-        asked = np.where(np.isnan(column), -1, ceil_exact(column / one.target))
-        needed = np.maximum(needed, asked)
+    for target in block.signals:
+        column = totals[target.signal]
+        required = np.where(np.isnan(column), -1, ceil_exact(column / target.target))
+        needed = np.maximum(needed, required)
     return Load(ticks=ticks, totals=totals, per_replica=per_replica, needed=needed)
 
 
 def backtest(block: ScalingBlock, load: Load, *, replicas: int | None = None, ready_after_s: float = 0.0) -> Backtest:
-    """Play the load.
+    """Replay the load.
 
-    `replicas`: the count at the start, by default what the first sample needs, within the block's bounds;
-    `ready_after_s`: how long a new replica takes to carry load.
+    `replicas` is the initial count and defaults to what the first sample needs, within the block's bounds.
+    `ready_after_s` is the startup time of a new replica.
     """
     if replicas is None:
         known = load.needed[load.needed >= 0]
@@ -140,7 +142,7 @@ def backtest(block: ScalingBlock, load: Load, *, replicas: int | None = None, re
 
 
 class _Used:
-    """Which samples were used before, where ticks may read one twice: what a plane remembers of them."""
+    """Tracks consumed samples as a live plane does, for recordings where ticks can see one twice."""
 
     def __init__(self, load: Load, names: Sequence[str]) -> None:
         assert load.ticks.measured is not None
@@ -151,7 +153,7 @@ class _Used:
         self._changed_at: Micros | None = None
 
     def mark(self, glance: TickInput, place: int, changed_at: Micros | None) -> None:
-        """Say of each signal's value how far it counts at that tick.  `changed_at`: the count's last change."""
+        """Flag each signal's sample as new, repeated or unusable at this tick. `changed_at` is the last scale time."""
         if changed_at != self._changed_at:
             self._changed_at, self._spent = changed_at, [True] * len(self._spent)
         glance.faults, glance.again = [0] * len(self._spent), [False] * len(self._spent)
@@ -180,20 +182,20 @@ class _Run:
         self._ready_after_us = ready_after_us
         self._starting: list[tuple[Micros, int]] = []  # when they are ready, and how many
         self._last: Micros | None = None
-        self._cooling: dict[bool, Micros] = {}  # by direction, how long the pause lasts, as far as it was asked
+        self._cooling: dict[bool, Micros] = {}  # cached cooldown by direction
         self._actions: list[Action] = []
         self._changes: list[tuple[Micros, int]] = []
-        self._places: list[int] = []  # of the changes, in ticks
+        self._places: list[int] = []  # tick index of each change
         self._waiting: dict[int, int] = {}  # by tick, how many replicas are not ready yet
         self._reasons = [0] * len(Reason)
         self._born: Micros = -(2**62)  # when the newest replica was made
 
     def play(self) -> None:
-        """All ticks."""
+        """Replay all ticks."""
         block, load = self._block, self._load
         single, glance = ScalarTracker(block), TickInput(len(block.signals))
-        names = [one.signal for one in block.signals]
-        glance.faults = [0] * len(names)  # a sample that is none is no number, which is as good as a fault
+        names = [target.signal for target in block.signals]
+        glance.faults = [0] * len(names)  # a missing sample is NaN, which is treated as a fault
         glance.per_replica = [name in load.per_replica for name in names]
         averaged = any(glance.per_replica)
         glance.reason = Reason.SKIP_PAUSED if block.paused else None
@@ -221,23 +223,23 @@ class _Run:
                 self._waiting[place] = sum(number for _, number in starting)
 
     def _averages(self, totals: tuple[float, ...], per_replica: Sequence[bool]) -> list[float]:
-        among = max(self._current, 1)
-        return [total / among if each else total for total, each in zip(totals, per_replica, strict=True)]
+        replicas = max(self._current, 1)
+        return [total / replicas if averaged else total for total, averaged in zip(totals, per_replica, strict=True)]
 
     def _settle(self, glance: TickInput, now: Micros) -> None:
-        self._starting[:] = [one for one in self._starting if one[0] > now]
+        self._starting[:] = [batch for batch in self._starting if batch[0] > now]
         waiting = sum(number for _, number in self._starting)
         glance.ready = glance.current - waiting
         glance.status = Words.DEGRADED if waiting else Words.UP
 
     def _move(self, single: ScalarTracker, glance: TickInput, desired: int, reason: Reason, place: int) -> Reason:
-        """Carry a wish out unless the cooldown or the rates hold it; the order is the autoscaler's."""
+        """Apply a recommendation unless cooldown or rate limits block it, checked in the autoscaler's order."""
         before, now = self._current, int(self._load.ticks.times[place])
         up = desired > before
         if self._cools(now, up=up):
             return Reason.SKIP_COOLDOWN
         if self._block.behavior is not None:
-            self._changes = [one for one in self._changes if now - one[0] < CHANGES_KEPT_US]
+            self._changes = [change for change in self._changes if now - change[0] < CHANGES_KEPT_US]
             changes = [((now - at) / SECOND, delta) for at, delta in self._changes]
             desired, reason = with_rates(self._block, before, desired, reason, changes)
             if desired == before:
@@ -260,14 +262,14 @@ class _Run:
         if self._last is None:
             return False
         until = self._cooling.get(up)
-        if until is None:  # both times moved on alike: a recording may begin in 1970, a ledger does not
+        if until is None:  # shift both times equally: a recording may start in 1970, unlike a ledger
             view = cooldown(self._last + SECOND, now + SECOND, self._block.cooldown_s(up=up))
             until = self._cooling[up] = (view.until or now + SECOND) - SECOND
             assert (view.state is CooldownState.RUNNING) == (now < until)
         return now < until
 
     def _take_away(self, number: int) -> None:
-        """The youngest go first, as a substrate takes the highest slots."""
+        """Remove the newest replicas first, as a substrate removes the highest slots."""
         while number and self._starting:
             at, waiting = self._starting.pop()
             if waiting > number:
@@ -275,18 +277,18 @@ class _Run:
             number -= min(number, waiting)
 
     def result(self) -> Backtest:
-        """The sums."""
+        """Compute the summary statistics."""
         times = self._load.ticks.times
         spans = np.append(np.diff(times), 0) / SECOND
         needed = self._load.needed
-        counts = np.array([self._first, *(one.after for one in self._actions)], np.int64)
+        counts = np.array([self._first, *(action.after for action in self._actions)], np.int64)
         replicas = counts[np.searchsorted(np.array(self._places, np.int64), np.arange(len(times)), side="right")]
         ready = replicas.copy()
         if self._waiting:
             ready[list(self._waiting)] -= list(self._waiting.values())
         known = needed >= 0
-        lacking, idle = np.maximum(needed - ready, 0) * known, np.maximum(replicas - needed, 0) * known
-        signs = np.sign([one.after - one.before for one in self._actions])
+        shortfall, idle = np.maximum(needed - ready, 0) * known, np.maximum(replicas - needed, 0) * known
+        signs = np.sign([action.after - action.before for action in self._actions])
         return Backtest(
             block=self._block,
             first=self._first,
@@ -294,10 +296,10 @@ class _Run:
             replicas=replicas,
             ready=ready,
             replica_hours=float((replicas * spans).sum() / HOUR_S),
-            short_s=float(spans[lacking > 0].sum()),
-            short_replica_hours=float((lacking * spans).sum() / HOUR_S),
+            short_s=float(spans[shortfall > 0].sum()),
+            short_replica_hours=float((shortfall * spans).sum() / HOUR_S),
             idle_replica_hours=float((idle * spans).sum() / HOUR_S),
-            at_max_s=float(spans[(lacking > 0) & (replicas >= self._block.max)].sum()),
+            at_max_s=float(spans[(shortfall > 0) & (replicas >= self._block.max)].sum()),
             unknown_s=float(spans[~known].sum()),
             reversals=int((signs[1:] != signs[:-1]).sum()),
             highest=int(replicas.max()),

@@ -1,6 +1,6 @@
-"""The `scaling:` blocks of a backtest: the one that the files declare, and others to hold beside it.
+"""Loads the declared `scaling:` block and its alternatives for a backtest.
 
-Read by the rules of a plane, so that what is played here is what would be in force.  Reads files and changes nothing.
+Read-only. It uses the plane's own parser, so a block means the same here as in production.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ DECLARED = "declared"
 
 
 def declared_block(registry_file: Path, override_file: Path | None, folder: Path, service: str) -> ScalingBlock | None:
-    """The block of that service, with the override file laid over it; None if the service declares none.
+    """Return the service's block merged with the override file, or None if it declares none.
 
-    Raises Misconfigured for files or a block that cannot be used, and for a service that is not declared.
+    Raises Misconfigured for an invalid file or block, or an unknown service.
     """
     layer = read_tree(override_file) if override_file is not None and override_file.exists() else None
     fleet = parser.read_fleet(read_tree(registry_file), layer, str(folder.absolute()), "", parsers=providers())
@@ -37,7 +37,7 @@ def declared_block(registry_file: Path, override_file: Path | None, folder: Path
         raise Misconfigured(fleet.error, fleet.problems)
     found = fleet.services.get(service)
     if found is None:
-        own = [one for one in fleet.problems if service in fleet.rejected]
+        own = [problem for problem in fleet.problems if service in fleet.rejected]
         raise Misconfigured(f"{registry_file} declares no service {service!r}{_near(service, fleet)}", own)
     if found.scaling_error is not None:
         raise _invalid(found.scaling_error, f"the scaling block of {service} cannot be used")
@@ -45,7 +45,7 @@ def declared_block(registry_file: Path, override_file: Path | None, folder: Path
 
 
 def _near(service: str, fleet: Fleet) -> str:
-    scaled = sorted(name for name, one in fleet.services.items() if one.scaling is not None)
+    scaled = sorted(name for name, entry in fleet.services.items() if entry.scaling is not None)
     return close(service, fleet.services) or (f": {', '.join(scaled[:5])} have a scaling block" if scaled else "")
 
 
@@ -58,10 +58,10 @@ def declared_signals(folder: Path, default_url: str) -> SignalsDocument:
 
 
 def alternative(text: str, service: str, declared: ScalingBlock | None) -> tuple[str, ScalingBlock]:
-    """One block to compare, with the name it goes by.
+    """Parse a `--compare` argument into a name and a block. Raises Misconfigured.
 
-    `{cooldown_s: 60}` is laid over the declared block key by key, and `null` takes a key out of it.  Anything else is a
-    file: a whole block, `scaling:` with one, or a registry that declares the service.  Raises Misconfigured.
+    An inline mapping such as `{cooldown_s: 60}` is merged over the declared block, and `null` removes a key. Anything
+    else names a file that holds a block, a `scaling:` key, or a registry that declares the service.
     """
     if text.lstrip().startswith("{"):
         node = yaml_tree.parse(text, "--compare")
@@ -83,21 +83,21 @@ def _inner(node: Node, service: str) -> Node:
     services = node.get("services")
     if services is None:
         return node
-    for one in services.items() if services.is_list else ():
-        name = one.get("name") if one.mapping else None
-        block = one.get("scaling") if one.mapping else None
+    for entry in services.items() if services.is_list else ():
+        name = entry.get("name") if entry.mapping else None
+        block = entry.get("scaling") if entry.mapping else None
         if name is not None and name.value == service:
             if block is None:
                 raise Misconfigured(
                     f"{node.file} cannot be used",
-                    [Problem(one.file, one.line, f"{service} has no scaling block there")],
+                    [Problem(entry.file, entry.line, f"{service} has no scaling block there")],
                 )
             return block
     raise Misconfigured(f"{node.file} declares no service {service!r}")
 
 
 def _laid_over(node: Node, declared: ScalingBlock | None) -> Node:
-    """The declared block with these keys instead of its own."""
+    """Merge these keys over the declared block."""
     own: Mapping[str, object] = {} if declared is None else declared.raw
     fresh = {key.value: (key, value) for key, value in node.pairs()}
     kept = [(_text(key, node), _plain(value, node)) for key, value in own.items() if key not in fresh]
@@ -126,5 +126,5 @@ def _invalid(error: ScalingError, what: str) -> Misconfigured:
 
 
 def _short(text: str) -> str:
-    said = " ".join(text.split())
-    return said if len(said) <= 60 else f"{said[:57]}…"
+    compact = " ".join(text.split())
+    return compact if len(compact) <= 60 else f"{compact[:57]}…"

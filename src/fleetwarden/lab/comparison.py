@@ -1,7 +1,7 @@
-"""One load played against several blocks, and what is told of it: the same facts for the screen, JSON and the page.
+"""Compares several scaling blocks on one load, for terminal, JSON and HTML output.
 
-All blocks are measured by one yardstick, the replicas that the load needed by the targets of the first of them; each by
-its own would call the most careless block the best provisioned.
+All blocks are measured against the replicas needed under the first block's targets. Using each block's own targets
+would favour the loosest one.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ BLOCKS_MAX = 16
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """`runs`: by name, the yardstick's first.  `notes`: what a reader has to know to believe the figures."""
+    """Backtest results by name, baseline first. `notes` lists caveats about the figures."""
 
     service: str
     source: str
@@ -46,7 +46,7 @@ class Comparison:
         return int((self.load.needed < 0).sum())
 
     def plain(self) -> dict[str, JsonValue]:
-        """All of it, with units in the names and times in UTC."""
+        """Return the JSON form, with units in field names and times in UTC."""
         ticks = self.load.ticks
         known = self.load.needed[self.load.needed >= 0]
         return {
@@ -68,8 +68,8 @@ class Comparison:
 
 
 def wanted_signals(blocks: Sequence[tuple[str, ScalingBlock]]) -> tuple[str, ...]:
-    """Every signal that one of the blocks follows, in the order in which they come."""
-    return tuple(dict.fromkeys(one.signal for _, block in blocks for one in block.signals))
+    """Return the distinct signals that the blocks use, in order of appearance."""
+    return tuple(dict.fromkeys(target.signal for _, block in blocks for target in block.signals))
 
 
 def compare(
@@ -84,7 +84,7 @@ def compare(
     recorded_replicas: int | None = None,
     notes: Sequence[str] = (),
 ) -> Comparison:
-    """Play the ticks against each block.  Raises Misconfigured for too many blocks and two of one name."""
+    """Backtest each block. Raises Misconfigured for too many blocks or duplicate names."""
     if len(blocks) > BLOCKS_MAX:
         raise Misconfigured(f"{len(blocks)} blocks, at most {BLOCKS_MAX} can be compared")
     names = [name for name, _ in blocks]
@@ -137,7 +137,8 @@ def _plain(name: str, run: Backtest, load: Load) -> dict[str, JsonValue]:
         "reversals": run.reversals,
         "ticks_by_reason": dict(run.reasons),
         "actions": [
-            {"at": rfc3339(one.at), "from": one.before, "to": one.after, "reason": one.reason} for one in run.actions
+            {"at": rfc3339(action.at), "from": action.before, "to": action.after, "reason": action.reason}
+            for action in run.actions
         ],
         "timeline": [{"at": rfc3339(at), "replicas": count} for at, count in timeline],
     }

@@ -22,7 +22,7 @@ __all__ = ["parse_csv", "read_csv"]
 
 PROBLEMS_SHOWN = 20
 BYTES_MAX = 512 * 1024 * 1024
-SECONDS_MAX = 1e11  # a time beyond it is in milliseconds, or no time
+SECONDS_MAX = 1e11  # larger timestamps are milliseconds or invalid
 TIME_HEADS = ("time", "timestamp", "at", "date", "ts")
 REPLICAS = "replicas"
 COUNT_MAX = 1e9
@@ -30,7 +30,7 @@ _WORDS = {"nan": math.nan, "inf": math.inf, "+inf": math.inf, "-inf": -math.inf}
 
 
 class _BadCell(Exception):
-    """What is wrong with one cell, in words."""
+    """An invalid CSV cell."""
 
 
 def read_csv(path: Path, signals: Sequence[str]) -> Recording:
@@ -58,18 +58,18 @@ def read_csv(path: Path, signals: Sequence[str]) -> Recording:
 def parse_csv(text: str, name: str, signals: Sequence[str]) -> Recording:
     """The recording in that text.  `signals`: which columns are wanted.  Raises Misconfigured naming each bad line."""
     rows = csv.reader(io.StringIO(text, newline=""), strict=True)
-    made = _Reading(name, signals)
+    reader = _Reading(name, signals)
     try:
         for row in rows:
             if any(map(str.strip, row)):
-                made.take(rows.line_num, row)
+                reader.take(rows.line_num, row)
     except csv.Error as error:
-        made.problem(rows.line_num, f"is no CSV: {error}")
-    return made.recording()
+        reader.problem(rows.line_num, f"is no CSV: {error}")
+    return reader.recording()
 
 
 class _Reading:
-    """Rows in, a recording or its problems out."""
+    """Accumulates CSV rows into a recording and collects errors."""
 
     def __init__(self, name: str, signals: Sequence[str]) -> None:
         self._name = name
@@ -81,7 +81,7 @@ class _Reading:
         self._values: dict[str, list[float]] = {}
         self._replicas: list[float] | None = None
         self._times: list[Micros] = []
-        self._last: Micros = -1  # of the line before, whether or not its values can be used
+        self._last: Micros = -1  # timestamp of the previous line, even if its values were invalid
 
     def problem(self, line: int, reason: str) -> None:
         self._bad += 1
@@ -89,11 +89,11 @@ class _Reading:
             self._problems.append(Problem(self._name, line, reason))
 
     def take(self, line: int, row: list[str]) -> None:
-        """One row that is not empty."""
+        """Parse a non-empty row."""
         if not self._width:
             self._width = len(row)
             if not self._headless(row):
-                self._heads(line, [one.strip() for one in row])
+                self._heads(line, [cell.strip() for cell in row])
                 return
         if len(row) != self._width:
             self.problem(line, f"{len(row)} cells where the first line has {self._width}")
@@ -116,12 +116,12 @@ class _Reading:
             )
 
     def recording(self) -> Recording:
-        """Raises Misconfigured if anything was wrong, or nothing was there."""
+        """Build the recording. Raises Misconfigured if the input was invalid or empty."""
         if self._bad:
             more = self._bad - len(self._problems)
             shown = [*self._problems, Problem(self._name, 0, f"and {more:,} more lines")] if more else self._problems
-            told = "1 line" if self._bad == 1 else f"{self._bad:,} lines"
-            raise Misconfigured(f"{self._name} cannot be used: {told} to put right", shown)
+            count_text = "1 line" if self._bad == 1 else f"{self._bad:,} lines"
+            raise Misconfigured(f"{self._name} cannot be used: {count_text} to put right", shown)
         if not self._times:
             raise Misconfigured(
                 f"{self._name} has no samples", hint=f"a header such as time,{','.join(self._signals)}, then rows"
@@ -129,7 +129,7 @@ class _Reading:
         return Recording(name=self._name, times=self._times, values=self._values, replicas=self._replicas)
 
     def _headless(self, row: list[str]) -> bool:
-        """Whether this is data already: a time, and a value of the only signal."""
+        """Whether the first row is data (a time and the only signal's value) instead of a header."""
         try:
             _time(row[0])
         except _BadCell:
@@ -143,7 +143,7 @@ class _Reading:
         wanted = f"time,{','.join(self._signals)}"
         if heads[0].casefold() not in TIME_HEADS:
             self._refuse(line, f"begins with {heads[0]!r}: the first line is a header such as {wanted}")
-        doubled = sorted({one for one in heads if heads.count(one) > 1})
+        doubled = sorted({heading for heading in heads if heads.count(heading) > 1})
         if doubled:
             self._refuse(line, f"column {doubled[0]!r} stands here twice")
         for signal in self._signals:
@@ -166,8 +166,8 @@ class _Reading:
 
 
 def _place(heads: Sequence[str], name: str) -> int:
-    """The column of that name, in whatever case; 0 if there is none."""
-    return next((place for place, one in enumerate(heads) if place and one.casefold() == name), 0)
+    """Return the column's index, ignoring case, or 0 if it is absent."""
+    return next((place for place, heading in enumerate(heads) if place and heading.casefold() == name), 0)
 
 
 def _number(text: str) -> float | None:
@@ -203,25 +203,25 @@ def _value(text: str) -> float:
     number = _number(text)
     if number is not None:
         return number
-    said = text.strip()
-    if not said:
+    stripped = text.strip()
+    if not stripped:
         return math.nan
-    word = _WORDS.get(said.casefold())
+    word = _WORDS.get(stripped.casefold())
     if word is None:
         raise _BadCell(f"{_short(text)} is no number: an empty cell says that nothing was measured")
     return word
 
 
 def _count(text: str) -> float:
-    said = text.strip()
-    if not said:
+    stripped = text.strip()
+    if not stripped:
         return math.nan
-    number = _number(said)
+    number = _number(stripped)
     if number is None or not 0 <= number <= COUNT_MAX or number % 1:
         raise _BadCell(f"{_short(text)} is no count of replicas")
     return number
 
 
 def _short(text: str) -> str:
-    said = text.strip()
-    return repr(said if len(said) <= 40 else f"{said[:40]}…")
+    stripped = text.strip()
+    return repr(stripped if len(stripped) <= 40 else f"{stripped[:40]}…")

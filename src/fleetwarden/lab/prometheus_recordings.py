@@ -1,7 +1,7 @@
-"""A recording from a Prometheus: the declared queries of a service's signals, or queries that somebody gives.
+"""Loads a recording from Prometheus, using a service's declared queries or explicit ones.
 
-What lies before the first and behind the last sample is left out and said, so that a short history is not taken for a
-long quiet one.
+Time before the first and after the last sample is trimmed and reported, so a short history is not mistaken for idle
+time.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ __all__ = ["Range", "definitions_for", "read_range", "source_of"]
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """From `start` to `end`, a sample every `step_us`.  Raises Misconfigured for a range that is none."""
+    """A query range from `start` to `end`, with a sample every `step_us`."""
 
     start: Micros
     end: Micros
     step_us: Micros
 
     def span(self) -> Span:
-        """Its moments.  Raises Misconfigured."""
+        """Validate the range and return its span. Raises Misconfigured."""
         if self.end <= self.start:
             raise Misconfigured(
                 f"the range from {rfc3339(self.start)} to {rfc3339(self.end)} is empty", hint="--end lies after --start"
@@ -61,9 +61,9 @@ def source_of(place: str, document: SignalsDocument, folder: Path) -> Prometheus
             hint=f"such as http://127.0.0.1:9090; sources: {known}",
         )
     url = place.rstrip("/")
-    if (wrong := url_problem(url)) is not None:
-        raise Misconfigured(f"--prometheus: {wrong}", hint="a source of signals.yml has its credentials in files")
-    same = next((one for one in document.sources.values() if one.url.rstrip("/") == url), None)
+    if (problem := url_problem(url)) is not None:
+        raise Misconfigured(f"--prometheus: {problem}", hint="a source of signals.yml has its credentials in files")
+    same = next((source for source in document.sources.values() if source.url.rstrip("/") == url), None)
     if same is not None:
         return PrometheusSource(msgspec.structs.replace(same, url=url), folder)
     return PrometheusSource(SourceSpec(name=url, url=url), folder)
@@ -72,7 +72,7 @@ def source_of(place: str, document: SignalsDocument, folder: Path) -> Prometheus
 def definitions_for(
     service: str, signals: Sequence[str], queries: Mapping[str, str], document: SignalsDocument
 ) -> dict[str, Definition]:
-    """What to ask for each signal: a given query, else the declared one.  Raises Misconfigured for one without."""
+    """Select each signal's query: the given one, else the declared one. Raises Misconfigured if neither exists."""
     if unknown := sorted(queries.keys() - set(signals)):
         raise Misconfigured(f"--query names {unknown[0]!r}", hint=f"the block follows {', '.join(signals)}")
     found: dict[str, Definition] = {}
@@ -88,8 +88,8 @@ def definitions_for(
                 query=queries[signal],
             )
         elif declared is None or not declared.query:
-            why = "is not declared for it in signals.yml" if declared is None else "has no query there: it is pushed"
-            raise Misconfigured(f"{signal} of {service} {why}", hint=f"give one: --query '{signal}=sum(…)'")
+            reason = "is not declared for it in signals.yml" if declared is None else "has no query there: it is pushed"
+            raise Misconfigured(f"{signal} of {service} {reason}", hint=f"give one: --query '{signal}=sum(…)'")
         else:
             found[signal] = declared
     return found
@@ -103,7 +103,7 @@ def read_range(
     *,
     progress: Callable[[float], None] = lambda _: None,
 ) -> tuple[Recording, list[str]]:
-    """The recording, and notes for people.  Raises Retryable, and Misconfigured if there is nothing in the range."""
+    """Fetch the recording and its caveats. Raises Retryable, or Misconfigured if the range has no data."""
     span = asked.span()
     columns: dict[str, list[float]] = {}
     notes: list[str] = []
@@ -115,8 +115,8 @@ def read_range(
             def tell(part: float, done: float = done) -> None:
                 progress(done + part * share)
 
-            columns[signal], told = read_span(source, definition, service, span, progress=tell)
-            notes += told
+            columns[signal], warnings = read_span(source, definition, service, span, progress=tell)
+            notes += warnings
     finally:
         source.close()
     first, last = known_ends(columns, span.count)
@@ -130,5 +130,7 @@ def read_range(
         notes.append(f"{source.name} has samples from {rfc3339(span.at(first))} to {rfc3339(span.at(last))} only")
     kept = slice(first, last + 1)
     times = [span.at(place) for place in range(first, last + 1)]
-    recording = Recording(name=source.name, times=times, values={name: one[kept] for name, one in columns.items()})
+    recording = Recording(
+        name=source.name, times=times, values={name: series[kept] for name, series in columns.items()}
+    )
     return recording, notes

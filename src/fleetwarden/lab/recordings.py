@@ -1,7 +1,6 @@
-"""Recorded signals, and the ticks at which a replay sees them.  A gap stays a gap, never a zero.
+"""Recorded signals, resampled to autoscaler ticks. Gaps are never filled with zeros.
 
-A recording is what was measured, whoever measured it.  `at_ticks` makes of it what an autoscaler would have had in hand
-at each of its ticks, by the rules that hold live: a sample that is no number, absurd or too old is none.
+`at_ticks` applies the live rules: non-numeric, out-of-range and stale samples are discarded.
 """
 
 from __future__ import annotations
@@ -28,8 +27,11 @@ Ints = NDArray[np.int64]
 
 @dataclass(frozen=True, slots=True)
 class Recording:
-    """`times`: ascending, since 1970; `values`: by signal, one a time, NaN where nothing was measured; `replicas`: how
-    many there were at the time, where that is known; `name`: what findings call it."""
+    """Signal time series.
+
+    `times` are ascending timestamps. `values` holds one value per time for each signal, NaN if missing. `replicas` is
+    the replica count at each time, if known. `name` is used in findings.
+    """
 
     name: str
     times: Sequence[Micros]
@@ -39,9 +41,12 @@ class Recording:
 
 @dataclass(frozen=True, slots=True)
 class Ticks:
-    """`values`: by signal, what a tick has in hand, NaN for no sample; `measured`: by signal, when it was measured, or
-    None where every tick has a measurement of its own.  `unusable`: values that were no usable number; `filled`: ticks
-    without any sample; `step_us`: the usual distance between two ticks."""
+    """The samples visible at each tick.
+
+    `values` is per signal, NaN without a sample. `measured` holds the sample times, or None if every tick has its own
+    sample. `unusable` counts invalid values and `filled` counts ticks without any sample. `step_us` is the typical tick
+    interval.
+    """
 
     times: Ints
     values: Mapping[str, Floats]
@@ -53,11 +58,11 @@ class Ticks:
 
 
 def at_ticks(recording: Recording, *, every_us: Micros | None = None, max_age_s: float = AGE_MAX_S) -> Ticks:
-    """What the ticks see.
+    """Resample a recording to ticks.
 
-    Without `every_us` each row is a tick, and a gap gets ticks without a sample at the recording's own pace.  With it
-    there is a tick every so often, which sees the newest sample that is at most `max_age_s` old; it may be the one that
-    the tick before has seen.  Raises Misconfigured for fewer than two rows, and for more than TICKS_MAX ticks.
+    Without `every_us`, each row is a tick and gaps get empty ticks at the recording's own interval. With it, ticks are
+    evenly spaced and each sees the latest sample up to `max_age_s` old, possibly the same as the previous tick. Raises
+    Misconfigured for fewer than two rows or more than TICKS_MAX ticks.
     """
     times = np.array(recording.times, np.int64)
     if len(times) < 2:
@@ -73,11 +78,11 @@ def at_ticks(recording: Recording, *, every_us: Micros | None = None, max_age_s:
             fit = np.isfinite(column) & (column >= 0) & (column <= VALUE_MAX)
         unusable += int((~fit & ~np.isnan(column)).sum())
         columns[name] = np.where(fit, column, np.nan)
-    if all(bool(np.isnan(one).all()) for one in columns.values()):
+    if all(bool(np.isnan(series).all()) for series in columns.values()):
         raise Misconfigured(f"{recording.name} has no usable sample at all", hint="values are numbers of 0 or more")
     replicas = None if recording.replicas is None else np.array(recording.replicas, np.float64)
     gaps = np.sort(np.diff(times))
-    step = int(gaps[(len(gaps) - 1) // 2])  # of two in the middle the shorter: half of few rows may be gaps
+    step = int(gaps[(len(gaps) - 1) // 2])  # lower median: in a short recording, half may be gaps
     if every_us is None:
         return _row_by_row(recording.name, times, columns, replicas, step, unusable)
     return _every(recording.name, times, columns, replicas, every_us, max_age_s, unusable)
@@ -87,18 +92,18 @@ def _row_by_row(
     name: str, times: Ints, columns: Mapping[str, Floats], replicas: Floats | None, step: Micros, unusable: int
 ) -> Ticks:
     gaps = np.diff(times)
-    lacking = np.where(gaps > GAP * step, np.rint(gaps / step).astype(np.int64) - 1, 0)
-    filled = int(lacking.sum())
+    missing = np.where(gaps > GAP * step, np.rint(gaps / step).astype(np.int64) - 1, 0)
+    filled = int(missing.sum())
     _few_enough(name, len(times) + filled)
     if filled:
-        places = np.arange(len(times)) + np.concatenate(([0], np.cumsum(lacking)))
+        places = np.arange(len(times)) + np.concatenate(([0], np.cumsum(missing)))
         total = len(times) + filled
-        rows = np.repeat(np.arange(len(times)), np.concatenate((lacking + 1, [1])))
+        rows = np.repeat(np.arange(len(times)), np.concatenate((missing + 1, [1])))
         offset = np.arange(total) - places[rows]
-        spread = np.concatenate((gaps / (lacking + 1), [0.0]))
+        spread = np.concatenate((gaps / (missing + 1), [0.0]))
         full = times[rows] + np.rint(offset * spread[rows]).astype(np.int64)
         seen = offset == 0
-        columns = {key: np.where(seen, one[rows], np.nan) for key, one in columns.items()}
+        columns = {key: np.where(seen, series[rows], np.nan) for key, series in columns.items()}
         replicas = None if replicas is None else replicas[rows]
         times = full
     return Ticks(times=times, values=columns, replicas=replicas, step_us=step, unusable=unusable, filled=filled)
@@ -130,11 +135,11 @@ def _every(
         usable = (place >= 0) & (ticks - times[chosen] <= int(max_age_s * SECOND))
         found[key], measured[key] = np.where(usable, column[chosen], np.nan), times[chosen]
         none &= ~usable
-    held = None if replicas is None else replicas[np.searchsorted(times, ticks, side="right") - 1]
+    tick_replicas = None if replicas is None else replicas[np.searchsorted(times, ticks, side="right") - 1]
     return Ticks(
         times=ticks,
         values=found,
-        replicas=held,
+        replicas=tick_replicas,
         step_us=every,
         unusable=unusable,
         filled=int(none.sum()),

@@ -1,4 +1,4 @@
-"""A backtest as a page: one file without a script, and with nothing from elsewhere, to be sent and kept."""
+"""Backtest report as a self-contained HTML file without scripts."""
 
 from __future__ import annotations
 
@@ -73,13 +73,13 @@ _LINES: Sequence[tuple[str, Callable[[Backtest, float], str]]] = (
 
 
 def lines(found: Comparison) -> list[list[str]]:
-    """The figures as rows: what it is, then one cell for each block; a row that says nothing of any is left out."""
-    rows = [[words, *(tell(run, found.seconds) for _, run in found.runs)] for words, tell in _LINES]
+    """Return table rows with a label and one cell per block, omitting empty rows."""
+    rows = [[label, *(render(run, found.seconds) for _, run in found.runs)] for label, render in _LINES]
     return [row for row in rows if any(cell != "–" for cell in row[1:])]
 
 
 def page(found: Comparison) -> str:
-    """The HTML."""
+    """Render the report as HTML."""
     title = f"Backtest of {found.service}"
     ticks = found.load.ticks
     top = max(1, int(found.load.needed.max()), *(run.highest for _, run in found.runs))
@@ -87,9 +87,9 @@ def page(found: Comparison) -> str:
     rows = "".join(
         "<tr>" + "".join(f"<td>{html.escape(cell.strip())}</td>" for cell in row) + "</tr>" for row in lines(found)
     )
-    key = "".join(f'<span><i style="background:var(--{colour})"></i>{words}</span>' for colour, words in _KEY)
+    key = "".join(f'<span><i style="background:var(--{colour})"></i>{label}</span>' for colour, label in _KEY)
     sections = "".join(_section(found, name, run, top) for name, run in found.runs)
-    notes = "".join(f"<li>{html.escape(one)}</li>" for one in found.notes)
+    notes = "".join(f"<li>{html.escape(note)}</li>" for note in found.notes)
     return (
         '<!doctype html>\n<html lang="en"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width,initial-scale=1">'
@@ -112,7 +112,7 @@ def _written(value: object) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{key}: {_written(one)}" for key, one in value.items()) + "}"
+        return "{" + ", ".join(f"{key}: {_written(item)}" for key, item in value.items()) + "}"
     return "[" + ", ".join(map(_written, value)) + "]" if isinstance(value, list) else str(value)
 
 
@@ -120,7 +120,7 @@ def _actions(run: Backtest) -> str:
     if not run.actions:
         return "<p>No change.</p>"
     shown = run.actions[:ACTIONS_SHOWN]
-    rows = "".join(f"<tr><td>{_utc(one.at)}</td><td>{one.before} → {one.after}</td></tr>" for one in shown)
+    rows = "".join(f"<tr><td>{_utc(action.at)}</td><td>{action.before} → {action.after}</td></tr>" for action in shown)
     more = len(run.actions) - len(shown)
     rest = f"<p>and {more:,} more: --json has all of them</p>" if more else ""
     return (

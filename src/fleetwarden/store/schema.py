@@ -69,7 +69,7 @@ def seq() -> sa.Column[int]:
 
 
 def integer(name: str, *refers: sa.ForeignKey, null: bool = False, default: str | None = None) -> sa.Column[int]:
-    """`default`: the server's, for a column that was added to a table with rows in it."""
+    """Define an integer column. `default` is a server default, for a column added to a populated table."""
     return sa.Column(name, _BIG, *refers, nullable=null, server_default=default)
 
 
@@ -83,7 +83,7 @@ def index(name: str, *columns: str, where: str | None = None, unique: bool = Fal
 
 
 def table(name: str, *parts: sa.Column[int] | sa.Column[str] | sa.Index, keep_ids: bool = False) -> sa.Table:
-    """`keep_ids`: ids of rows that were deleted are never given out again."""
+    """Define a table. `keep_ids` prevents reuse of deleted rows' ids."""
     return sa.Table(name, METADATA, *parts, sqlite_strict=True, sqlite_autoincrement=keep_ids)
 
 
@@ -143,7 +143,7 @@ approvals = table(
     text("note"),
     integer("ended_at", null=True),
     integer("superseded_by", null=True),
-    integer("warned_at", null=True),  # when people were told that it will expire soon
+    integer("warned_at", null=True),  # when the expiry warning was sent
     index("approvals_pending", "kind", "target", where="status = 'pending'", unique=True),
     index("approvals_open", "target", "seq", where="status IN ('pending', 'granted')"),
     index("approvals_in_status", "status", "seq"),
@@ -245,7 +245,7 @@ leases = table(
     "leases",
     sa.Column("cadence", sa.Text(), primary_key=True),
     sa.Column("shard", sa.Text(), primary_key=True),
-    text("holder"),  # empty: given up
+    text("holder"),  # empty if released
     integer("token"),
     integer("acquired_at"),
     integer("expires_at"),
@@ -262,7 +262,7 @@ freezes = table(
     integer("until", null=True),
     integer("lifted_at", null=True),
     text("lifted_by"),
-    integer("told_at", null=True),  # when it was written down that it ended by itself
+    integer("told_at", null=True),  # when its expiry was recorded
     index("freezes_standing", "seq", where="lifted_at IS NULL"),
 )
 
@@ -301,7 +301,7 @@ journal = table(
     text("severity"),
     text("summary"),
     text("detail"),
-    # PostgreSQL: the transaction that wrote it, for readers that must skip nothing; 0 on SQLite and from before
+    # PostgreSQL transaction id, for gap-free readers; 0 on SQLite and in older rows
     integer("xact", default="0"),
     index("journal_of_topic", "topic", "seq"),
     index("journal_of_subject", "subject", "seq"),
@@ -326,7 +326,7 @@ facts = table(
 )
 
 
-# What Alembic would make for itself.  It is no part of METADATA: it says which METADATA stands in the database.
+# Alembic's version table. It records the schema revision and is not part of METADATA.
 version_table = sa.Table(
     VERSION_TABLE,
     sa.MetaData(),
@@ -334,7 +334,7 @@ version_table = sa.Table(
     sa.PrimaryKeyConstraint("version_num", name=f"{VERSION_TABLE}_pkc"),
 )
 
-# The table of where each service stands with the autoscaler.
+# Autoscaler status per service.
 autoscale_rows = table(
     "autoscale_rows",
     sa.Column("service", sa.Text(), primary_key=True),
@@ -343,7 +343,7 @@ autoscale_rows = table(
     text("body"),
 )
 
-# The table of what elastic units take of their pools.
+# Pool allocations of elastic units.
 allocations = table(
     "allocations",
     sa.Column("service", sa.Text(), primary_key=True),
@@ -351,9 +351,7 @@ allocations = table(
     integer("at"),
 )
 
-# Tables of what people ask for besides the files, and of what others changed.
-#
-# At most one override of a service has not ended; what stands is found without reading what has ended.
+# Overrides and drift. A service has at most one open override, and active rows are found without scanning ended ones.
 service_overrides = table(
     "service_overrides",
     seq(),
@@ -399,17 +397,15 @@ baselines = table(
     integer("at"),
 )
 
-# Tables of epochs: what a restore or a copy began, and below which numbers nothing is given out any more.
-#
-# A store that was restored knows nothing of what was done after its backup.  An epoch says since when that is so, which
-# freeze holds until somebody answers for it, and which numbers may have been used by the part that is lost.
+# Epochs started by a restore or copy. Each records when history was lost, the freeze that an operator must release, and
+# the sequence numbers that the lost history may have used.
 epochs = table(
     "epochs",
     seq(),
     text("kind"),  # restored | copied
     integer("at"),
-    text("origin"),  # of what: JSON
-    integer("freeze_seq", null=True),  # the freeze that holds until it is released
+    text("origin"),  # JSON description of the source
+    integer("freeze_seq", null=True),  # active until the epoch is released
     integer("released_at", null=True),
     text("released_by"),
     text("reason"),
@@ -417,11 +413,11 @@ epochs = table(
 
 number_floors = table(
     "number_floors",
-    sa.Column("name", sa.Text(), primary_key=True),  # of a table
+    sa.Column("name", sa.Text(), primary_key=True),  # table name
     integer("floor"),  # the highest number that may have been given out
 )
 
-# Tables of events that monitoring systems sent, and of where each of their alerts stands.
+# Monitoring events and alert state.
 events = table(
     "events",
     seq(),
@@ -431,7 +427,7 @@ events = table(
     text("severity"),
     text("phase"),
     text("class"),
-    text("service"),  # empty: none that is known
+    text("service"),  # empty if no service matched
     text("body"),
     integer("seen_at"),
     integer("repeats"),
@@ -468,7 +464,7 @@ alerts = table(
     index("alerts_seen", "seen_at"),
 )
 
-# Tables of what was seen before a target was touched, and of the versions that it ran.
+# Pre-action evidence and version history.
 captures = table(
     "captures",
     sa.Column(
@@ -494,9 +490,7 @@ ran_versions = table(
     index("ran_versions_of_action", "action_seq", unique=True),
 )
 
-# The table of scale intents: one sequence of revisions per service.
-#
-# That two rows can never have the same revision, nor the same intent, is a constraint and not a check in code.
+# Scale intents: one revision sequence per service. Unique constraints prevent duplicate revisions and intents.
 _MOVING = "state IN ('proposed', 'intent_accepted', 'recovery_pending', 'executed', 'observed')"
 
 intents = table(
@@ -526,7 +520,7 @@ intents = table(
     index("intents_of_action", "action_seq", where="action_seq IS NOT NULL"),
 )
 
-# Tables of messages to people, and of services whose repair is held up.
+# The notification queue, and services whose repair is blocked.
 deliveries = table(
     "deliveries",
     seq(),
@@ -561,10 +555,8 @@ blocked_services = table(
     integer("times"),
 )
 
-# Tables of several planes side by side: where services belong, who answers for a host, and what it last saw there.
-#
-# A row of `host_sightings` whose `observed_at` is null was seen as it stands by its host's latest look: a fleet in
-# which nothing changes costs one row per look.
+# Placements, hosts and published observations. A null `host_sightings.observed_at` means unchanged as of the host's
+# latest observation, so an idle fleet costs one row write per observation.
 placements = table(
     "placements",
     sa.Column("service", sa.Text(), primary_key=True),
@@ -576,7 +568,7 @@ hosts = table(
     "hosts",
     sa.Column("host", sa.Text(), primary_key=True),
     text("folder"),  # the id of the data folder that its processes are kept in
-    text("holder"),  # the plane that looked last
+    text("holder"),  # the plane that published last
     integer("looked_at", null=True),
 )
 
@@ -637,13 +629,13 @@ texts = table(
     integer("at"),
 )
 
-# Tables of shadow evaluations, as runs of equal verdicts, and of replicas that are not there.
+# Shadow evaluations, as runs of equal verdicts, and missing replicas.
 shadow_runs = table(
     "shadow_runs",
     sa.Column("service", sa.Text(), primary_key=True),
     sa.Column("number", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True),
     integer("at"),
-    integer("until", null=True),  # null: it lasts
+    integer("until", null=True),  # null while ongoing
     integer("current"),
     integer("desired"),
     integer("raw"),
@@ -678,7 +670,7 @@ signal_marks = table(
     integer("at"),
 )
 
-# The table behind quorums: one row per person and approval, whoever asks and however many tokens that person has.
+# Votes for quorums: one row per person and approval, however many tokens the person has.
 votes = table(
     "votes",
     seq(),
@@ -691,7 +683,7 @@ votes = table(
     index("votes_of_person", "approval_seq", "person", unique=True),
 )
 
-# Tables of watches, and of versions that failed one.
+# Deploy watches and quarantines.
 deploy_watches = table(
     "deploy_watches",
     seq(),

@@ -1,8 +1,7 @@
-"""One transaction as its caller sees it: the concerns side by side over one session.
+"""A transaction: all repositories over one session.
 
-The order in which a transaction takes its locks on PostgreSQL, everywhere: admission, lease, outbox record, approval,
-work item, the rest.  Two transactions that keep it cannot wait for each other in a ring; one that does not is broken
-up by the database and run again.
+The lock order on PostgreSQL is admission, lease, outbox record, approval, work item, then the rest. Following it
+prevents deadlocks. A transaction that deadlocks anyway is aborted and retried.
 """
 
 from __future__ import annotations
@@ -70,7 +69,7 @@ P = TypeVar("P")
 
 
 class _Concern(Generic[P]):
-    """One concern of a transaction, made when it is first asked for: most transactions touch three or four of many."""
+    """Creates a repository lazily, since most transactions use only three or four."""
 
     def __init__(self, make: Callable[[Session], P]) -> None:
         self._make = make
@@ -79,9 +78,9 @@ class _Concern(Generic[P]):
         self._name = name
 
     def __get__(self, tx: Transaction, owner: type[Transaction]) -> P:
-        made = self._make(tx._session)  # noqa: SLF001 -- it is a part of this transaction
-        tx.__dict__[self._name] = made  # from here on the instance answers, and this is not asked again
-        return made
+        repository = self._make(tx._session)  # noqa: SLF001 -- it is a part of this transaction
+        tx.__dict__[self._name] = repository  # the instance attribute now shadows this descriptor
+        return repository
 
 
 class Transaction:
@@ -136,7 +135,7 @@ class Transaction:
 
 
 class Nesting:
-    """Knows whether this thread is inside a transaction's function, where another transaction is refused."""
+    """Per-thread guard against nested transactions."""
 
     def __init__(self) -> None:
         self._here = threading.local()
@@ -151,7 +150,7 @@ class Nesting:
             )
 
     def inside(self) -> Nesting:
-        """While a transaction's function runs on this thread: `with nesting.inside()`."""
+        """Return a context manager that marks this thread as inside a transaction."""
         return self
 
     def __enter__(self) -> None:

@@ -73,7 +73,7 @@ class Catalogue(Record):
             units=units,
             registrations=tuple(registrations),
             ample=ample,
-            writers={unit: one for unit, one in writers.items() if one is not None},
+            writers={unit: writer for unit, writer in writers.items() if writer is not None},
         )
 
     def pool_of(self, unit: ScaleUnit) -> ResourcePool | None:
@@ -267,7 +267,7 @@ def _writers(catalogue: Catalogue) -> list[ContractProblem]:
         by_unit[registration.unit].append(registration)
     for unit in catalogue.units.values():
         subject, known = f"unit {unit.name}", by_unit[unit.name]
-        writers = [one for one in known if one.writes_replicas]
+        writers = [candidate for candidate in known if candidate.writes_replicas]
         if len(writers) != 1:
             writer_names = ", ".join(sorted(one.controller for one in writers)) or "nobody"
             reason = f"exactly one controller may write its replicas, registered are {len(writers)} ({writer_names})"

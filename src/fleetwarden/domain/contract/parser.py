@@ -368,10 +368,10 @@ def _ample(
             by_pool[workloads[name].pool] = by_pool.get(workloads[name].pool, 0) + max_units
     return frozenset(
         name
-        for name, most in by_workload.items()
+        for name, total in by_workload.items()
         if (workload := workloads.get(name)) is not None
         and workload.pool in pools
-        and most <= workload.quota.max_units - workload.quota.burst_units
+        and total <= workload.quota.max_units - workload.quota.burst_units
         and count[name] <= workload.concurrency
         and by_pool[workload.pool] <= pools[workload.pool].limit
     )

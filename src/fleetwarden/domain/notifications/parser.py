@@ -102,26 +102,26 @@ def _targets(found: Findings, node: Node | None) -> tuple[set[str], dict[str, Ta
 
 
 def _target(found: Findings, key: Node, value: Node) -> Target | None:
-    about = f"targets.{key.value}"
+    location = f"targets.{key.value}"
     if not value.mapping:
-        found.problem(value, f"{about}: {value.shape} stands here, {{url_file: FILE}} or {{url: …}} is needed")
+        found.problem(value, f"{location}: {value.shape} stands here, {{url_file: FILE}} or {{url: …}} is needed")
         return None
     before = len(found.problems)
     keys = found.keys(value, ("url", "url_file", "plugin"))
     if len(found.problems) > before:
         return None
     if len(keys) != 1:
-        found.problem(key, f"{about}: exactly one of url_file, url and plugin is needed, {len(keys)} are given")
+        found.problem(key, f"{location}: exactly one of url_file, url and plugin is needed, {len(keys)} are given")
         return None
     [(field, given)] = keys.items()
-    written = text(found, f"{about}.{field}", given, show=False)
+    written = text(found, f"{location}.{field}", given, show=False)
     if written is None:
         return None
     if field == "url" and not _URL.fullmatch(written):
-        found.problem(given, f"{about}.url: this is no address of the form scheme://…")
+        found.problem(given, f"{location}.url: this is no address of the form scheme://…")
         return None
     if field == "plugin" and not _NAME.fullmatch(written):
-        found.problem(given, f"{about}.plugin: {quoted(given)} is no name of a notifier")
+        found.problem(given, f"{location}.plugin: {quoted(given)} is no name of a notifier")
         return None
     return Target(name=str(key.value), line=key.line, **{field: written})
 

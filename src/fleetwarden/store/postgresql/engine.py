@@ -1,8 +1,7 @@
-"""The store on PostgreSQL: a connection per running transaction, many processes side by side.
+"""PostgreSQL store: one connection per transaction, shared by several processes.
 
-A transaction that the database breaks up (deadlock, serialisation failure) is run again a few times.  A connection
-that is lost before COMMIT was sent has changed nothing, and that is what its caller hears.  Lost during COMMIT, nobody
-can tell: that is OutcomeUnknown, to be read back and never run again blindly.
+Deadlocks and serialisation failures are retried a few times. A connection lost before COMMIT is reported as having
+changed nothing. A connection lost during COMMIT raises OutcomeUnknown; callers must read back the result, not retry.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ T = TypeVar("T")
 CONNECTIONS_MAX = 16
 CONNECTION_WAIT_S = 10.0
 RUNS_MAX = 6
-PAUSE_S = 0.02  # after the first collision; doubled after each
+PAUSE_S = 0.02  # initial retry backoff; doubles each time
 _GOLDEN = 0.618034  # spreads neighbouring process ids evenly over [0, 1)
 _BEGIN = "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE"
 _BEGIN_READ = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"
@@ -39,7 +38,7 @@ _BEGIN_READ = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"
 class PostgresqlStore:
     """Implements `ports.stores.Store` on the database at `url` (`postgresql://…`, any libpq parameters).
 
-    Raises Misconfigured (unreadable URL, a schema of a newer version) and StoreUnavailable (nobody answers there).
+    Raises Misconfigured (invalid URL, newer schema) or StoreUnavailable (unreachable).
     """
 
     def __init__(self, url: Address, clock: Clock) -> None:
@@ -95,7 +94,7 @@ class PostgresqlStore:
         return StoreHealth(dialect="postgresql", reachable=True, slow_transactions=self._slow.count)
 
     def close(self) -> None:
-        """Close the connections; those in use, when their transaction is over."""
+        """Close idle connections now, and busy ones when their transactions end."""
         self._pool.close()
 
     def _once(self, name: str, fn: Callable[[Tx], T]) -> tuple[T, PostgresqlSession]:
@@ -111,7 +110,7 @@ class PostgresqlStore:
         except BaseException as error:
             self._roll_back(connection)
             if isinstance(session.fault, RunAgain) and error is not session.fault:
-                raise session.fault from error  # whatever fn made of it
+                raise session.fault from error  # takes precedence over the exception from fn
             raise
         finally:
             session.end()
@@ -120,7 +119,7 @@ class PostgresqlStore:
         return value, session
 
     def _begin(self, sql: str) -> psycopg.Connection[Row]:
-        """A connection with a transaction begun.  One that died while it lay idle is replaced, once."""
+        """Begin a transaction on a pooled connection, reconnecting once if it died while idle."""
         connection = self._pool.take()
         try:
             connection.execute(sql.encode())
@@ -137,10 +136,10 @@ class PostgresqlStore:
         return connection
 
     def _commit(self, connection: psycopg.Connection[Row], name: str) -> None:
-        sound = False
+        reusable = False
         try:
-            answer = connection.execute(b"COMMIT").statusmessage
-            sound = True
+            status = connection.execute(b"COMMIT").statusmessage
+            reusable = True
         except psycopg.Error as error:
             if connection.closed:
                 raise OutcomeUnknown(
@@ -149,18 +148,18 @@ class PostgresqlStore:
                 ) from error
             raise translated(error, self._where) from error
         finally:
-            self._pool.give_back(connection, sound=sound)
-        if answer != "COMMIT":
+            self._pool.give_back(connection, sound=reusable)
+        if status != "COMMIT":
             raise StoreUnavailable(f"{self._where} rolled {name!r} back instead of committing it")
 
     def _roll_back(self, connection: psycopg.Connection[Row]) -> None:
-        sound = False
+        reusable = False
         with suppress(psycopg.Error):
             connection.execute(b"ROLLBACK")
-            sound = True
-        self._pool.give_back(connection, sound=sound)
+            reusable = True
+        self._pool.give_back(connection, sound=reusable)
 
     def _pause(self, run: int) -> None:
-        """Longer after each collision, and another length for each thread: the same two should not meet again."""
+        """Exponential backoff with per-thread jitter, so that the same transactions do not collide again."""
         spread = (threading.get_ident() * _GOLDEN + run * _GOLDEN) % 1
         self._clock.wait(threading.Event(), PAUSE_S * 2 ** (run - 1) * (0.5 + spread))

@@ -1,8 +1,7 @@
-"""Connections and sessions on PostgreSQL, and what its errors mean.
+"""PostgreSQL connections, sessions and error translation.
 
-READ COMMITTED with explicit locks: each statement sees what is committed when it starts, and whatever a transaction
-relies on it locks.  Time is the server's clock, read once.  Every wait is bounded (statement, lock, idle transaction,
-a silent network), so that no thread hangs for ever.
+Transactions use READ COMMITTED and explicitly lock what they rely on. Time is the server's clock, read once. Statement,
+lock, idle-transaction and network timeouts bound every wait.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from fleetwarden.store.sql.statements import Row, Statement
 
 __all__ = ["Address", "PostgresqlSession", "RunAgain", "connect", "place", "translated"]
 
-Address: TypeAlias = str | Callable[[], str]  # a URL, or what says it anew for each connection
+Address: TypeAlias = str | Callable[[], str]  # a URL, or a function called for each connection
 
 _ADMISSION_LOCK = 0x666C_6565  # the class of our advisory locks; the second number is the schema's
 _LOCK_EXCLUSIVE = b"SELECT pg_advisory_xact_lock(%s, hashtext(current_schema()))"
@@ -40,7 +39,7 @@ _DEFAULTS = {
     "tcp_user_timeout": "20000",
     "keepalives_idle": "10",
 }
-# A server that was told not to wait for the disk would make a fence that power loss forgets.
+# Commits must be synchronous, or a power loss could undo a fence.
 _SETTINGS = b"""
     SELECT set_config('statement_timeout', '30s', false), set_config('lock_timeout', '10s', false),
            set_config('idle_in_transaction_session_timeout', '60s', false),
@@ -50,7 +49,7 @@ _SETTINGS = b"""
 
 
 class RunAgain(StoreUnavailable):
-    """The database broke this transaction up (deadlock, serialisation failure): run its function again."""
+    """A deadlock or serialisation failure aborted the transaction; retry it."""
 
 
 def _now(address: Address) -> str:
@@ -85,25 +84,25 @@ def connect(url: Address) -> psycopg.Connection[Row]:
 
 
 def translated(error: psycopg.Error, where: str) -> FleetError:
-    """A driver's error as ours."""
+    """Translate a driver error into a FleetError."""
     state = error.sqlstate or ""
-    said = str(error).strip().partition("\n")[0]
+    message = str(error).strip().partition("\n")[0]
     if state in {"40001", "40P01"}:
-        return RunAgain(f"{where}: {said}", hint="it was run again several times")
+        return RunAgain(f"{where}: {message}", hint="it was run again several times")
     if state == "23503":
-        return NotFound(f"something that this record refers to does not exist ({said})")
+        return NotFound(f"something that this record refers to does not exist ({message})")
     if state == "23505":
-        return Conflict(f"another record is in the way ({said})")
+        return Conflict(f"another record is in the way ({message})")
     if state.startswith(("22", "23")):
-        return Refused(f"{where} refuses this record: {said}", code="unstorable")
+        return Refused(f"{where} refuses this record: {message}", code="unstorable")
     if state in {"42501", "42P07"}:
         return Misconfigured(
-            f"{where}: {said}",
+            f"{where}: {message}",
             hint="give fleetwarden a database of its own, or a schema, in which it may make tables",
         )
     if state == "55P03":
-        return StoreUnavailable(f"{where}: another transaction holds a lock for too long ({said})")
-    return StoreUnavailable(f"{where} cannot be used now: {said or type(error).__name__}")
+        return StoreUnavailable(f"{where}: another transaction holds a lock for too long ({message})")
+    return StoreUnavailable(f"{where} cannot be used now: {message or type(error).__name__}")
 
 
 class PostgresqlSession(Session):
@@ -124,7 +123,7 @@ class PostgresqlSession(Session):
         sql = statement.postgresql
         try:
             with self._connection.cursor() as cursor:
-                cursor.executemany(statement.postgresql_bytes, [sql.values(one) for one in values])
+                cursor.executemany(statement.postgresql_bytes, [sql.values(params) for params in values])
                 return cursor.rowcount
         except psycopg.Error as error:
             self.fault = translated(error, self._where)

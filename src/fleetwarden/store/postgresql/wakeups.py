@@ -1,8 +1,7 @@
-"""Wake-ups between planes by LISTEN and NOTIFY, over two connections of their own.
+"""Best-effort wake-ups between planes, using LISTEN/NOTIFY on two dedicated connections.
 
-Nothing rests on it: a name that is lost is found by the next poll.  So it never holds up a commit (names are rung by a
-thread afterwards, each once however often it was asked for), never raises into a controller, and comes back by itself
-when the server does, telling its listener that something may have been missed.
+The next poll covers a lost wake-up. A background thread sends and deduplicates them, so they never delay a commit or
+raise into a controller. After reconnecting, the channel tells its listener that some may have been missed.
 """
 
 from __future__ import annotations
@@ -23,14 +22,14 @@ __all__ = ["PostgresqlWakeupChannel"]
 
 log = structlog.get_logger(__name__)
 CHANNEL = b"fleetwarden_wakes"
-LISTEN_S = 1.0  # between looks whether it is to end; a wake-up is heard at once
+LISTEN_S = 1.0  # shutdown check interval; does not delay wake-ups
 COME_BACK_S = 1.0
 _RING = b"SELECT pg_notify('fleetwarden_wakes', hashtext(current_schema())::text || '/' || %s || '/' || %s)"
 _SCHEMA = b"SELECT hashtext(current_schema())::text"
 
 
 class PostgresqlWakeupChannel:
-    """Implements `ports.planes.Bell` on the database at `url`.  `plane`: this one's name; its own rings are ignored."""
+    """Implements `ports.planes.Bell` on the database at `url`. Ignores wake-ups sent by `plane` itself."""
 
     def __init__(self, url: Address, clock: Clock, *, plane: str) -> None:
         self._url = url
@@ -65,7 +64,7 @@ class PostgresqlWakeupChannel:
                 with connect(self._url) as connection:
                     [schema] = connection.execute(_SCHEMA).fetchone() or ("",)
                     connection.execute(b"LISTEN " + CHANNEL)
-                    heard("")  # what was rung before this moment is not heard any more
+                    heard("")  # earlier wake-ups were missed
                     self._hear(connection, str(schema), heard)
             except (psycopg.Error, FleetError) as error:
                 log.warning("not listening for wake-ups", error=str(error))
@@ -94,7 +93,7 @@ class PostgresqlWakeupChannel:
                 connection = connection or connect(self._url)
                 for name in names:
                     connection.execute(_RING, [self._plane, name])
-            except (psycopg.Error, FleetError) as error:  # the polls of the others find it
+            except (psycopg.Error, FleetError) as error:  # the other planes fall back on polling
                 log.warning("no wake-up was sent", names=names, error=str(error))
                 if connection is not None:
                     with suppress(psycopg.Error):

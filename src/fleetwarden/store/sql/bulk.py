@@ -1,8 +1,7 @@
-"""Many rows written by one statement, on both databases, from one parameter.
+"""Bulk inserts from a single JSON parameter, on both databases.
 
-They travel as one JSON text, each row as a list, in the order of the columns; the database takes it apart.  One
-statement of fifty rows costs a fraction of fifty statements.  Values are whole numbers, text and null, as in every
-column.
+Each row is a JSON list of integers, text and nulls in column order, which the database unpacks. One statement with
+fifty rows is much cheaper than fifty statements.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from sqlalchemy.sql.functions import FunctionElement
 
 __all__ = ["PLACE", "given_rows", "insert_rows", "packed"]
 
-PLACE = "place"  # the name of a row's place in the list
+PLACE = "place"  # column that holds a row's index in the list
 _ENCODE = msgspec.json.Encoder().encode
 
 
@@ -32,19 +31,19 @@ class _Part(FunctionElement[Any]):
 
 @compiles(_Part, "sqlite")
 def _part_sqlite(element: _Part, compiler: SQLCompiler, **options: Any) -> str:
-    row, place = (compiler.process(one, **options) for one in element.clauses)
+    row, place = (compiler.process(clause, **options) for clause in element.clauses)
     return f"json_extract({row}, '$[{place}]')"
 
 
 @compiles(_Part, "postgresql")
 def _part_postgresql(element: _Part, compiler: SQLCompiler, **options: Any) -> str:
-    row, place = (compiler.process(one, **options) for one in element.clauses)
+    row, place = (compiler.process(clause, **options) for clause in element.clauses)
     kind = "bigint" if isinstance(element.type, sa.BigInteger) else "text"
     return f"(({row}) ->> {place})::{kind}"
 
 
 class _Rows(FunctionElement[Any]):
-    """The elements of one JSON list as rows, each taken apart once."""
+    """Expands a JSON list into rows, parsing each once."""
 
     inherit_cache = True
     name = "json_rows"
@@ -52,7 +51,7 @@ class _Rows(FunctionElement[Any]):
 
 @compiles(_Rows, "sqlite")
 def _rows_sqlite(element: _Rows, compiler: SQLCompiler, **options: Any) -> str:
-    """The limit, which is none, keeps SQLite from writing each row out anew for every column that is taken from it."""
+    """The no-op LIMIT stops SQLite from re-serialising each row for every extracted column."""
     given = compiler.process(element.clauses, **options)
     return f"(SELECT value FROM json_each({given}) LIMIT -1 OFFSET 0)"  # noqa: S608 -- a parameter's name, ours
 
@@ -63,7 +62,7 @@ def _rows_postgresql(element: _Rows, compiler: SQLCompiler, **options: Any) -> s
 
 
 class _NumberOf(FunctionElement[Any]):
-    """The number of a row at its place, `(table, place)`: the database's next one, above an epoch's floor."""
+    """The sequence number for `(table, index)`, above any epoch floor."""
 
     inherit_cache = True
     type = sa.BigInteger()
@@ -72,8 +71,8 @@ class _NumberOf(FunctionElement[Any]):
 
 @compiles(_NumberOf, "sqlite")
 def _number_sqlite(element: _NumberOf, compiler: SQLCompiler, **options: Any) -> str:
-    """The floor counts while it is above all that is there; the subquery is run once, so that the place tells apart."""
-    table, place = (compiler.process(one, **options) for one in element.clauses)
+    """Apply the floor while it exceeds all existing rows. The subquery runs once, so add the row's index."""
+    table, place = (compiler.process(clause, **options) for clause in element.clauses)
     name = table.strip("'")
     return (
         f"(SELECT floor + 1 FROM number_floors WHERE name = '{name}' "  # noqa: S608 -- a table's name, ours
@@ -84,18 +83,18 @@ def _number_sqlite(element: _NumberOf, compiler: SQLCompiler, **options: Any) ->
 @compiles(_NumberOf, "postgresql")
 def _number_postgresql(element: _NumberOf, compiler: SQLCompiler, **options: Any) -> str:
     """The sequence is looked up once, in a subquery, not for each row."""
-    table, _ = (compiler.process(one, **options) for one in element.clauses)
+    table, _ = (compiler.process(clause, **options) for clause in element.clauses)
     return f"nextval((SELECT pg_get_serial_sequence({table}, 'seq')::regclass))"
 
 
 def _part(row: sa.ColumnElement[Any], place: int, kind: Any) -> sa.ColumnElement[Any]:
-    made = _Part(row, sa.literal_column(str(place)))
-    made.type = kind
-    return made
+    element = _Part(row, sa.literal_column(str(place)))
+    element.type = kind
+    return element
 
 
 def given_rows(parameter: str, columns: Sequence[sa.Column[Any]]) -> sa.Subquery:
-    """The rows of the list parameter as a table with these columns, and each row's place as `PLACE`."""
+    """Expose the list parameter as a table with these columns and the row index as `PLACE`."""
     value = _Rows(sa.bindparam(parameter, type_=sa.Text())).table_valued("value", name="value").c.value
     parts = [_part(value, at + 1, column.type).label(column.name) for at, column in enumerate(columns)]
     place = _part(value, 0, sa.BigInteger()).label(PLACE)
@@ -103,9 +102,9 @@ def given_rows(parameter: str, columns: Sequence[sa.Column[Any]]) -> sa.Subquery
 
 
 def insert_rows(table: sa.Table, parameter: str = "rows") -> Insert:
-    """An insert of the list parameter's rows, each with every column but `seq`, in the order of the table.
+    """Build an insert of the list parameter's rows, which hold every column except `seq` in table order.
 
-    The database numbers them in the order of their places.
+    Sequence numbers are assigned in list order.
     """
     columns = [column for column in table.c if column.name != "seq"]
     given = given_rows(parameter, columns)
@@ -120,5 +119,5 @@ def insert_rows(table: sa.Table, parameter: str = "rows") -> Insert:
 
 
 def packed(rows: Sequence[Sequence[int | str | None]]) -> str:
-    """Rows as one JSON text, each with its place in front: what the parameter takes."""
+    """Encode rows as the JSON parameter, each prefixed with its index."""
     return _ENCODE([(place, *row) for place, row in enumerate(rows)]).decode()

@@ -1,8 +1,7 @@
-"""How a value becomes a column and comes back.
+"""Column encoding and decoding.
 
-Nothing is cut: what does not fit is refused, naming the field and its limit, and with it the transaction.  What comes
-back is checked against its record's type; a row that does not fit makes the store unreadable for that record, loudly,
-because a rule that cannot be read must never look like no rule.
+An oversized value is never truncated: it aborts the transaction with an error naming the field and limit. Rows are
+type-checked on read and an invalid one raises, because an unreadable rule must not look like an absent rule.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from fleetwarden.store.sql.statements import Row
 __all__ = ["JSON_BYTES_MAX", "PROSE_BYTES_MAX", "TEXT_BYTES_MAX", "document", "plain_json", "prose", "reading", "text"]
 
 TEXT_BYTES_MAX = 4 * 1024  # names, rules, reasons
-PROSE_BYTES_MAX = 64 * 1024  # what may quote a program: details, errors, notes, notices
+PROSE_BYTES_MAX = 64 * 1024  # fields that may quote program output: details, errors, notes, notices
 JSON_BYTES_MAX = 256 * 1024
 
 R = TypeVar("R")
@@ -28,7 +27,7 @@ _DECODE_ANY = msgspec.json.Decoder()
 
 
 def text(field: str, value: str, limit: int = TEXT_BYTES_MAX) -> str:
-    """`value`, if it fits.  Raises Refused: too long, or with characters that no database keeps."""
+    """Validate a text value. Raises Refused if it is too long or contains unstorable characters."""
     try:
         size = len(value) if value.isascii() else len(value.encode())
     except UnicodeEncodeError as error:
@@ -41,7 +40,7 @@ def text(field: str, value: str, limit: int = TEXT_BYTES_MAX) -> str:
 
 
 def prose(field: str, value: str) -> str:
-    """Text of a program's own words, with a wider limit."""
+    """Validate text that may quote program output, with a larger limit."""
     return text(field, value, PROSE_BYTES_MAX)
 
 
@@ -62,7 +61,7 @@ def plain_json(stored: str) -> Any:
 
 
 def reading(what: str) -> Callable[[Callable[[Row], R]], Callable[[Row], R]]:
-    """Decorates what turns a row of `what` into its record; a row that does not fit raises StoreUnavailable."""
+    """Decorate a row decoder so that an invalid row raises StoreUnavailable."""
 
     def decorate(build: Callable[[Row], R]) -> Callable[[Row], R]:
         @wraps(build)

@@ -1,4 +1,4 @@
-"""What both engines do once a transaction is committed or has taken long."""
+"""After-commit callbacks and slow transaction logging, shared by both engines."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _LOG = logging.getLogger("fleetwarden.store")
 
 
 def release_all(name: str, releases: Iterable[Callable[[], None]]) -> None:
-    """Run what was registered for after the commit.  A failure is logged: the commit stands, and so do the others."""
+    """Run after-commit callbacks. A failure is logged and affects neither the commit nor other callbacks."""
     for release in releases:
         try:
             release()
@@ -33,7 +33,7 @@ class SlowTransactions:
         return self._count
 
     def note(self, name: str, held_s: float) -> None:
-        """Look at one transaction's time, from BEGIN to the end of COMMIT."""
+        """Record a transaction's duration, from BEGIN to the end of COMMIT."""
         if held_s > SLOW_S:
             with self._mutex:
                 self._count += 1

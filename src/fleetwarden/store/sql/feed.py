@@ -1,9 +1,8 @@
-"""The order in which rows become visible, for readers that must never skip one.
+"""Gap-free ordering for change feed readers.
 
-A serial id is taken when a row is written, not when it is committed: who reads on from the highest id that it saw skips
-a lower one that is committed later.  So a row carries the id of its transaction, and a reader stops short of the oldest
-transaction that is still running and goes on by (transaction, row).  SQLite has one writer: there the two orders are
-the same, and every row carries 0.
+Serial ids are assigned on insert, not on commit, so resuming from the highest id seen can skip a lower one that commits
+later. Each row therefore stores its transaction id. Readers order by (transaction, row) and stop before the oldest open
+transaction. SQLite has one writer, so the orders agree and every row stores 0.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ class ThisTransaction(FunctionElement[int]):
 
 
 class _OldestRunning(FunctionElement[int]):
-    """Every transaction below it has ended, and all that it wrote is visible here or never will be."""
+    """The oldest open transaction id. All earlier transactions have committed or aborted."""
 
     inherit_cache = True
     type = sa.BigInteger()
@@ -40,10 +39,10 @@ compiles(_OldestRunning, "sqlite")(lambda *_, **__: "1")
 
 
 def finished(xact: sa.ColumnElement[int]) -> sa.ColumnElement[bool]:
-    """Rows below which nothing can turn up any more."""
+    """Match rows older than every open transaction."""
     return xact < _OldestRunning()
 
 
 def further(xact: sa.ColumnElement[int], seq: sa.ColumnElement[int]) -> sa.ColumnElement[bool]:
-    """Rows behind the mark in the parameters `after_xact` and `after_seq`."""
+    """Match rows after the cursor given by the parameters `after_xact` and `after_seq`."""
     return sa.tuple_(xact, seq) > sa.tuple_(param("after_xact"), param("after_seq"))

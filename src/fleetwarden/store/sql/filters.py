@@ -1,6 +1,6 @@
-"""A query that is asked of the whole fleet, or of a few services by name.
+"""Queries over the whole fleet or over selected services.
 
-A pass reads the fleet; one action must never have to.  An empty selection selects nothing.
+A pass reads the whole fleet, but a single action must not have to. An empty selection returns nothing.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ __all__ = ["Narrowable"]
 
 
 class Narrowable:
-    """`query` makes the statement from a condition on the column `service`."""
+    """A query with an optional service filter. `query` builds it from a condition on the `service` column."""
 
     def __init__(
         self, service: sa.ColumnElement[str], query: Callable[[sa.ColumnElement[bool]], sa.Executable]

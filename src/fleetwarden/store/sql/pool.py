@@ -1,7 +1,7 @@
-"""A bounded number of connections, lent out one at a time.
+"""A bounded LIFO connection pool.
 
-The last one given back is lent first, so that a quiet plane keeps few alive.  Who finds all of them lent waits for a
-bounded time and is then refused: a full pool is a fault to see, not a queue to hide it in.
+LIFO keeps few connections in use on an idle plane. When the pool is exhausted, callers time out with an error, so that
+overload is visible.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ class Pool(Generic[C]):
         self._closed = False
 
     def take(self, *, fresh: bool = False) -> C:
-        """Borrow one; `fresh`: a new one, and those that lie idle are dropped (they are as stale as the last was).
+        """Borrow a connection. `fresh` opens a new one and discards the idle ones, which are probably stale too.
 
-        Raises StoreUnavailable when the pool is closed or exhausted, and what `connect` raises.
+        Raises StoreUnavailable if the pool is closed or exhausted, and whatever `connect` raises.
         """
         if not self._free_places.acquire(timeout=self._wait_s):
             raise StoreUnavailable(f"all {self._size} connections to the database have been busy for {self._wait_s} s")
@@ -43,8 +43,8 @@ class Pool(Generic[C]):
                     raise StoreUnavailable("the store is closed")
                 stale = self._drop_idle() if fresh else []
                 connection = self._idle.pop() if self._idle else None
-            for each in stale:
-                self._disconnect(each)
+            for unused in stale:
+                self._disconnect(unused)
             return self._connect() if connection is None else connection
         except BaseException:
             self._free_places.release()
@@ -65,8 +65,8 @@ class Pool(Generic[C]):
         with self._mutex:
             self._closed = True
             idle = self._drop_idle()
-        for each in idle:
-            self._disconnect(each)
+        for unused in idle:
+            self._disconnect(unused)
 
     def _drop_idle(self) -> list[C]:
         idle, self._idle = self._idle, []

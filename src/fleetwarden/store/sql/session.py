@@ -1,8 +1,8 @@
-"""What the modules of the store see of one transaction: run a statement, know the time, nothing else.
+"""The session interface that repositories use to run statements and read the time.
 
-A session belongs to one transaction on one connection and dies with it.  The first fault of the driver is remembered:
-code that swallows it cannot go on writing, and the engine will not commit (a database may have ended the transaction
-behind our back, and each further statement would then be a transaction of its own).
+A session lasts for one transaction on one connection. It remembers the first driver error and then refuses to write or
+commit, even if the error was swallowed: the database may have ended the transaction, and further statements would
+autocommit.
 """
 
 from __future__ import annotations
@@ -46,14 +46,14 @@ class Session(ABC):
         return self._checked(statement, values)
 
     def _checked(self, statement: Statement, values: dict[str, Any]) -> list[Row]:
-        if self.over:  # not by `_refuse_if_over`: an action asks some seventy times
+        if self.over:  # inlined check: this runs about 70 times per action
             self._refuse_if_over()
         if self.fault is not None:
             raise self.fault
         return self._run(statement, values)
 
     def change_many(self, statement: Statement, values: Sequence[dict[str, Any]]) -> int:
-        """Run a statement that writes and returns nothing, for each of these in order; how many rows it wrote."""
+        """Run a write statement for each parameter set, in order, and return the row count."""
         if not self.writable:
             raise Refused("a read transaction cannot write", code="read_only", hint="use transact")
         self._refuse_if_over()
@@ -62,7 +62,7 @@ class Session(ABC):
         return self._run_many(statement, values) if values else 0
 
     def take_numbers(self, table: str, count: int) -> Sequence[int]:
-        """The next `count` numbers of a table, ascending.  Write them before anything else writes to that table."""
+        """Allocate `count` ascending sequence numbers. Insert them before any other write to the table."""
         if not self.writable:
             raise Refused("a read transaction cannot write", code="read_only", hint="use transact")
         self._refuse_if_over()
@@ -71,9 +71,9 @@ class Session(ABC):
         return self._take_numbers(table, count) if count else ()
 
     def later(self, statement: Statement, **values: Any) -> None:
-        """Write before this transaction is committed, many rows in one go.
+        """Defer a write until commit, so that it can be batched.
 
-        For rows that nothing in the same transaction refers to; who reads their table flushes first.
+        Use it only for rows that nothing else in the transaction references. Readers of the table must flush first.
         """
         if not self.writable:
             raise Refused("a read transaction cannot write", code="read_only", hint="use transact")
@@ -81,7 +81,7 @@ class Session(ABC):
         self._later.setdefault(statement, []).append(values)
 
     def flush(self) -> None:
-        """Write what was put off.  Part of every commit."""
+        """Run the deferred writes. Called by every commit."""
         while self._later:
             statement = next(iter(self._later))
             waiting = self._later.pop(statement)
@@ -118,14 +118,14 @@ class Session(ABC):
         self._admission = exclusive
 
     def after_commit(self, release: Callable[[], None]) -> None:
-        """Remember what runs after the commit."""
+        """Register a callback to run after the commit."""
         self._refuse_if_over()
         if not self.writable:
             raise Refused("a read transaction commits nothing", code="read_only", hint="use transact")
         self.releases.append(release)
 
     def end(self) -> None:
-        """Refuse everything from now on."""
+        """Close the session; further calls raise."""
         self.over = True
 
     def _refuse_if_over(self) -> None:
@@ -142,7 +142,7 @@ class Session(ABC):
 
     @abstractmethod
     def _run_many(self, statement: Statement, values: Sequence[dict[str, Any]]) -> int:
-        """Run one that returns nothing for each of these; how many rows it wrote.  Errors as in `_run`."""
+        """Run a statement for each parameter set and return the row count. Handle errors as in `_run`."""
 
     @abstractmethod
     def _take_numbers(self, table: str, count: int) -> Sequence[int]: ...

@@ -44,13 +44,13 @@ _TEXT = sa.Text()
 
 
 class Sql(NamedTuple):
-    """A compiled statement: its text, and the values of parameters that Core made by itself."""
+    """A compiled statement and the parameter values that SQLAlchemy generated."""
 
     text: str
     constants: Mapping[str, Any]
 
     def values(self, given: dict[str, Any]) -> dict[str, Any]:
-        """What to hand to the driver."""
+        """Merge the given parameters with the generated ones."""
         return {**self.constants, **given} if self.constants else given
 
 
@@ -70,7 +70,7 @@ class Statement:
 
     @cached_property
     def postgresql_bytes(self) -> bytes:
-        """Its text as psycopg takes it: one object, so that looking it up among what is prepared is quick."""
+        """The SQL as one cached bytes object, for fast prepared statement lookup in psycopg."""
         return self.postgresql.text.encode()
 
     def _compiled(self, dialect: sa.Dialect) -> Sql:
@@ -98,9 +98,9 @@ def write(table: sa.Table, *, given: Iterable[str] | None = None) -> Insert:
 
 
 class _NextNumber(FunctionElement[Any]):
-    """A row's number: the database's next one, but on SQLite above the floor that an epoch has set.
+    """The next sequence number, which on SQLite must exceed the epoch floor.
 
-    PostgreSQL's counters are moved themselves when an epoch begins.
+    On PostgreSQL the sequences themselves are advanced when an epoch begins.
     """
 
     inherit_cache = True
@@ -152,9 +152,9 @@ def one_of(column: sa.ColumnElement[str], *literals: str) -> sa.ColumnElement[bo
 
 
 class Listing:
-    """How one table is listed: newest first, by the filters that make sense for it.
+    """Paginated, filtered listing of a table, newest first.
 
-    A filter that the table does not have is refused, never ignored.  `since` includes its moment.
+    Unsupported filters are refused, never ignored. `since` is inclusive.
     """
 
     LIMIT_MAX = 500
@@ -166,7 +166,7 @@ class Listing:
         self._statements: dict[frozenset[str], Statement] = {}
 
     def ask(self, page: Page) -> tuple[Statement, dict[str, Any]]:
-        """The statement for that page, and its parameters.  Raises Misconfigured for a filter or limit out of place."""
+        """Return the page's statement and parameters. Raises Misconfigured for an invalid filter or limit."""
         if not 1 <= page.limit <= self.LIMIT_MAX:
             raise Misconfigured(f"a page of {page.limit} items", hint=f"ask for 1 to {self.LIMIT_MAX}")
         values: dict[str, Any] = {"since": page.since, "before": page.before}

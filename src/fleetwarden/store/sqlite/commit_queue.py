@@ -1,10 +1,8 @@
-"""Who runs on the one write connection, and when.
+"""Group commit queue for the single write connection.
 
-A caller that finds the connection free and nobody waiting runs at once, on its own thread.  Otherwise it waits, and a
-writer thread takes up to `GROUP_MAX` waiting jobs at a time and runs them as one group: under load one commit, one
-fsync, serves them all.  Nobody waits for company: a group is whatever gathered during the last, and those whom the
-last one answered get one turn to come back with their next.
-A job is answered once its group is over, never before.
+If the connection is free and the queue is empty, a job runs on the caller's thread. Otherwise a writer thread runs up
+to `GROUP_MAX` queued jobs with one commit and one fsync. There is no batching delay: a group is whatever queued during
+the previous one, whose callers get one scheduling turn to resubmit. A job returns only after its group has finished.
 """
 
 from __future__ import annotations
@@ -21,7 +19,7 @@ __all__ = ["GROUP_MAX", "CommitQueue", "Job"]
 
 GROUP_MAX = 64
 _TURN_S = 1e-6
-WAITING_MAX = 10_000  # far beyond any thread count; a bound all the same
+WAITING_MAX = 10_000  # safety limit, far above any thread count
 
 
 class Job:
@@ -34,7 +32,7 @@ class Job:
         self.error: BaseException | None = None
         self.releases: Sequence[Callable[[], None]] = ()
         self.spent_s = 0.0
-        self.answered: threading.Lock | None = None  # held until its group is over; only for those that wait
+        self.answered: threading.Lock | None = None  # queued jobs only; locked until the group finishes
 
 
 class CommitQueue:
@@ -52,7 +50,7 @@ class CommitQueue:
         self._busy = False
         self._closed = False
         self._writer: threading.Thread | None = None
-        self._turn = threading.Lock()  # never free: to wait for it is to let other threads run
+        self._turn = threading.Lock()  # never released; waiting on it yields to other threads
         self._turn.acquire()
 
     def submit(self, job: Job) -> None:
@@ -72,7 +70,7 @@ class CommitQueue:
             job.answered.acquire()
 
     def close(self) -> None:
-        """Take no more jobs, finish those that wait, and return when the connection is free for good."""
+        """Stop accepting jobs, drain the queue and wait until the connection is free."""
         with self._changed:
             self._closed = True
             self._changed.notify_all()
@@ -103,7 +101,7 @@ class CommitQueue:
             self._turn.acquire(timeout=_TURN_S)
 
     def _run_group(self, group: Sequence[Job]) -> None:
-        """Run them, answer them, then tidy up if nobody waits; whatever happens, the connection is free after."""
+        """Run a group, wake its callers and do maintenance if idle. Always releases the connection."""
         try:
             try:
                 self._run(group)

@@ -1,12 +1,11 @@
-"""The store on SQLite: one process, one write connection, commits in groups.
+"""SQLite store: one process, one write connection, group commits.
 
-A transaction that stands alone is BEGIN IMMEDIATE … COMMIT.  In a group each has a savepoint: what raises is rolled
-back alone, and everybody is answered after the one COMMIT.  If that COMMIT fails, or SQLite ends the transaction in
-the middle, nobody of the group is told success, and nobody is told a refusal either, because it may rest on what a
-neighbour wrote.  After a COMMIT that failed with an I/O error nobody knows what the file holds: the store then refuses
-everything until the plane has been started again and has read the file anew.
+A lone transaction is BEGIN IMMEDIATE … COMMIT. In a group, each has a savepoint and rolls back on its own, and all
+return after the shared COMMIT. If that fails, or SQLite aborts the transaction, every job gets the error, including
+refused ones, whose refusal may depend on another job's writes. After an I/O error during COMMIT the file's content is
+unknown, so the store refuses all calls until the plane restarts.
 
-Readers have short transactions on connections of their own and never wait for the writer.
+Readers use short transactions on separate connections and never wait for the writer.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ __all__ = ["SqliteStore"]
 T = TypeVar("T")
 READERS_MAX = 16
 READER_WAIT_S = 10.0
-WAL_BYTES_MAX = 16 * 1024 * 1024  # when nobody waits and the log is larger, it is emptied
+WAL_BYTES_MAX = 16 * 1024 * 1024  # a larger WAL is truncated when idle
 CLOCK_BEHIND_US = SECOND
 _RESTART = "start the plane again: it then reads what the file really holds"
 
@@ -94,7 +93,7 @@ class SqliteStore:
         self._time = LedgerTime(self._clock, self._persisted)
 
     def announce(self, url: str, config: str = "") -> None:
-        """Say in the lock file where this plane answers, and for which configuration folder."""
+        """Record this plane's URL and configuration folder in the lock file."""
         self._ownership.announce(url, config)
 
     def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
@@ -111,7 +110,7 @@ class SqliteStore:
         self._refuse_if_broken()
         connection = self._readers.take()
         session = SqliteSession(connection, self._time, str(self._path), writable=False)
-        sound = False
+        reusable = False
         try:
             self._execute(connection, "BEGIN")
             with self._nesting.inside():
@@ -124,8 +123,8 @@ class SqliteStore:
             with suppress(sqlite3.Error):
                 if connection.in_transaction:
                     connection.execute("ROLLBACK")
-                sound = True
-            self._readers.give_back(connection, sound=sound)
+                reusable = True
+            self._readers.give_back(connection, sound=reusable)
 
     def health(self) -> StoreHealth:
         try:
@@ -145,7 +144,7 @@ class SqliteStore:
         )
 
     def close(self) -> None:
-        """Finish what waits, then close the file and give up its ownership.  Once is enough; again does nothing."""
+        """Drain queued jobs, close the file and release the lock. Idempotent."""
         if self._closed:
             return
         self._closed = True
@@ -177,7 +176,7 @@ class SqliteStore:
             self._slow.note(job.name, job.spent_s + commit_s)
 
     def _run_jobs(self, jobs: Sequence[Job]) -> int:
-        """Run each in its savepoint (or, alone, without one); the newest time that a successful one used."""
+        """Run the jobs, with savepoints if there are several. Return the latest time used by a successful one."""
         newest, grouped = 0, len(jobs) > 1
         for job in jobs:
             if grouped:
@@ -222,7 +221,7 @@ class SqliteStore:
         self._persisted = max(self._persisted, newest)
 
     def _lose(self, jobs: Sequence[Job], error: FleetError) -> None:
-        """Nothing of the group was kept: say so to each, and leave the connection clean or mark the store broken."""
+        """Fail every job in the group and roll back, or mark the store broken if that is impossible."""
         try:
             if self._connection.in_transaction:
                 self._connection.execute("ROLLBACK")
@@ -241,14 +240,14 @@ class SqliteStore:
         return lost
 
     def _rest(self) -> None:
-        """Empty the write-ahead log when it has grown; if a reader is in the way, try again a good deal later."""
+        """Checkpoint and truncate a large WAL. If a reader blocks it, back off."""
         size = self._wal_bytes()
         if size <= self._checkpoint_above:
             return
         try:
             [busy, *_] = empty_log(self._connection)
         except sqlite3.Error:
-            busy = 1  # the log keeps everything; the next commit will tell if the disk is bad
+            busy = 1  # the WAL is intact; the next commit will reveal a disk fault
         self._checkpoint_above = size + WAL_BYTES_MAX if busy else WAL_BYTES_MAX
 
     def _wal_bytes(self) -> int:
@@ -269,14 +268,14 @@ class SqliteStore:
 
 
 class _GroupLost(Exception):
-    """SQLite ended the transaction under a job; what the job made of that does not matter."""
+    """SQLite aborted the transaction during a job. Overrides that job's own result."""
 
     def __init__(self, error: FleetError) -> None:
         super().__init__(str(error))
         self.error = error
 
 
-# The fact alone would do; the ledger's last rows are a second witness, should it have been lost in a copy.
+# The stored fact is normally enough. The last ledger rows are a fallback in case a copy lost it.
 _NEWEST = f"""
     SELECT max(
       coalesce((SELECT CAST(value AS INTEGER) FROM facts WHERE name = '{NEWEST_TIME}'), 0),

@@ -29,7 +29,7 @@ _OVER_A_NETWORK = frozenset(
 
 
 def network_file_system(path: Path) -> str:
-    """The kind of network file system that `path` lies or would lie on, or "" for none."""
+    """Return the type of network file system that contains `path`, or "". The path need not exist."""
     try:
         lines = MOUNTS.read_text(encoding="utf-8", errors="surrogateescape").splitlines()
     except OSError:
@@ -43,7 +43,7 @@ def network_file_system(path: Path) -> str:
         mounted = Path(_unescaped(fields[4]))
         if real.is_relative_to(mounted) and len(mounted.parts) >= len(
             best.parts
-        ):  # of two at one place the later is on top
+        ):  # a later mount on the same path hides the earlier one
             best, kind = mounted, after.split()[0]
     return kind if kind in _OVER_A_NETWORK else ""
 
@@ -55,7 +55,7 @@ def _unescaped(text: str) -> str:
 
 
 def refuse_network_file_system(database: Path) -> None:
-    """Raise Misconfigured if the file lies on one."""
+    """Raise Misconfigured if the database is on a network file system."""
     kind = network_file_system(database)
     if kind:
         raise Misconfigured(
@@ -71,13 +71,13 @@ _MARK = getattr(fcntl, "F_OFD_SETLK", None)
 
 
 class LockHolder(msgspec.Struct, frozen=True, kw_only=True):
-    """What the lock file says.  `held` is the kernel's word: whether the lock is held now."""
+    """Contents of the lock file. `held` is the current lock state according to the kernel."""
 
     pid: int
     since: Micros
     host: str
-    url: str = ""  # where its plane answers, once it does
-    config: str = ""  # and which configuration folder it runs
+    url: str = ""  # set once the plane is listening
+    config: str = ""  # the plane's configuration folder
     held: bool = False
 
     def __str__(self) -> str:
@@ -116,10 +116,10 @@ def lock_holder(database: Path) -> LockHolder | None:
 
 def _is_held(descriptor: int) -> bool:
     if _ASK is not None:
-        asked = _FIRST_BYTE.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 1, 0)
-        answer: bytes = fcntl.fcntl(descriptor, _ASK, asked)
-        return bool(_FIRST_BYTE.unpack(answer)[0] != fcntl.F_UNLCK)
-    try:  # elsewhere there is no way to ask: take it shared for a moment
+        query = _FIRST_BYTE.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 1, 0)
+        result: bytes = fcntl.fcntl(descriptor, _ASK, query)
+        return bool(_FIRST_BYTE.unpack(result)[0] != fcntl.F_UNLCK)
+    try:  # other platforms cannot query a lock, so briefly take it shared
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
         return True
@@ -149,12 +149,12 @@ class Ownership:
             raise
 
     def announce(self, url: str, config: str = "") -> None:
-        """Write where this process answers and for which configuration, for those who find the database locked."""
+        """Record this process's URL and configuration, for processes that find the database locked."""
         self._holder = msgspec.structs.replace(self._holder, url=url, config=config)
         self._write()
 
     def release(self) -> None:
-        """Give it up.  The file stays: removing it would let two processes lock two different files."""
+        """Release the lock but keep the file: deleting it would let two processes lock different files."""
         os.ftruncate(self._descriptor, 0)
         os.close(self._descriptor)
 
@@ -168,13 +168,13 @@ class Ownership:
 
     def _refusal(self) -> Misconfigured:
         holder = lock_holder(self._database)
-        who = str(holder) if holder is not None else "another process"
+        owner = str(holder) if holder is not None else "another process"
         where = f"; its plane answers at {holder.url}" if holder is not None and holder.url else ""
         return Misconfigured(
-            f"the database {self._database} is in use by {who}{where}",
+            f"the database {self._database} is in use by {owner}{where}",
             hint="talk to that plane instead (--url), or end it first (fleetwarden down)",
         )
 
     def _write(self) -> None:
         body = msgspec.json.encode(self._holder).ljust(_CONTENT_BYTES_MAX)
-        os.pwrite(self._descriptor, body, 0)  # in one write, so that a reader sees one or the other
+        os.pwrite(self._descriptor, body, 0)  # a single write, so that readers never see partial content

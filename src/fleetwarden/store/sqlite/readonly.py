@@ -1,7 +1,6 @@
-"""A look into a SQLite store without owning it.
+"""Lock-free, read-only access to a SQLite store.
 
-Taking the lock even for a moment would refuse a plane that starts in that moment.  A glance takes none: it reads in
-one short transaction and can write nothing.
+Taking the lock even briefly could make a starting plane fail, so this only uses short read transactions.
 """
 
 from __future__ import annotations
@@ -23,14 +22,14 @@ T = TypeVar("T")
 
 
 class ReadOnlyStore:
-    """The reading half of `ports.stores.Store` on a file of today's schema, whoever owns it."""
+    """The read methods of `ports.stores.Store`, for a file with the current schema and any owner."""
 
     def __init__(self, database: Path, clock: Clock) -> None:
         self._database = database
         self._clock = clock
 
     def read(self, fn: Callable[[Tx], T]) -> T:
-        """As a store's.  Its time is this machine's clock.  Raises StoreUnavailable."""
+        """Run `fn` in a read transaction using the local clock. Raises StoreUnavailable."""
         where = str(self._database)
         with closing(connect_reader(self._database)) as connection:
             session = SqliteSession(connection, LedgerTime(self._clock, 0), where, writable=False)
@@ -44,6 +43,6 @@ class ReadOnlyStore:
                 session.end()
 
     def health(self) -> StoreHealth:
-        """That it can be read."""
+        """Check that the store is readable."""
         self.read(lambda tx: tx.facts.get("fleet_id"))
         return StoreHealth(dialect="sqlite", reachable=True)

@@ -1,7 +1,7 @@
-"""Connections and sessions on SQLite, and the store's time there.
+"""SQLite connections, sessions and store time.
 
-Every statement goes through a session, because only there can it be seen that SQLite has ended a transaction by
-itself (disk full, I/O error, no memory): from then on each statement would be its own transaction, so none is run.
+Every statement goes through a session, which detects when SQLite has aborted the transaction (disk full, I/O error, out
+of memory). Further statements would autocommit, so the session refuses them.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from fleetwarden.store.sql.statements import Row, Statement
 
 __all__ = ["LedgerTime", "SqliteSession", "connect", "connect_reader", "empty_log", "is_io_error", "translated"]
 
-_BUSY_TIMEOUT_S = 5.0  # only a foreign program (a person's sqlite3) can be in our way
+_BUSY_TIMEOUT_S = 5.0  # only an external program, such as the sqlite3 shell, can block us
 _STATEMENTS_CACHED = 512
 _NEWEST_NUMBER = (
     "SELECT max(coalesce((SELECT max(seq) FROM {table}), 0), "
@@ -33,11 +33,11 @@ _NEWEST_NUMBER = (
 
 
 class LedgerTime:
-    """The store's time on SQLite: this machine's clock, but always later than whatever it has said before.
+    """Strictly increasing store time for SQLite, based on the local clock.
 
-    No two transactions share a moment, so that an observation is before a commit or after it, never both.  After the
-    clock has stepped back, time goes on at half speed until the clock has caught up: a budget cannot be opened by a
-    step, and leases, horizons and expiries do not stand still for an hour either.
+    No two transactions share a timestamp, so observations and commits are totally ordered. After the clock steps back,
+    time advances at half speed until the clock catches up. The step thus neither frees a budget nor stalls leases,
+    horizons and expiries.
     """
 
     def __init__(self, clock: Clock, newest: Micros) -> None:
@@ -47,10 +47,10 @@ class LedgerTime:
         self._mutex = threading.Lock()
 
     def read(self) -> Micros:
-        told, measured = self._clock.now(), self._clock.monotonic()
+        wall_time, measured = self._clock.now(), self._clock.monotonic()
         with self._mutex:
             flowed = int(max(0.0, measured - self._measured) * SECOND) // 2
-            self._newest = max(told, self._newest + flowed, self._newest + 1)
+            self._newest = max(wall_time, self._newest + flowed, self._newest + 1)
             self._measured = max(self._measured, measured)
             return self._newest
 
@@ -62,11 +62,11 @@ class LedgerTime:
 def connect(path: Path, *, synchronous: str) -> sqlite3.Connection:
     """Open the write connection, creating the file if it is not there.  Raises Misconfigured if that cannot work."""
     try:
-        os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))  # token digests are for us alone
+        os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))  # contains token digests
         connection = _open(path)
     except (OSError, sqlite3.Error) as error:
-        why = error.strerror if isinstance(error, OSError) else error
-        raise Misconfigured(f"the database {path} cannot be opened: {why}") from error
+        reason = error.strerror if isinstance(error, OSError) else error
+        raise Misconfigured(f"the database {path} cannot be opened: {reason}") from error
     try:
         _prepare(connection, synchronous)
     except sqlite3.Error as error:
@@ -111,7 +111,7 @@ def _prepare(connection: sqlite3.Connection, synchronous: str) -> None:
 
 
 def empty_log(connection: sqlite3.Connection) -> Row:
-    """Move the write-ahead log into the database and empty it; the row begins with 1 where a reader is in the way."""
+    """Checkpoint and truncate the WAL. The result row starts with 1 if a reader blocked it."""
     connection.execute("PRAGMA busy_timeout = 0")
     try:
         row: Row = connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
@@ -121,13 +121,13 @@ def empty_log(connection: sqlite3.Connection) -> Row:
 
 
 def is_io_error(error: BaseException) -> bool:
-    """Whether the disk failed us, as against being full."""
+    """Whether this is an I/O error, as opposed to a full disk."""
     code = getattr(error, "sqlite_errorcode", 0)
     return bool(code & 0xFF == sqlite3.SQLITE_IOERR)
 
 
 def translated(error: Exception, where: str) -> FleetError:
-    """A driver's error as ours."""
+    """Translate a driver error into a FleetError."""
     if isinstance(error, OverflowError):
         return Refused(f"a number is too large for a column: {error}", code="unstorable")
     if isinstance(error, sqlite3.IntegrityError):
@@ -163,13 +163,13 @@ class SqliteSession(Session):
     def _run_many(self, statement: Statement, values: Sequence[dict[str, Any]]) -> int:
         sql = statement.sqlite
         try:
-            return self._connection.executemany(sql.text, [sql.values(one) for one in values]).rowcount
+            return self._connection.executemany(sql.text, [sql.values(params) for params in values]).rowcount
         except (sqlite3.Error, MemoryError, OverflowError) as error:
             self.fault = translated(error, self._where)
             raise self.fault from error
 
     def _take_numbers(self, table: str, count: int) -> Sequence[int]:
-        """Above all that is there, all that ever was, and an epoch's floor.  There is one writer: nobody is between."""
+        """Allocate above all current and deleted rows and the epoch floor. Safe because there is one writer."""
         try:
             [(newest,)] = self._connection.execute(_NEWEST_NUMBER.format(table=table)).fetchall()
         except (sqlite3.Error, MemoryError) as error:

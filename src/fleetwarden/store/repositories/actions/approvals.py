@@ -1,8 +1,8 @@
-"""Requests to people, and their answers.
+"""Approval requests and votes.
 
-The store itself keeps what must not depend on who calls it: one pending row per kind and target, one vote per person,
-no vote and no grant after the expiry, no grant with fewer votes than are needed, and no end but `closed` for an
-approval whose action is under way (its record is running or its outcome unknown): that action decides how it ends.
+The store enforces these invariants for all callers: one pending row per kind and target, one vote per person, no vote
+or grant after expiry, and no grant without a quorum. While an approval's action is running or has an unknown outcome,
+the approval can only move to `closed`.
 """
 
 from __future__ import annotations
@@ -178,7 +178,7 @@ class StoredApprovals:
         return [_approval(row) for row in self._session.rows(_IN_STATE, states=self._session.array(states))]
 
     def vote(self, seq: int, vote: Vote) -> ActionApproval:
-        """As the port says; besides, the vote is dated by the store, and none is taken at or after the expiry."""
+        """Record a vote at the store's time. Votes at or after expiry are refused."""
         approval = self.get(seq)
         if approval.status is not ApprovalState.PENDING:
             raise Conflict(f"{approval.id} is {approval.status.value}: it takes no more votes", code="already_decided")
@@ -256,7 +256,7 @@ class StoredApprovals:
         return int(number)
 
     def _entered(self, row: Row) -> ActionApproval:
-        """The approval after a move, which is entered into the ledger as an event: the row itself may move again."""
+        """Record a state change as a ledger event, since the row itself is mutable, and return the approval."""
         moved = _approval(row)
         event = {
             "status": moved.status.value,
@@ -282,7 +282,7 @@ class StoredApprovals:
             )
 
     def _refuse_without_quorum(self, approval: ActionApproval) -> None:
-        """Counted from the table of votes, where a person has one row: the copy on the approval is for reading."""
+        """Check the quorum against the votes table (one row per person), not the display copy on the approval."""
         cast = [_NAMES.decode(teams) for (teams,) in self._session.rows(_IN_FAVOUR, approval_seq=approval.seq)]
         in_favour = sum(vote_problem(approval.needed, teams) is None for teams in cast)
         if in_favour < approval.needed.count:
@@ -292,7 +292,7 @@ class StoredApprovals:
             )
 
     def _refuse_if_under_way(self, approval: ActionApproval, to: ApprovalState) -> None:
-        """Whoever starts the record locks the approval first, so with our lock on it we see every start there is."""
+        """Refuse if the action has started. Starting locks the approval first, so our lock prevents a race."""
         row = self._session.row(_UNDER_WAY, approval_seq=approval.seq)
         if row is not None:
             action, state = row

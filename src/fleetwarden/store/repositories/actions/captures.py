@@ -1,6 +1,6 @@
-"""Evidence from before an action, by action: a row of its own, so that the ledger's rows stay small and can be sealed.
+"""Pre-action evidence, stored separately to keep sealed ledger rows small.
 
-The row is written with the fence of its action, and deleted when its time has passed; its digest outlives it in the
+A capture is written when its action is fenced and deleted after the retention period. Its digest remains in the
 execution record.
 """
 

@@ -92,7 +92,7 @@ def _uses_of_kind() -> Statement:
 
 
 def _uses_counted() -> Statement:
-    """From the indexes alone, so a slot that was given back counts too."""
+    """Count uses from the indexes alone, which includes abandoned ones."""
     allowed, granted = (
         part.with_only_columns(sa.func.count()).scalar_subquery()
         for part in _uses(of_target=False, given_back_too=True)
@@ -103,8 +103,8 @@ def _uses_counted() -> Statement:
 def _uses_of_each_target() -> Statement:
     target = each_of("targets")
     parts = (part.subquery() for part in _uses(of_target=False))
-    some = [sa.select(*part.c).where(part.c.target.in_(sa.select(target.c.value))) for part in parts]
-    both = sa.union_all(*some).subquery("uses")
+    filtered = [sa.select(*part.c).where(part.c.target.in_(sa.select(target.c.value))) for part in parts]
+    both = sa.union_all(*filtered).subquery("uses")
     newest = both.c.at.desc(), both.c.decision_seq.desc()
     rank = sa.func.row_number().over(partition_by=both.c.target, order_by=newest).label("rank")
     ranked = sa.select(*both.c, rank).subquery("ranked")
@@ -151,7 +151,7 @@ def _decision(row: Row) -> ActionDecision:
 
 
 def _values(draft: DecisionDraft, at: Micros) -> dict[str, Any]:
-    """The columns of a new row but for its number."""
+    """Return the column values of a new row, except `seq`."""
     request = draft.request
     return {
         "at": at,
@@ -209,7 +209,8 @@ class StoredDecisions:
         session, now = self._session, self._session.now()
         values = [_values(draft, now) for draft in drafts]
         rows = [
-            {"seq": seq, **one} for seq, one in zip(session.take_numbers(_D.name, len(drafts)), values, strict=True)
+            {"seq": seq, **stored}
+            for seq, stored in zip(session.take_numbers(_D.name, len(drafts)), values, strict=True)
         ]
         session.change_many(_INSERT_NUMBERED, rows)
         for row in rows:

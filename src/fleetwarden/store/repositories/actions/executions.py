@@ -1,7 +1,6 @@
-"""The ledger of executions: what came of each action, derived from the outbox.
+"""The execution ledger: action results, one row per action and state.
 
-One row per action and state.  The outbox is the authority: a row that was never written is rebuilt from it, and is
-never a reason to call anything again.
+The outbox is authoritative. A missing row is rebuilt from it and never causes another actuator call.
 """
 
 from __future__ import annotations
@@ -59,10 +58,10 @@ def _missing() -> Statement:
         *((_O.c.state == sa.literal_column(f"'{end}'"), sa.literal_column(f"'{row}'")) for end, row in _ENDS.items())
     )
     there = sa.exists().where(_E.c.action_seq == _O.c.seq, _E.c.state == state)
-    # Keeps to the index of calls: by that of states it would look at all that was ever done, at every admission.
+    # Forces the index on calls. With the index on state, every admission would scan the whole history.
     ended = sa.func.coalesce(_O.c.state, sa.literal_column("''"))
     finished = sa.func.coalesce(_O.c.finished_at, sa.literal_column("0"))
-    # A target has one open record at a time, so of those begun before the span only the last can have ended within it.
+    # A target has one open record at a time, so only the last one started before the period can have ended in it.
     target, earlier, since = each_of("targets"), _O.alias("earlier"), param("since")
     last_before = (
         sa.select(sa.func.max(earlier.c.started_at))
@@ -112,25 +111,25 @@ def _execution(row: Row) -> ActionExecution:
 
 @columns.reading("outbox record")
 def _from_record(row: Row) -> ExecutionDraft:
-    """What commit 2 would have written.  It is dated by commit 2, which is no earlier than its evidence."""
+    """Reconstruct the row that commit 2 would have written, dated at commit 2 (never before its evidence)."""
     seq, decision_seq, state, request, started_at, finished_at, outcome = row
-    asked, told = _REQUEST.decode(request), _OUTCOME.decode(outcome)
+    action_request, action_outcome = _REQUEST.decode(request), _OUTCOME.decode(outcome)
     end = OutboxState(state)
     return ExecutionDraft(
         action_seq=seq,
         decision_seq=decision_seq,
         at=finished_at,
-        kind=asked.kind,
-        target=asked.target,
-        source=asked.source,
+        kind=action_request.kind,
+        target=action_request.target,
+        source=action_request.source,
         state=_ENDS[end],
         ok=end is not OutboxState.FAILED,
-        dry_run=end is OutboxState.SIMULATED or asked.dry_run,
-        code=told.code,
-        detail=told.detail,
+        dry_run=end is OutboxState.SIMULATED or action_request.dry_run,
+        code=action_outcome.code,
+        detail=action_outcome.detail,
         started_at=started_at,
         finished_at=finished_at,
-        evidence=told.evidence,
+        evidence=action_outcome.evidence,
     )
 
 

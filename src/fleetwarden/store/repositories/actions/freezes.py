@@ -1,7 +1,7 @@
-"""Freezes: while one stands, no further side effect is fenced.
+"""Freezes. While one is active, no further side effect is fenced.
 
-A freeze ends by being lifted or by its own end, and both are looked at with the store's time.  The caller takes the
-admission lock, which is what makes an answered freeze final.
+A freeze ends when it is lifted or expires, by the store's clock. The caller holds the admission lock, which guarantees
+that a freeze is effective once acknowledged.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
-"""The outbox: one row per side effect, whose state alone says whether it may be called.
+"""The transactional outbox: one row per side effect, whose state decides whether it may run.
 
-Every move is a compare-and-swap on (row, from-state) along `lifecycles.OUTBOX`.  All checks of a move come before its
-write, so that a refusal that a caller catches has changed nothing.  Commit 1 fences exactly the request that was
-decided: another digest under the same row is a conflict, and a record that cites an approval is started only while
-that approval is granted, with the approval's row locked.
+Each transition is a compare-and-swap along `lifecycles.OUTBOX`. Checks precede the write, so a caught refusal has
+changed nothing. Commit 1 fences exactly the decided request: a different digest is a conflict, and a record that cites
+an approval starts only while that approval is granted and locked.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, o
 
 __all__ = ["StoredOutbox"]
 
-_PREPARE_ATTEMPTS_MAX = 4  # a row in our way may vanish between our insert and our look at it, but hardly for ever
+_PREPARE_ATTEMPTS_MAX = 4  # the conflicting row may vanish between the insert and the re-read
 _FINISHES = (OutboxState.SUCCEEDED, OutboxState.FAILED, OutboxState.SIMULATED, OutboxState.RECOVERY_PENDING)
 
 _O, _A = schema.outbox, schema.approvals
@@ -163,13 +162,13 @@ class StoredOutbox:
             written = self._session.change(_INSERT, **values)
             if written:
                 return _record(written[0])
-            standing = self._in_the_way(draft, digest)
-            if standing is not None:
-                return standing
+            existing = self._in_the_way(draft, digest)
+            if existing is not None:
+                return existing
         raise Conflict(f"{request.kind} {request.target} could not be prepared: its neighbours keep changing")
 
     def _in_the_way(self, draft: OutboxDraft, digest: str) -> OutboxRecord | None:
-        """The row that the same request made before; raises if another stands in the way; None: it is gone again."""
+        """Resolve an insert conflict. Return the same request's row, None if the conflict is gone, or raise."""
         request = draft.request
         same_key = self._first(_LIVE_BY_KEY, key=request.key)
         if same_key is not None:
@@ -288,7 +287,7 @@ class StoredOutbox:
         return self._entered(self._swapped(swapped, seq, OutboxState.PREPARED, OutboxState.ABANDONED), None)
 
     def _entered(self, record: OutboxRecord, fence: LeaseFence | None) -> OutboxRecord:
-        """Enter a start or an abandonment into the ledger; how an action ends stands in its executions."""
+        """Record a start or abandonment in the ledger. Results are recorded as executions."""
         event = {
             "state": record.state.value,
             "key": record.key,
@@ -310,7 +309,7 @@ class StoredOutbox:
         return None if row is None else _record(row)
 
     def _swapped(self, rows: Sequence[Row], seq: int, came_from: OutboxState, to: OutboxState) -> OutboxRecord:
-        """The record after its move; if none was moved, why not."""
+        """Return the updated record, or raise with the reason why the swap failed."""
         if rows:
             return _record(rows[0])
         self._refuse_move(self.get(seq), came_from, to)

@@ -1,7 +1,7 @@
 """Policy rules written at run time.
 
-Kept as they were written and handed out all together, inactive ones included: what they mean is for policy to say.
-One that cannot be read makes the read fail; it is never left out.
+They are stored verbatim and all returned, including inactive ones. An unreadable row fails the read and is never
+skipped.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""Texts of configuration by the digest of their bytes: a rule can be read as it was when it decided.
+"""Content-addressed configuration snapshots, for reading a rule as it was at decision time.
 
-A text is written once and never changed or removed.  Its digest is computed here, never handed in, so that no text can
-stand under another one's name.
+Snapshots are never changed or deleted. The digest is computed here, not supplied, so it always matches the content.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from fleetwarden.store.sql.statements import Row, Statement, param, write
 
 __all__ = ["TEXT_BYTES_MAX", "StoredTexts"]
 
-TEXT_BYTES_MAX = 64 * 1024 * 1024  # what a file of the configuration may have at most, and more
+TEXT_BYTES_MAX = 64 * 1024 * 1024  # above the size limit of any configuration file
 
 _T = schema.texts
 _KEEP = Statement(write(_T).on_conflict_do_nothing().returning(_T.c.digest))

@@ -1,9 +1,8 @@
-"""The sealed ledger: rows are entered where they are written, and sealed in ranges afterwards.
+"""The sealed ledger: entries are added on write and sealed in ranges later.
 
-`enter` is called by the modules that write rows of the ledger, in the same transaction, with what they wrote.  Only
-columns that never change are digested; what changes later (an approval's status, an action's start) is entered as an
-event of its own, so that the change is sealed and not the row that shows it.  An entry is never changed but for its
-position, which its seal gives it, once.
+Repositories call `enter` in the transaction that writes the row. Only immutable columns are digested. Later changes (an
+approval's status, an action's start) are entered as separate events. An entry is immutable except for its position,
+which sealing assigns once.
 """
 
 from __future__ import annotations
@@ -27,8 +26,7 @@ __all__ = ["CHANGING", "SEALED", "StoredLedger", "enter", "enter_event", "enter_
 _L, _EVENTS, _SEALS = schema.ledger, schema.ledger_events, schema.seals
 _APPROVALS, _VOTES = schema.approvals, schema.votes
 
-# Columns of the ledger's tables that may change after the row was written, and are therefore not in its digest.
-# `xact` counts one server's own transactions and is left behind when a store is copied.
+# Mutable columns, excluded from row digests. `xact` is server-local and is reset when a store is copied.
 CHANGING: Mapping[str, frozenset[str]] = {
     "decisions": frozenset({"approval_seq", "action_seq"}),
     "executions": frozenset(),
@@ -98,13 +96,13 @@ def _joined(kind: str, table: sa.Table) -> sa.Select[Any]:
     content = [table.c[name].label(f"row_{name}") for name in SEALED[kind]]
     joined = _L.outerjoin(table, table.c.seq == _L.c.ref)
     chosen = sa.select(_L.c.position, _L.c.seq, _L.c.ref, _L.c.digest, *content).select_from(joined)
-    of_kind = sa.func.coalesce(_L.c.kind, sa.literal_column("''"))  # keeps to the index of the range, not of the kind
+    of_kind = sa.func.coalesce(_L.c.kind, sa.literal_column("''"))  # forces the range index instead of the kind index
     return chosen.where(of_kind == sa.literal_column(f"'{kind}'"))
 
 
 def _strays(kind: str, table: sa.Table) -> Statement:
-    some = sa.select(table.c.seq).where(table.c.seq > param("after")).order_by(table.c.seq).limit(param("limit"))
-    rows = some.subquery("rows")
+    batch = sa.select(table.c.seq).where(table.c.seq > param("after")).order_by(table.c.seq).limit(param("limit"))
+    rows = batch.subquery("rows")
     entered = _L.c.kind == sa.literal_column(f"'{kind}'")
     return Statement(
         sa.select(rows.c.seq, _L.c.seq).select_from(rows.outerjoin(_L, sa.and_(entered, _L.c.ref == rows.c.seq)))
@@ -112,7 +110,7 @@ def _strays(kind: str, table: sa.Table) -> Statement:
 
 
 def _seqs(unsealed: sa.ColumnElement[bool]) -> Statement:
-    """Found by the index of what is open or that of positions, not by a walk along the whole ledger."""
+    """Select entries through the unsealed or position index, avoiding a full scan."""
     seq = _L.c.seq + sa.literal_column("0")
     return Statement(
         sa.select(_L.c.seq).where(unsealed, seq > param("after")).order_by(seq).limit(param("limit")),
@@ -143,23 +141,23 @@ _STRAYS = {kind: _strays(kind, table) for kind, table in _TABLES.items()}
 
 
 def enter(session: Session, table: str, row: Mapping[str, Any]) -> None:
-    """Enter a row that this transaction has written; the entry itself is written right before the commit.
+    """Queue a ledger entry for a row written in this transaction. It is inserted just before the commit.
 
-    `row`: all its columns as they were written, and `seq`.
+    `row` holds all columns as written, including `seq`.
     """
     content = {name: row[name] for name in SEALED[table]}
     session.later(_ENTER, kind=table, ref=row["seq"], digest=ledger.content_digest(table, content))
 
 
 def enter_event(session: Session, topic: str, ref: int, body: Mapping[str, Any]) -> None:
-    """Write down and enter a change of a row that is not sealed itself.  `ref`: the number of what changed."""
+    """Record a change to the mutable row `ref` as a ledger event."""
     written = columns.document("event.body", dict(body))
     [row] = session.change(_EVENT, at=session.now(), topic=topic, ref=ref, body=written)
     enter(session, "ledger_events", dict(zip(_EVENTS.c.keys(), row, strict=True)))
 
 
 def enter_events(session: Session, topic: str, changes: Sequence[tuple[int, Mapping[str, Any]]]) -> None:
-    """As `enter_event`, for many changes of one topic: what changed by its number, in order."""
+    """Batch form of `enter_event` for ordered (ref, body) pairs of one topic."""
     at, numbers = session.now(), session.take_numbers(_EVENTS.name, len(changes))
     rows = [
         {"seq": seq, "at": at, "topic": topic, "ref": ref, "body": columns.document("event.body", dict(body))}
@@ -199,12 +197,12 @@ class StoredLedger:
         rows = self._session.change(_POSITION, base=base, most=most)
         if not rows:
             return None
-        leaves = [Leaf(position=position, kind=kind, ref=ref, digest=told) for position, kind, ref, told in rows]
+        leaves = [Leaf(position=position, kind=kind, ref=ref, digest=digest) for position, kind, ref, digest in rows]
         leaves.sort(key=lambda leaf: leaf.position)
-        made = ledger.sealed(leaves, before, self._session.now())
-        values = {name: getattr(made, name) for name in _SEALS.c.keys()}  # noqa: SIM118 -- columns, not a dict
+        seal = ledger.sealed(leaves, before, self._session.now())
+        values = {name: getattr(seal, name) for name in _SEALS.c.keys()}  # noqa: SIM118 -- columns, not a dict
         self._session.change(_INSERT_SEAL, **values)
-        return made
+        return seal
 
     def tip(self) -> Seal | None:
         row = self._row(_TIP)
@@ -212,15 +210,15 @@ class StoredLedger:
 
     def entries(self, after: int, upto: int) -> Sequence[LedgerItem]:
         found = [item for kind in CHANGING for item in self._items(kind, _ENTRIES[kind], after=after, upto=upto)]
-        for position, seq, ref, told, kind in self._rows(_UNKNOWN, after=after, upto=upto):
-            found.append(_item(kind, position, seq, ref, told, None))
+        for position, seq, ref, digest, kind in self._rows(_UNKNOWN, after=after, upto=upto):
+            found.append(_item(kind, position, seq, ref, digest, None))
         return sorted(found, key=lambda item: (item["position"], item["entry"]))
 
     def _items(self, kind: str, statement: Statement, **values: int) -> list[dict[str, JsonValue]]:
         items = []
-        for position, seq, ref, told, *content in self._rows(statement, **values):
+        for position, seq, ref, digest, *content in self._rows(statement, **values):
             row = dict(zip(SEALED[kind], content, strict=True))
-            items.append(_item(kind, position, seq, ref, told, None if row["seq"] is None else row))
+            items.append(_item(kind, position, seq, ref, digest, None if row["seq"] is None else row))
         return items
 
     def next_position(self, after: int) -> int | None:
@@ -238,8 +236,8 @@ class StoredLedger:
             return []
         now = self.tip()
         covered = sealed_to if now is None else max(sealed_to, now.last)
-        among = {"after": after, "upto": seqs[-1], "sealed_to": sealed_to}
-        found = [item for kind in CHANGING for item in self._items(kind, _TAIL[kind], **among)]
+        bounds = {"after": after, "upto": seqs[-1], "sealed_to": sealed_to}
+        found = [item for kind in CHANGING for item in self._items(kind, _TAIL[kind], **bounds)]
         for item in found:
             if item["position"] is not None and item["position"] <= covered:
                 item["position"] = None  # sealed since the export began

@@ -1,4 +1,4 @@
-"""What elastic units take of their pools: one row per service, replaced when its count has changed."""
+"""Pool allocations of elastic units, one row per service."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When each service's count was last really changed: the newest time in the ledger, found by its own index."""
+"""Indexed lookup of each service's last successful scale in the ledger."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Scale intents: revisions put by compare-and-swap, and moved by compare-and-swap.
+"""Scale intents, inserted and updated by compare-and-swap.
 
-The next revision of a service can be written once, by whoever comes first: the unique index decides, whatever was read
-before.  A row is never rewritten but for its state and what it led to, and every move is entered into the ledger.
+A unique index lets only the first writer insert a service's next revision. Only a row's state and results change
+afterwards, and every transition is recorded in the ledger.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ def _latest_of() -> Statement:
 
 
 def _change(**values: sa.BindParameter[object]) -> Statement:
-    """An update of one row that is still in the state in which it was read."""
+    """Build an update that applies only if the row's state is unchanged."""
     return Statement(
         sa.update(_I)
         .values(**values)
@@ -112,7 +112,7 @@ def _row(row: Row) -> IntentRow:
 def _values(
     intent: ScaleIntent, state: IntentState, now: Micros, decision_seq: int | None, approval_seq: int | None
 ) -> dict[str, Any]:
-    """The columns of a new row but for its number."""
+    """Return the column values of a new row, except `seq`."""
     return {
         "service": text("intent.service", intent.service),
         "revision": intent.revision,
@@ -147,7 +147,7 @@ def _made(
 
 
 def _event(made: IntentRow, body: str) -> dict[str, Any]:
-    """What the ledger is told of a new row; `body`: the intent as it is stored."""
+    """Build the ledger event for a new row. `body` is the serialised intent."""
     return {"state": made.state.value, "intent": msgspec.Raw(body.encode()), "decision_seq": made.decision_seq}
 
 
@@ -176,33 +176,33 @@ class StoredIntents:
         now = self._session.now()
         values = _values(intent, state, now, decision_seq, approval_seq)
         written = self._session.change(_INSERT, **values)
-        if not written:  # somebody else's revision became visible in between; it may be this very one
+        if not written:  # a concurrent writer inserted this revision, possibly with the same intent
             now_latest = self.latest(intent.service)
             if now_latest is not None and now_latest.intent.intent_id == intent.intent_id:
                 return self._again(now_latest, intent)
             raise self._stale(intent, intent.revision)
-        made = _made(written[0][0], intent, state, now, decision_seq, approval_seq)
-        ledger.enter_event(self._session, "intent", made.seq, _event(made, values["intent"]))
-        return made
+        inserted = _made(written[0][0], intent, state, now, decision_seq, approval_seq)
+        ledger.enter_event(self._session, "intent", inserted.seq, _event(inserted, values["intent"]))
+        return inserted
 
     def accept_many(self, revisions: Sequence[NextRevision]) -> Sequence[IntentRow]:
         session, now, state = self._session, self._session.now(), IntentState.INTENT_ACCEPTED
-        for one in revisions:
-            self._refuse_unless_next(one.intent, one.latest, state)
+        for revision in revisions:
+            self._refuse_unless_next(revision.intent, revision.latest, state)
         numbers = session.take_numbers(_I.name, len(revisions))
         rows = [
-            {"seq": seq, **_values(one.intent, state, now, one.decision_seq, None)}
-            for seq, one in zip(numbers, revisions, strict=True)
+            {"seq": seq, **_values(revision.intent, state, now, revision.decision_seq, None)}
+            for seq, revision in zip(numbers, revisions, strict=True)
         ]
         if session.change_many(_INSERT_NUMBERED, rows) != len(rows):
-            raise self._overtaken([one.intent for one in revisions], numbers)
-        made = [
-            _made(seq, one.intent, state, now, one.decision_seq, None)
-            for seq, one in zip(numbers, revisions, strict=True)
+            raise self._overtaken([revision.intent for revision in revisions], numbers)
+        inserted = [
+            _made(seq, revision.intent, state, now, revision.decision_seq, None)
+            for seq, revision in zip(numbers, revisions, strict=True)
         ]
-        told = [(one.seq, _event(one, row["intent"])) for one, row in zip(made, rows, strict=True)]
-        ledger.enter_events(session, "intent", told)
-        return made
+        events = [(stored.seq, _event(stored, row["intent"])) for stored, row in zip(inserted, rows, strict=True)]
+        ledger.enter_events(session, "intent", events)
+        return inserted
 
     def latest(self, service: str) -> IntentRow | None:
         row = self._session.row(_LATEST, service=service)
@@ -210,7 +210,7 @@ class StoredIntents:
 
     def latest_of(self, services: Sequence[str]) -> Mapping[str, IntentRow]:
         found = map(_row, self._session.rows(_LATEST_OF, services=self._session.array(services)))
-        return {one.intent.service: one for one in found}
+        return {row.intent.service: row for row in found}
 
     def get(self, seq: int) -> IntentRow:
         row = self._session.row(_GET_LOCKED if self._session.writable else _GET, seq=seq)
@@ -289,12 +289,12 @@ class StoredIntents:
             self._refuse_if_under_way(latest)
 
     def _overtaken(self, wanted: Sequence[ScaleIntent], numbers: Sequence[int]) -> StaleRevision:
-        """The unique index refused one of these: somebody else's revision became visible in between."""
-        latest = self.latest_of([one.service for one in wanted])
-        for seq, one in zip(numbers, wanted, strict=True):
-            found = latest.get(one.service)
+        """Build the error for a revision that a concurrent writer inserted first."""
+        latest = self.latest_of([intent.service for intent in wanted])
+        for seq, intent in zip(numbers, wanted, strict=True):
+            found = latest.get(intent.service)
             if found is None or found.seq != seq:
-                return self._stale(one, one.revision if found is None else found.intent.revision)
+                return self._stale(intent, intent.revision if found is None else found.intent.revision)
         raise AssertionError("every revision was written, and yet fewer rows were")
 
     def _refuse_if_under_way(self, latest: IntentRow) -> None:

@@ -1,4 +1,4 @@
-"""Services whose replicas are not all there: one row each, replaced, and removed when it is over."""
+"""Services with missing replicas: one row each, deleted on recovery."""
 
 from __future__ import annotations
 
@@ -53,4 +53,4 @@ class StoredMissingReplicas:
 
     def all(self) -> Mapping[str, MissingRow]:
         found = map(_row, self._session.rows(_ALL))
-        return {one.service: one for one in found}
+        return {row.service: row for row in found}

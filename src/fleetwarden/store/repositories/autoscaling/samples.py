@@ -23,18 +23,18 @@ def _put() -> Statement:
     wanted = write(_P)
     new = {name: wanted.excluded[name] for name in ("sampled_at", "body")}
     newer = _P.c.sampled_at < wanted.excluded.sampled_at
-    made = wanted.on_conflict_do_update(
+    upsert = wanted.on_conflict_do_update(
         index_elements=["source", "service", "scale_unit", "kind"], set_=new, where=newer
     )
-    return Statement(made.returning(_P.c.service))
+    return Statement(upsert.returning(_P.c.service))
 
 
 def _advance() -> Statement:
     wanted = write(_M)
     new = {name: wanted.excluded[name] for name in ("sequence", "at")}
     newer = _M.c.sequence < wanted.excluded.sequence
-    made = wanted.on_conflict_do_update(index_elements=["source"], set_=new, where=newer)
-    return Statement(made.returning(_M.c.source))
+    upsert = wanted.on_conflict_do_update(index_elements=["source"], set_=new, where=newer)
+    return Statement(upsert.returning(_M.c.source))
 
 
 _PUT, _ADVANCE = _put(), _advance()
@@ -67,7 +67,7 @@ class StoredPushed:
         self._session = session
 
     def marks(self, sources: Sequence[str]) -> Mapping[str, int]:
-        return {str(one): int(at) for one, at in self._session.rows(_MARKS, sources=self._session.array(sources))}
+        return {str(source): int(at) for source, at in self._session.rows(_MARKS, sources=self._session.array(sources))}
 
     def sources(self) -> int:
         [(number,)] = self._session.rows(_SOURCES)

@@ -1,4 +1,4 @@
-"""Where each service stands with the autoscaler: one row, replaced when it changes."""
+"""Autoscaler status, one row per service."""
 
 from __future__ import annotations
 
@@ -48,13 +48,13 @@ class StoredAutoscaleRows:
 
     def put(self, rows: Sequence[AutoscaleRow]) -> None:
         now = self._session.now()
-        for one in rows:
+        for row in rows:
             self._session.change(
                 _PUT,
-                service=text("autoscale_row.service", one.service),
+                service=text("autoscale_row.service", row.service),
                 at=now,
-                reason=text("autoscale_row.reason", one.reason),
-                body=document("autoscale_row.body", one),
+                reason=text("autoscale_row.reason", row.reason),
+                body=document("autoscale_row.body", row),
             )
 
     def forget(self, services: Sequence[str]) -> None:
@@ -67,4 +67,4 @@ class StoredAutoscaleRows:
 
     def all(self) -> Mapping[str, AutoscaleRow]:
         found = map(_row, self._session.rows(_ALL))
-        return {one.service: one for one in found}
+        return {row.service: row for row in found}

@@ -1,7 +1,7 @@
-"""Events and where their alerts stand: many at a time, in a handful of statements.
+"""Batched storage of events and alert state.
 
-One statement reads where all alerts of a batch stand, one writes the events, one the steps of work, one where the
-alerts stand then.  What each event means is decided by `domain.events.correlation`, in the order in which they came.
+A batch takes four statements: read alert state, insert events, enqueue work, write alert state.
+`domain.events.correlation` classifies the events in arrival order.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ _BEGAN = sa.and_(_OUTAGE, _E.c.repeat_of.is_(None), _E.c.late == sa.literal_colu
 
 
 def _insert() -> Statement:
-    """Deliveries of what is there are counted.  `repeats` tells the two apart."""
+    """Build the upsert. Duplicates increment `repeats`, which distinguishes them from new rows."""
     wanted = insert_rows(_E)
     again = {"seen_at": wanted.excluded.seen_at, "repeats": _E.c.repeats + sa.literal_column("1")}
-    made = wanted.on_conflict_do_update(index_elements=["key"], set_=again)
-    return Statement(made.returning(_E.c.key, _E.c.seq, _E.c.repeats))
+    upsert = wanted.on_conflict_do_update(index_elements=["key"], set_=again)
+    return Statement(upsert.returning(_E.c.key, _E.c.seq, _E.c.repeats))
 
 
 def _stand() -> Statement:
@@ -162,60 +162,60 @@ class StoredEvents:
         self._session = session
 
     def put(self, events: Sequence[FleetEvent]) -> Sequence[Receipt]:
-        """As the port says.  An event without a number yet is named by minus its place, counted from 1."""
+        """Store a batch. Until it has a sequence number, an event is referenced as `-1 - index`."""
         if not events:
             return []
         session, now = self._session, self._session.now()
         session.flush()
-        wanted = sorted({one.alert for one in events})
+        wanted = sorted({incoming.alert for incoming in events})
         known = {row[0]: _alert(row) for row in session.rows(_ALERTS_OF, alerts=session.array(wanted))}
         placed: list[Placed] = []
-        first: dict[str, int] = {}  # of the keys of this batch: the place of the first event with it
+        first: dict[str, int] = {}  # index of the first event with each key
         for at, event in enumerate(events):
-            one = place(event, known.get(event.alert), now, -1 - at)
-            if one.same_as is None and one.key in first:
-                one = msgspec.structs.replace(one, same_as=-1 - first[one.key], state=None)
-            if one.same_as is None:
-                first[one.key] = at
-            if one.state is not None:
-                known[event.alert] = one.state
-            placed.append(one)
+            placement = place(event, known.get(event.alert), now, -1 - at)
+            if placement.same_as is None and placement.key in first:
+                placement = msgspec.structs.replace(placement, same_as=-1 - first[placement.key], state=None)
+            if placement.same_as is None:
+                first[placement.key] = at
+            if placement.state is not None:
+                known[event.alert] = placement.state
+            placed.append(placement)
         numbers, again = self._write(events, placed, now)
         self._stand({alert: state for alert, state in known.items() if state.seen_at == now}, numbers)
         work = self._enqueue(events, sorted(set(numbers) - again), numbers)
         receipts = []
-        for at, (event, one) in enumerate(zip(events, placed, strict=True)):
-            seq = _number(one.same_as, numbers) if one.same_as is not None else numbers[at]
+        for at, (event, placement) in enumerate(zip(events, placed, strict=True)):
+            seq = _number(placement.same_as, numbers) if placement.same_as is not None else numbers[at]
             receipts.append(Receipt(seq=seq, duplicate=at not in work, work_seq=work.get(at), event=event))
         return receipts
 
     def _write(
         self, events: Sequence[FleetEvent], placed: Sequence[Placed], now: Micros
     ) -> tuple[dict[int, int], set[int]]:
-        """Store what is new; the numbers by place, and the places of those that were there already."""
+        """Insert new events. Return sequence numbers by batch index, and the indexes of duplicates."""
         session = self._session
-        places = [at for at, one in enumerate(placed) if one.same_as is None]
+        places = [at for at, placement in enumerate(placed) if placement.same_as is None]
         rows = [self._row(events[at], placed[at], now) for at in places]
         found = {}
         if rows:
             found = {row[0]: (row[1], row[2]) for row in session.change(_INSERT, rows=packed(rows))}
         numbers = {at: int(found[placed[at].key][0]) for at in places}
         again = {at for at in places if found[placed[at].key][1] > 0}
-        for at, one in enumerate(placed):
-            if one.same_as is not None:
-                session.later(_AGAIN, now=now, of=_number(one.same_as, numbers))
+        for at, placement in enumerate(placed):
+            if placement.same_as is not None:
+                session.later(_AGAIN, now=now, of=_number(placement.same_as, numbers))
             elif at not in again:
-                if one.closes is not None:
+                if placement.closes is not None:
                     ended = min(now, events[at].ends_at or now)
-                    session.later(_CLOSE, at_end=ended, by=numbers[at], of=_number(one.closes, numbers))
-                if one.repeat_of is not None and one.repeat_of < 0:
-                    self._relink(numbers[at], "repeat_of", one.repeat_of, numbers)
-                if one.closes is not None and one.closes < 0:
-                    self._relink(numbers[at], "closes", one.closes, numbers)
+                    session.later(_CLOSE, at_end=ended, by=numbers[at], of=_number(placement.closes, numbers))
+                if placement.repeat_of is not None and placement.repeat_of < 0:
+                    self._relink(numbers[at], "repeat_of", placement.repeat_of, numbers)
+                if placement.closes is not None and placement.closes < 0:
+                    self._relink(numbers[at], "closes", placement.closes, numbers)
         return numbers, again
 
     def _relink(self, seq: int, name: str, to: int, numbers: Mapping[int, int]) -> None:
-        """Name by its number what was named by its place in the batch."""
+        """Replace a temporary batch reference with the sequence number."""
         self._session.later(_LINKS[name], link=_number(to, numbers), of=seq)
 
     @staticmethod
@@ -244,18 +244,18 @@ class StoredEvents:
     def _stand(self, states: Mapping[str, AlertState], numbers: Mapping[int, int]) -> None:
         rows = [
             (
-                text("alert.name", one.alert),
-                text("alert.service", one.service),
-                int(one.firing),
-                one.class_,
-                one.severity,
-                one.starts_at,
-                one.changed_at,
-                one.seen_at,
-                _number(one.event_seq, numbers),
-                one.origin,
+                text("alert.name", state.alert),
+                text("alert.service", state.service),
+                int(state.firing),
+                state.class_,
+                state.severity,
+                state.starts_at,
+                state.changed_at,
+                state.seen_at,
+                _number(state.event_seq, numbers),
+                state.origin,
             )
-            for _, one in sorted(states.items())
+            for _, state in sorted(states.items())
         ]
         if rows:
             self._session.change(_STAND, rows=packed(rows))
@@ -263,11 +263,11 @@ class StoredEvents:
     def _enqueue(
         self, events: Sequence[FleetEvent], fresh: Sequence[int], numbers: Mapping[int, int]
     ) -> dict[int, int]:
-        """A step for each new event; the steps' numbers by the events' places."""
+        """Enqueue triage for each new event and return the work item numbers by batch index."""
         keys = {at: f"event:{show_id('E', numbers[at])}" for at in fresh}
         wanted = [(keys[at], {"event": numbers[at]}, events[at].service or "") for at in fresh]
-        made = enqueue_many(self._session, TRIAGE, wanted, max_attempts=TRIAGE_ATTEMPTS_MAX)
-        return {at: made[keys[at]] for at in fresh}
+        work_seqs = enqueue_many(self._session, TRIAGE, wanted, max_attempts=TRIAGE_ATTEMPTS_MAX)
+        return {at: work_seqs[keys[at]] for at in fresh}
 
     def get(self, seq: int) -> StoredEvent:
         self._session.flush()
@@ -317,7 +317,7 @@ class StoredEvents:
 
     def standing(self, alerts: Sequence[str]) -> Mapping[str, AlertState]:
         found = map(_alert, self._session.rows(_STANDING, alerts=self._session.array(alerts)))
-        return {one.alert: one for one in found}
+        return {state.alert: state for state in found}
 
     def firing(self, origin: str) -> Sequence[AlertState]:
         return [_alert(row) for row in self._session.rows(_FIRING, origin=origin)]
@@ -327,7 +327,7 @@ class StoredEvents:
         return {str(service): int(number) for service, number in rows}
 
     def counts(self) -> Mapping[tuple[str, str], int]:
-        return {(str(one), str(severity)): int(number) for one, severity, number in self._session.rows(_COUNTS)}
+        return {(str(source), str(severity)): int(number) for source, severity, number in self._session.rows(_COUNTS)}
 
     def number(self) -> int:
         [(number,)] = self._session.rows(_NUMBER)
@@ -349,5 +349,5 @@ _LINKS = {
 
 
 def _number(seq: int, numbers: Mapping[int, int]) -> int:
-    """The number of what is named by its place in the batch, or by its number."""
+    """Resolve a negative batch reference to a sequence number; pass others through."""
     return numbers[-1 - seq] if seq < 0 else seq

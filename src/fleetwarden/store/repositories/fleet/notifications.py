@@ -1,7 +1,7 @@
-"""Messages to people: one row each, claimed before it is sent, and what became of it.
+"""The notification queue. Each message is claimed before it is sent.
 
-A claim is a compare-and-swap on the row's state and attempts, so that of two planes that both think they lead only one
-sends; a claim that was never finished lapses, and the message is sent again.
+A claim is a compare-and-swap on state and attempts, so only one plane sends even if two believe they lead. An
+unfinished claim expires and the message is sent again.
 """
 
 from __future__ import annotations
@@ -111,31 +111,31 @@ class StoredDeliveries:
         self._session = session
 
     def put(self, rows: Sequence[Delivery]) -> None:
-        for one in rows:
-            words = {
-                "lines": document("message.lines", one.lines),
-                "count": one.count,
-                "last_entry": one.last_entry,
-                "severity": text("message.severity", one.severity),
-                "not_before": one.not_before,
+        for delivery in rows:
+            content = {
+                "lines": document("message.lines", delivery.lines),
+                "count": delivery.count,
+                "last_entry": delivery.last_entry,
+                "severity": text("message.severity", delivery.severity),
+                "not_before": delivery.not_before,
             }
-            if one.seq:
-                if not self._session.change(_MERGE, of=one.seq, **words):
-                    raise Conflict(f"message {one.id} is on its way: nothing more can join it")
+            if delivery.seq:
+                if not self._session.change(_MERGE, of=delivery.seq, **content):
+                    raise Conflict(f"message {delivery.id} is on its way: nothing more can join it")
                 continue
             self._session.change(
                 _INSERT,
-                **words,
-                at=one.at,
-                target=text("message.target", one.target),
-                kind=text("message.kind", one.kind),
-                subject=text("message.subject", one.subject),
-                first_entry=one.first_entry,
-                state=one.state.value,
-                attempts=one.attempts,
-                claimed_until=one.claimed_until,
-                error=prose("message.error", one.error),
-                ended_at=one.ended_at,
+                **content,
+                at=delivery.at,
+                target=text("message.target", delivery.target),
+                kind=text("message.kind", delivery.kind),
+                subject=text("message.subject", delivery.subject),
+                first_entry=delivery.first_entry,
+                state=delivery.state.value,
+                attempts=delivery.attempts,
+                claimed_until=delivery.claimed_until,
+                error=prose("message.error", delivery.error),
+                ended_at=delivery.ended_at,
             )
 
     def recent(self, target: str, since: Micros) -> Sequence[Delivery]:
@@ -229,4 +229,4 @@ class StoredBlockedServices:
 
     def all(self) -> Mapping[str, BlockedRow]:
         found = map(_blocked, self._session.rows(_BLOCKED))
-        return {one.service: one for one in found}
+        return {row.service: row for row in found}

@@ -1,7 +1,7 @@
-"""Overrides of services, changes by others, and what we left: the rows behind what is asked for besides the files.
+"""Service overrides, drift records and baselines.
 
-What is past its end does not stand, by the store's time, whether or not its end was written down.  A row that cannot
-be read makes the read fail; it is never left out, since a wish that is overlooked is one that is undone.
+A row is inactive once it expires by the store's clock, even before the expiry is recorded. An unreadable row fails the
+read, because skipping an override would revert it.
 """
 
 from __future__ import annotations
@@ -234,7 +234,7 @@ class StoredBaselines:
         self._session = session
 
     def all(self) -> Mapping[str, Baseline]:
-        return {one.service: one for one in map(_baseline, self._session.rows(_B_ALL))}
+        return {baseline.service: baseline for baseline in map(_baseline, self._session.rows(_B_ALL))}
 
     def of(self, service: str) -> Baseline | None:
         row = self._session.row(_B_GET, service=service)

@@ -1,4 +1,4 @@
-"""Quarantines: one standing row for each version of a service that failed its watch, kept after it was cleared."""
+"""Quarantines: one active row per service version that failed its watch. Cleared rows are kept."""
 
 from __future__ import annotations
 

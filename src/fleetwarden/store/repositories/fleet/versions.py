@@ -70,4 +70,4 @@ class StoredVersions:
         return [_ran(row) for row in self._session.rows(_OF_SERVICE, service=service, limit=limit)]
 
     def latest(self, services: Sequence[str] | None = None) -> Mapping[str, RanVersion]:
-        return {one.service: one for one in map(_ran, _LATEST.rows(self._session, services))}
+        return {row.service: row for row in map(_ran, _LATEST.rows(self._session, services))}

@@ -1,7 +1,7 @@
-"""Watches: one row each, changed while it runs and never after its end.
+"""Deploy watches: one row each, mutable only while running.
 
-Most looks say what the look before said.  Those are counted for many watches in one statement; only a look that says
-something new, and the end, write a row of their own.
+Most probes repeat the previous result and are counted for many watches in one statement. Only a changed result or the
+end of a watch needs its own write.
 """
 
 from __future__ import annotations
@@ -116,7 +116,7 @@ _NO_PROBES: tuple[Probe, ...] = ()
 @columns.reading("watch")
 def _watch(row: Row) -> DeployWatch:
     (seq, service, action_seq, kind, source, version, from_version, from_replicas, definition, replica, *rest) = row
-    changes, on_fail, status, started, settled, grace_until, deadline, poll, made, usable, healthy, *more = rest
+    changes, on_fail, status, started, settled, grace_until, deadline, poll, probe_count, usable, healthy, *more = rest
     last_at, probes, judged, proven, reason, ended_at, replaced_by, follow_up = more
     return DeployWatch(
         seq=seq,
@@ -137,7 +137,7 @@ def _watch(row: Row) -> DeployWatch:
         grace_until=grace_until,
         deadline=deadline,
         poll=poll,
-        made=made,
+        made=probe_count,
         usable=usable,
         healthy=healthy,
         last_at=last_at,
@@ -207,8 +207,8 @@ class StoredWatches:
     def these(self, seqs: Sequence[int]) -> Mapping[int, DeployWatch]:
         if not seqs:
             return {}
-        rows = self._session.rows(_THESE, seqs=self._session.array([str(one) for one in seqs]))
-        return {one.seq: one for one in map(_watch, rows)}
+        rows = self._session.rows(_THESE, seqs=self._session.array([str(seq) for seq in seqs]))
+        return {watch.seq: watch for watch in map(_watch, rows)}
 
     def running(self, service: str) -> DeployWatch | None:
         row = self._session.row(_RUNNING, service=service)
@@ -218,7 +218,7 @@ class StoredWatches:
         if tally.seqs:
             self._session.change(
                 _TALLY,
-                seqs=self._session.array([str(one) for one in tally.seqs]),
+                seqs=self._session.array([str(seq) for seq in tally.seqs]),
                 more_usable=int(tally.usable),
                 more_healthy=int(tally.healthy),
                 now=self._session.now(),

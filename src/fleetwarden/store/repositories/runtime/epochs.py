@@ -1,8 +1,7 @@
-"""Epochs: a beginning is written down, and everything that could be mistaken for something older is moved out of reach.
+"""Epochs, and the jump in sequences and tokens that starts one.
 
-Numbers jump: what was given out by a part of the history that is lost (an action's number in somebody's notes, a work
-item that a stopped process still holds) must never name something else later.  PostgreSQL's own counters are moved by
-the transfer, which alone can; on SQLite every insert looks at the floor that is written here.
+An id issued in lost history (an action id in an operator's notes, a work item held by a paused process) must never be
+reused. On PostgreSQL the import advances the sequences. On SQLite every insert consults the floor written here.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ _HOLDS = sa.and_(_E.c.freeze_seq.is_not(None), _E.c.released_at.is_(None))
 
 
 def _above(column: sa.Column[int]) -> sa.ColumnElement[int]:
-    """One more than the higher one of a token and the floor."""
+    """Return `max(column, floor) + 1`."""
     floor = param("floor")
     return sa.case((column > floor, column), else_=floor) + sa.literal_column("1")
 
@@ -100,7 +99,7 @@ _QUOTED = (
     schema.foreign_changes,
     schema.quarantines,
     schema.epochs,
-)  # rows that people make or are asked about, far fewer than one a second
+)  # operator-facing rows, created far less often than once a second
 _MARK = Statement(sa.select(_FACTS.c.value).where(_FACTS.c.name == param("name", str)))
 _HIGHEST = {
     table.name: Statement(sa.select(sa.func.coalesce(sa.func.max(table.c.seq), sa.literal_column("0"))))

@@ -1,8 +1,7 @@
-"""Placements, hosts and what was seen on them.
+"""Placements, hosts and published observations.
 
-A look is published as what changed: a row that stands as it was is confirmed by its host's date alone.  A look that
-began before the one that is stored changes nothing, so that a plane which was stopped for a while cannot put old sights
-in the place of new ones.
+Only changed observations are written; the host's timestamp refreshes the rest. An observation older than the stored one
+is ignored, so a plane resuming from a pause cannot overwrite newer data.
 """
 
 from __future__ import annotations
@@ -97,7 +96,7 @@ class StoredPlacements:
         values = {"service": text("placement.service", service), "host": text("placement.host", host)}
         rows = self._session.change(_CLAIM, **values, at=self._session.now())
         row = rows[0] if rows else self._session.row(_PLACED, service=service)
-        assert row is not None  # placements are never taken away
+        assert row is not None  # placements are never deleted
         return str(row[0])
 
     def move(self, service: str, host: str) -> None:
@@ -123,7 +122,7 @@ class StoredHosts:
             looked_at=None,
         )
         row = self._session.row(_HOST, host=host)
-        assert row is not None  # hosts are never taken away
+        assert row is not None  # hosts are never deleted
         return _host(row)
 
     def publish(self, host: str, holder: str, looked_at: Micros, seen: Mapping[str, ObservedService]) -> bool | None:
@@ -134,9 +133,9 @@ class StoredHosts:
             return None
         stored = {row[0]: (row[1], row[2]) for row in self._session.rows(_OF_HOST, host=host)}
         changed = False
-        for name, one in sorted(seen.items()):
-            body = _encoded(one)
-            date = None if one.observed_at == looked_at else one.observed_at
+        for name, observed in sorted(seen.items()):
+            body = _encoded(observed)
+            date = None if observed.observed_at == looked_at else observed.observed_at
             before = stored.pop(name, None)
             if before != (date, body):
                 values = {"host": host, "service": text("sight.service", name)}

@@ -1,7 +1,7 @@
-"""Leases with fencing tokens: who may run a cadence, and whose writes still count.
+"""Leases with monotonically increasing fencing tokens.
 
-A token only grows.  Whoever writes under a lease checks its fence in the same transaction with the row locked, so
-that a takeover waits for that transaction or is seen by it; reading alone would let both commit.
+A writer checks its fence in the same transaction with the row locked, so a takeover either waits for that transaction
+or is visible to it. An unlocked read would let both commit.
 """
 
 from __future__ import annotations
@@ -34,19 +34,19 @@ _OF_FENCE = (
 
 
 def _acquire() -> Statement:
-    """Insert, or take over what is free or lapsed under a new token, or extend what is ours under the same one."""
+    """Build the upsert that takes a free or expired lease with a new token, or extends ours with the same one."""
     wanted = write(_L)
     new = wanted.excluded
-    lapsed = sa.or_(_L.c.expires_at <= new.acquired_at, _L.c.holder == _NOBODY)
+    expired = sa.or_(_L.c.expires_at <= new.acquired_at, _L.c.holder == _NOBODY)
     later = _L.c.expires_at  # an extension never shortens: a longer one may cover a call that is in flight
     kept: dict[str, Any] = {
-        "token": sa.case((lapsed, _L.c.token + sa.literal_column("1")), else_=_L.c.token),
-        "acquired_at": sa.case((lapsed, new.acquired_at), else_=_L.c.acquired_at),
+        "token": sa.case((expired, _L.c.token + sa.literal_column("1")), else_=_L.c.token),
+        "acquired_at": sa.case((expired, new.acquired_at), else_=_L.c.acquired_at),
         "holder": new.holder,
-        "expires_at": sa.case((lapsed, new.expires_at), (new.expires_at > later, new.expires_at), else_=later),
+        "expires_at": sa.case((expired, new.expires_at), (new.expires_at > later, new.expires_at), else_=later),
     }
     upsert = wanted.on_conflict_do_update(
-        index_elements=["cadence", "shard"], set_=kept, where=sa.or_(lapsed, _L.c.holder == new.holder)
+        index_elements=["cadence", "shard"], set_=kept, where=sa.or_(expired, _L.c.holder == new.holder)
     )
     return Statement(upsert.returning(_L.c.token))
 
@@ -104,7 +104,7 @@ class StoredLeases:
         self._session.change(_RELEASE, now=self._session.now(), **_named(fence))
 
     def check(self, fence: LeaseFence) -> Micros:
-        """As the port says.  A lease past its end that nobody has taken is still ours; its end is for the caller."""
+        """Check the fence. An expired lease that nobody took over passes; the caller checks the returned expiry."""
         row = self._session.row(_CHECK if self._session.writable else _CHECK_UNLOCKED, **_named(fence))
         if row is None:
             raise Fenced(
@@ -118,6 +118,6 @@ class StoredLeases:
         return len(self._session.change(_VOID_ALL, now=self._session.now()))
 
     def list(self) -> Sequence[Lease]:
-        """Those that have a holder, lapsed ones included, by cadence and shard."""
+        """Return leases that have a holder, including expired ones, by cadence and shard."""
         leases = (_lease(row) for row in self._session.rows(_LIST))
         return sorted(leases, key=lambda lease: (lease.fence.cadence, lease.fence.shard))

@@ -1,7 +1,6 @@
-"""Small named values that must survive: the fleet's id, the host of a service.
+"""Small durable key-value data, such as the fleet id and service hosts.
 
-Names that begin with `store.` are the store's own (the newest time in the ledger on SQLite) and cannot be written
-from outside.
+Keys starting with `store.` are reserved (for example the latest ledger time on SQLite) and callers cannot write them.
 """
 
 from __future__ import annotations

@@ -118,7 +118,7 @@ class StoredTokens:
         return None if row is None else _token(row)
 
     def revoke(self, name: str) -> StoredToken:
-        """As the port says; an expired token that still has its name can be revoked too."""
+        """Revoke a token, including an expired one that still holds its name."""
         rows = self._session.change(_REVOKE, of_name=name, now=self._session.now())
         if not rows:
             raise NotFound(f"no token that could be revoked is named {name!r}")
@@ -132,5 +132,5 @@ class StoredTokens:
         return _token(rows[0])
 
     def all(self) -> Sequence[StoredToken]:
-        """Every token that ever was, oldest first."""
+        """Return all tokens, including revoked and expired ones, oldest first."""
         return [_token(row) for row in self._session.rows(_READ_ALL)]

@@ -1,8 +1,7 @@
-"""Durable steps of work: claimed under a lease with a fencing token, retried, buried when they cannot be done.
+"""Durable work queue with leased claims, retries and dead-lettering.
 
-A claim raises the row's token, and every later change must name it; who was overtaken is told so by Fenced and has to
-drop what it holds.  `due_at` is the one moment at which a row can next be claimed, so that claiming is one walk along
-one index.
+A claim increments the row's fencing token, which every later update must present. A stale holder gets Fenced and must
+drop the item. `due_at` is when a row can next be claimed, so claiming is a single index scan.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, o
 
 __all__ = ["StoredWork", "enqueue_many"]
 
-_ENQUEUE_ATTEMPTS_MAX = 4  # the open row may end between our insert and our look at it, but hardly for ever
+_ENQUEUE_ATTEMPTS_MAX = 4  # the open row may finish between the insert and the re-read
 
 _W = schema.work_items
 _OPEN = one_of(_W.c.state, WorkState.READY, WorkState.LEASED)
@@ -112,7 +111,7 @@ _EXTEND = _under_token(lease_until=param("until"), due_at=param("until"))
 _COMPLETE = _under_token(
     state=_literal("'done'"),
     result=param("to_result", str),
-    error=_literal("''"),  # why it waited is over
+    error=_literal("''"),  # clear the reason for waiting
     lease_until=sa.null(),
     due_at=sa.null(),
 )
@@ -213,7 +212,7 @@ class StoredWork:
         raise Conflict(f"work {draft.key!r} could not be enqueued: the row with that key keeps changing")
 
     def claim(self, holder: str, kinds: Sequence[str], lease_us: Micros, limit: int) -> Sequence[WorkItem]:
-        """As the port says, the longest due first.  `attempts` passes `max_attempts` where holders died: look at it."""
+        """Claim items, most overdue first. Callers must check `attempts`: it exceeds the maximum if holders died."""
         now = self._session.now()
         rows = self._session.change(
             _CLAIM,
@@ -233,9 +232,11 @@ class StoredWork:
         return self._changed(_COMPLETE, seq, token, WorkState.DONE, to_result=document("work.result", result))
 
     def again(self, seq: int, token: int, *, not_before: Micros, error: str = "", count: bool = True) -> WorkItem:
-        """As the port says.  With `count` false the next claim is a first attempt again."""
-        told = prose("work.error", error)
-        return self._changed(_AGAIN, seq, token, WorkState.READY, later=not_before, to_error=told, counted=int(count))
+        """Requeue an item. With `count` false, the next claim is a first attempt again."""
+        message = prose("work.error", error)
+        return self._changed(
+            _AGAIN, seq, token, WorkState.READY, later=not_before, to_error=message, counted=int(count)
+        )
 
     def again_each(self, held: Mapping[int, int], *, not_before: Micros, note: str = "") -> Collection[int]:
         if not held:
@@ -282,7 +283,7 @@ class StoredWork:
         return len(self._session.change(_VOID_ALL, now=self._session.now()))
 
     def _changed(self, statement: Statement, seq: int, token: int, to: WorkState, **values: Any) -> WorkItem:
-        """Make the change; if the token does not hold the row, say why not."""
+        """Apply an update, or raise with the reason why the token does not hold the row."""
         rows = self._session.change(statement, of=seq, held=token, now=self._session.now(), **values)
         if rows:
             return _item(rows[0])
@@ -300,7 +301,7 @@ class StoredWork:
 def enqueue_many(
     session: Session, kind: str, wanted: Sequence[tuple[str, Mapping[str, JsonValue], str]], *, max_attempts: int
 ) -> dict[str, int]:
-    """Steps that are due at once, each `(key, payload, target)` with a key that no open row has; numbers by key.
+    """Enqueue `(key, payload, target)` items, due immediately, and return their sequence numbers by key.
 
     Raises Conflict if an open row has one of the keys.
     """
