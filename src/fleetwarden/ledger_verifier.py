@@ -1,14 +1,13 @@
-"""Verify a ledger of fleetwarden offline: one file, the standard library only, no code shared with what wrote it.
+"""Offline verifier for the fleetwarden ledger. It needs only the standard library and shares no code with the writer.
 
     python ledger_verifier.py export.jsonl [--key ledger.key] [--checkpoints ledger-checkpoints.jsonl] [--json]
     python ledger_verifier.py --sqlite fleetwarden.db [--key ...] [--checkpoints ...]
 
-Copy it wherever you trust the machine.  It computes every digest, every Merkle root and the chain of seals again, and
-compares what may change (the status of approvals) with the sealed events of its changes.  It proves sealed rows and
-names the rows that no seal covers yet.  What it cannot see by itself: newest seals that were cut off together with
-their rows.  Checkpoints show that, if they were kept where the attacker could not write.
+Copy this file to a trusted machine. It recomputes every digest, Merkle root and the seal chain, checks mutable approval
+state against the sealed events, and lists unsealed rows. Detecting removal of the latest seals together with their rows
+requires checkpoints stored where an attacker cannot write.
 
-Exit codes: 0 everything sealed is as it was, 1 it is not, 2 the input cannot be read.
+Exit codes: 0 verified, 1 verification failed, 2 unreadable input.
 """
 
 from __future__ import annotations
@@ -27,13 +26,12 @@ from urllib.parse import quote
 __all__ = ["FORMAT", "Report", "Verifier", "main", "of_sqlite"]
 
 FORMAT = 1
-FAULTS_MAX = 100  # told in words; all are counted
+FAULTS_MAX = 100  # faults described; all are counted
 SIGNED = ("at", "digest", "number")
 ENCODER = json.JSONEncoder(sort_keys=True, separators=(",", ":"), ensure_ascii=False)
 Item = Mapping[str, Any]
 
-# What is digested of each table, for files read with --sqlite.  In an export the row says it itself, and the digest
-# fails if it says anything else.
+# Digested columns per table, for --sqlite. Exported rows carry their own columns, which the digest covers.
 ROWS = {
     "decisions": "seq at kind target source key dry_run request request_digest verdict code reason rule rule_source "
     "policy_digest numbers waives",
@@ -47,7 +45,7 @@ ROWS = {
 
 
 def canonical(value: Any) -> bytes:
-    """The one byte form of a value: sorted keys, no white space, UTF-8."""
+    """Encode deterministically: sorted keys, no whitespace, UTF-8."""
     return ENCODER.encode(value).encode()
 
 
@@ -56,7 +54,7 @@ def digest(value: Any) -> str:
 
 
 def root_of(leaves: list[bytes]) -> str:
-    """The Merkle root: leaves under 0x00, nodes under 0x01, an odd one out carried up."""
+    """Return the Merkle root. Leaves are prefixed 0x00, nodes 0x01, and an unpaired node is promoted."""
     level = [hashlib.sha256(b"\x00" + leaf).digest() for leaf in leaves]
     while len(level) > 1:
         above = []
@@ -68,7 +66,7 @@ def root_of(leaves: list[bytes]) -> str:
 
 
 class Report:
-    """What was found.  `tail`: rows that no seal covers, as (kind, number)."""
+    """Verification results. `tail` lists unsealed rows as (kind, number)."""
 
     def __init__(self) -> None:
         self.sealed = self.seals = self.texts = self.checkpoints = self.unsigned = self.faults = 0
@@ -92,10 +90,10 @@ class Report:
         return {"sound": self.sound, **counted, "newest": self.newest, "tail": tail, "faults": self.told}
 
     def words(self) -> list[str]:
-        """Lines for a person."""
+        """Return the report as human-readable lines."""
         verdict = "every sealed row is as it was sealed" if self.sound else f"{self.faults} FAULTS"
         lines = [f"{self.sealed} rows under {self.seals} seals: {verdict}"]
-        lines += [f"  {one}" for one in self.told]
+        lines += [f"  {fault}" for fault in self.told]
         if self.faults > len(self.told):
             lines.append(f"  and {self.faults - len(self.told)} more")
         unsigned = f", {self.unsigned} of them without a look at the signature: no key" if self.unsigned else ""
@@ -106,9 +104,9 @@ class Report:
 
 
 class Verifier:
-    """Takes the items of an export one by one, in their order; `end` gives the report.
+    """Streaming verifier: pass export items to `take` in order, then call `end` for the report.
 
-    Keeps in memory: leaves of the range that is not sealed yet, votes and ends of approvals, digests of seals.
+    It keeps in memory only the current range's leaves, approval votes and outcomes, and seal digests.
     """
 
     def __init__(self, key: bytes | None = None) -> None:
@@ -119,7 +117,7 @@ class Verifier:
         self._sealed_to = 0
         self._seal: Item | None = None
         self._digests: dict[int, str] = {}
-        self._ends: dict[int, Any] = {}  # event number -> the approval's state that it tells
+        self._ends: dict[int, Any] = {}  # event number -> recorded approval state
         self._votes: dict[int, list[tuple[int, Item]]] = {}
         self._events_to = self._votes_to = 0
         self._items = 0
@@ -127,7 +125,7 @@ class Verifier:
         self._ended = self._tailing = False
 
     def take(self, item: Any) -> None:
-        """One item.  What has no proper shape is a fault like any other."""
+        """Verify one item. A malformed item counts as a fault."""
         self._items += 1
         try:
             take = getattr(self, f"_take_{item['type']}")
@@ -138,7 +136,7 @@ class Verifier:
             self._report.fault(f"item {self._items} cannot be read: {type(error).__name__}: {error}")
 
     def end(self) -> Report:
-        """Nothing more comes."""
+        """Finish verification and return the report."""
         if not self._ended:
             self._report.fault("the export ends too early: its last line is missing")
         if self._leaves:
@@ -152,12 +150,12 @@ class Verifier:
             raise ValueError(f"format {item['format']} is unknown to this verifier")
 
     def _take_entry(self, item: Item) -> None:
-        position, kind, ref, told = item["position"], item["kind"], item["ref"], item["digest"]
+        position, kind, ref, recorded_digest = item["position"], item["kind"], item["ref"], item["digest"]
         name = f"{kind} {ref} (position {position})"
         if self._tailing or position != self._position + 1:
             self._report.fault(f"{name} stands where position {self._position + 1} belongs")
         self._position = position
-        self._leaves.append(canonical([position, kind, ref, told]))
+        self._leaves.append(canonical([position, kind, ref, recorded_digest]))
         self._report.sealed += 1
         self._content(item, name)
 
@@ -170,7 +168,7 @@ class Verifier:
             self._report.tail.append((item["kind"], item["ref"]))
 
     def _content(self, item: Item, name: str) -> bool:
-        """Whether the row is what its entry says; remembers what states are compared with."""
+        """Check a row against its entry, and keep the data needed for approval state checks."""
         row, kind, ref = item["row"], item["kind"], item["ref"]
         if kind not in ROWS:
             self._report.fault(f"{name}: there is no such table")
@@ -222,7 +220,7 @@ class Verifier:
         self._report.fault(f"{item['kind']} {item['ref']} was never entered into the ledger")
 
     def _take_state(self, item: Item) -> None:
-        """What an approval says of itself; one that changed while the export ran is left to the next."""
+        """Check an approval's state against its events. Skip it if it changed during the export."""
         seq, event, vote = item["approval"], item["event"], item["vote"]
         if event is None or event <= self._events_to:
             shown = {key: item[key] for key in ("status", "note", "ended_at", "superseded_by")}
@@ -230,7 +228,7 @@ class Verifier:
             if (self._ends.get(event) if event is not None else [seq, fresh]) != [seq, shown]:
                 self._report.fault(f"approval {seq} says {item['status']}, its sealed events say otherwise")
         if vote is None or vote <= self._votes_to:
-            cast = [one for _, one in sorted(self._votes.get(seq, []), key=lambda pair: pair[0])]
+            cast = [ballot for _, ballot in sorted(self._votes.get(seq, []), key=lambda pair: pair[0])]
             if canonical(cast).decode() != item["votes"]:
                 self._report.fault(f"the votes shown on approval {seq} are not those that were cast")
 
@@ -251,10 +249,10 @@ class Verifier:
             wanted = "hmac-sha256:" + hmac.new(self._key, signed, hashlib.sha256).hexdigest()
             if not hmac.compare_digest(wanted, item["signature"]):
                 self._report.fault(f"{name} is not signed with this key")
-        standing = self._digests.get(item["number"])
-        if standing is None:
+        seal_digest = self._digests.get(item["number"])
+        if seal_digest is None:
             self._report.fault(f"{name} stands, and the seal is gone")
-        elif standing != item["digest"]:
+        elif seal_digest != item["digest"]:
             self._report.fault(f"{name} is of another seal than the one that stands there now")
 
     def _take_end(self, item: Item) -> None:
@@ -316,7 +314,7 @@ def _with_row(connection: sqlite3.Connection, entry: sqlite3.Row) -> Item:
 
 
 def _with_checkpoints(items: Iterable[Item], file: Path | None) -> Iterator[Item]:
-    """The items, with the checkpoints of a file before the end."""
+    """Insert the checkpoints from `file` before the end item."""
     added = 0
     for item in items:
         if item.get("type") == "end" and file is not None:
@@ -327,16 +325,16 @@ def _with_checkpoints(items: Iterable[Item], file: Path | None) -> Iterator[Item
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command."""
-    asked = argparse.ArgumentParser(description="Verify a ledger of fleetwarden offline.")
-    asked.add_argument("export", nargs="?", type=Path, help="what 'fleetwarden ledger export' wrote")
-    asked.add_argument("--sqlite", type=Path, metavar="FILE", help="a database file instead")
-    asked.add_argument("--key", type=Path, metavar="FILE", help="the key that checkpoints are signed with")
-    asked.add_argument("--checkpoints", type=Path, metavar="FILE", help="checkpoints that were kept elsewhere")
-    asked.add_argument("--json", action="store_true", help="the report as JSON")
-    given = asked.parse_args(arguments)
+    """Run the command line and return the exit code."""
+    parser = argparse.ArgumentParser(description="Verify a ledger of fleetwarden offline.")
+    parser.add_argument("export", nargs="?", type=Path, help="what 'fleetwarden ledger export' wrote")
+    parser.add_argument("--sqlite", type=Path, metavar="FILE", help="a database file instead")
+    parser.add_argument("--key", type=Path, metavar="FILE", help="the key that checkpoints are signed with")
+    parser.add_argument("--checkpoints", type=Path, metavar="FILE", help="checkpoints that were kept elsewhere")
+    parser.add_argument("--json", action="store_true", help="the report as JSON")
+    given = parser.parse_args(arguments)
     if (given.export is None) == (given.sqlite is None):
-        asked.error("name an export, or a database with --sqlite")
+        parser.error("name an export, or a database with --sqlite")
     try:
         verifier = Verifier(given.key.read_bytes().strip() if given.key else None)
         lines = of_sqlite(given.sqlite) if given.sqlite else _lines(given.export)
@@ -346,8 +344,8 @@ def main(arguments: list[str] | None = None) -> int:
         sys.stderr.write(f"cannot be read: {error}\n")
         return 2
     report = verifier.end()
-    told = json.dumps(report.plain()) if given.json else "\n".join(report.words())
-    sys.stdout.write(f"{told}\n")
+    output = json.dumps(report.plain()) if given.json else "\n".join(report.words())
+    sys.stdout.write(f"{output}\n")
     return 0 if report.sound else 1
 
 

@@ -193,14 +193,14 @@ class _Run:
     def play(self) -> None:
         """Replay all ticks."""
         block, load = self._block, self._load
-        single, glance = ScalarTracker(block), TickInput(len(block.signals))
+        single, tick_input = ScalarTracker(block), TickInput(len(block.signals))
         names = [target.signal for target in block.signals]
-        glance.faults = [0] * len(names)  # a missing sample is NaN, which is treated as a fault
-        glance.per_replica = [name in load.per_replica for name in names]
-        averaged = any(glance.per_replica)
-        glance.reason = Reason.SKIP_PAUSED if block.paused else None
-        glance.status = Words.UP
-        glance.current = glance.existing = glance.ready = self._current
+        tick_input.faults = [0] * len(names)  # a missing sample is NaN, which is treated as a fault
+        tick_input.per_replica = [name in load.per_replica for name in names]
+        averaged = any(tick_input.per_replica)
+        tick_input.reason = Reason.SKIP_PAUSED if block.paused else None
+        tick_input.status = Words.UP
+        tick_input.current = tick_input.existing = tick_input.ready = self._current
         times = load.ticks.times.tolist()
         single.begin_window(times[0], self._current)
         totals = zip(*(load.totals[name].tolist() for name in names), strict=True)
@@ -208,16 +208,16 @@ class _Run:
         used = None if load.ticks.measured is None else _Used(load, names)
         up, down = Reason.SCALE_UP, Reason.SCALE_DOWN
         for place, (now, values) in enumerate(zip(times, totals, strict=True)):
-            glance.values = self._averages(values, glance.per_replica) if averaged else values
+            tick_input.values = self._averages(values, tick_input.per_replica) if averaged else values
             if used is not None:
-                used.mark(glance, place, self._last)
+                used.mark(tick_input, place, self._last)
             if starting:
-                self._settle(glance, now)
+                self._settle(tick_input, now)
             if self._actions:
-                glance.youngest_us = now - self._born
-            desired, _, reason = tick(glance, now)
+                tick_input.youngest_us = now - self._born
+            desired, _, reason = tick(tick_input, now)
             if reason is up or reason is down:
-                reason = self._move(single, glance, desired, reason, place)
+                reason = self._move(single, tick_input, desired, reason, place)
             reasons[reason] += 1
             if starting:
                 self._waiting[place] = sum(number for _, number in starting)

@@ -1,8 +1,8 @@
-"""The walk-through: what scaling on load does, shown step by step by a real plane in a world of fakes.
+"""Step-by-step autoscaling demo that runs a real plane against fakes.
 
-Plane, autoscaler, policy, gate, executor and a SQLite store are the product's own; the clock is set by hand, signals
-and replicas are the test kit's.  Nothing sleeps, nothing goes over a network, and nothing but the given folder is
-touched.  Each step says what is expected and what came: one that differs is a fault of the product.
+The autoscaler, policy, gate, executor and SQLite store are real; the clock, signals and replicas come from the test
+kit. It never sleeps, uses the network or writes outside the given folder. Each step reports an expected and an actual
+result, and any difference is a bug.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ rules:
 
 
 class Step(NamedTuple):
-    """One thing that was looked at.  `at`: seconds since the walk began."""
+    """One check. `at` is in seconds since the start."""
 
     chapter: str
     at: float
@@ -64,7 +64,7 @@ class Step(NamedTuple):
 
 
 def walk(folder: Path, tell: Callable[[Step], None] = lambda _: None) -> list[Step]:
-    """All steps, each handed to `tell` as it is done.  `folder`: an empty one, for the files and the store."""
+    """Run all steps, passing each to `tell`. `folder` must be empty and receives the files and the store."""
     (folder / "fleet.yml").write_text(REGISTRY, encoding="utf-8")
     (folder / "policy.yml").write_text(POLICY, encoding="utf-8")
     (folder / "data").mkdir()
@@ -80,7 +80,7 @@ def walk(folder: Path, tell: Callable[[Step], None] = lambda _: None) -> list[St
 
 
 class _World:
-    """Clock, fleet and signals outlive the planes that look at them."""
+    """The fake clock, fleet and signals, which persist across plane restarts."""
 
     def __init__(self, folder: Path, tell: Callable[[Step], None]) -> None:
         self._folder = folder
@@ -98,7 +98,7 @@ class _World:
 
     @contextmanager
     def plane(self) -> Iterator[None]:
-        """One life of a plane, on the store that the one before left."""
+        """Run a plane on the existing store for the duration of the block."""
         switches = {"FLEET_RECONCILER": "1", "FLEET_AUTOSCALER": "1", "FLEET_DATA_DIR": str(self._folder / "data")}
         settings = load_settings(self._folder, switches)
         start_logging(settings)
@@ -120,13 +120,13 @@ class _World:
             self.signals.set(name, "load", value)
 
     def reading(self, service: str) -> str:
-        """What the signals answer for that service: a value, or why there is none."""
+        """Return the service's signal value, or the reason why it has none."""
         pair = Pair(service=service, signal="load")
         found = self.signals.signal_values([pair], self.clock.now())[pair]
         return f"{found.value:g}" if isinstance(found, Sample) else found.fault.value
 
     def round(self, seconds: float = TICK_S) -> None:
-        """Time goes on; then a look, a tick, and what it asked for is carried out."""
+        """Advance the clock, then observe, autoscale and execute."""
         assert self._plane is not None
         self.clock.advance(seconds)
         for cadence in ("fleet_reconciler", "fleet_autoscaler", "fleet_reconciler", "action_executor"):
@@ -136,10 +136,10 @@ class _World:
         return len(self.fleet.instances(name))
 
     def code(self, name: str = "atlas") -> str:
-        """Why the last tick did what it did."""
+        """Return the reason code of the last autoscaler tick."""
         assert self._plane is not None
-        told = self._plane.autoscaling.standing(name)
-        return "" if told is None else told.code
+        status = self._plane.autoscaling.standing(name)
+        return "" if status is None else status.code
 
     def executions(self) -> list[ActionExecution]:
         assert self._plane is not None
@@ -147,10 +147,10 @@ class _World:
 
     def scaled_at(self) -> Micros:
         """When the count of `atlas` changed last, by the ledger."""
-        return max(one.at for one in self.executions() if one.ok)
+        return max(execution.at for execution in self.executions() if execution.ok)
 
     def until(self, moment: Micros) -> None:
-        """Rounds until exactly that moment, each a tick apart; the last one is the caller's."""
+        """Run rounds until exactly `moment`, leaving the last round to the caller."""
         while (left := (moment - self.clock.now()) / SECOND) > TICK_S:
             self.round()
         self.clock.advance(left)
@@ -182,12 +182,12 @@ def _cooling(world: _World) -> None:
     world.load(QUIET)
     for _ in range(3):
         world.round()
-    told = f"{world.count()} ({world.code()})"
-    world.look("each at 40: 4 × 40 / 60 = 2.7, three samples in a row ask for 3", "4 (skip_cooldown)", told)
+    actual = f"{world.count()} ({world.code()})"
+    world.look("each at 40: 4 × 40 / 60 = 2.7, three samples in a row ask for 3", "4 (skip_cooldown)", actual)
     world.until(world.scaled_at() + round(COOLDOWN_S * SECOND) - JUST_US)
     world.round(0)
-    told = f"{world.count()} ({world.code()})"
-    world.look("a hundredth of a second before the end", "4 (skip_cooldown)", told)
+    actual = f"{world.count()} ({world.code()})"
+    world.look("a hundredth of a second before the end", "4 (skip_cooldown)", actual)
     world.clock.advance(JUST_US / SECOND)
     world.round(0)
     world.look("at exactly the end it is over", 3, world.count())
@@ -210,9 +210,9 @@ def _missing(world: _World) -> None:
     world.look("and the row begins anew", "3 (stabilizing)", f"{world.count()} ({world.code()})")
     world.round()
     world.look("three in a row", 2, world.count())
-    world.values["calm", "load"] = 0.0  # the mapping that the signals were made of: they kept a copy
-    told = f"{world.reading('calm')}, {world.reading('nobody')}"
-    world.look("signals keep what they were given; what has no value is missing, not 0", "60, missing", told)
+    world.values["calm", "load"] = 0.0  # no effect: FakeSignals copied this mapping
+    actual = f"{world.reading('calm')}, {world.reading('nobody')}"
+    world.look("signals keep what they were given; what has no value is missing, not 0", "60, missing", actual)
 
 
 def _restarted(world: _World) -> None:
@@ -220,8 +220,8 @@ def _restarted(world: _World) -> None:
     end = world.scaled_at() + round(COOLDOWN_S * SECOND)
     world.load(BUSY)
     world.round()
-    told = f"{world.count()} ({world.code()})"
-    world.look("each at 90, and the cooldown of the plane before still runs", "2 (skip_cooldown)", told)
+    actual = f"{world.count()} ({world.code()})"
+    world.look("each at 90, and the cooldown of the plane before still runs", "2 (skip_cooldown)", actual)
     world.until(end - JUST_US)
     world.round(0)
     world.look("to the same moment", "2 (skip_cooldown)", f"{world.count()} ({world.code()})")
@@ -239,7 +239,7 @@ def _windows(world: _World) -> None:
     counts: dict[str, list[int]] = {name: [world.count(name)] for name in both}
     for value in (15.0, None, TARGET, TARGET):
         for name in both:
-            total = 4 * (TARGET if value is None else value)  # the load of the service, whatever count carries it
+            total = 4 * (TARGET if value is None else value)  # total load, independent of the replica count
             world.load(total / world.count(name), name)
         world.round()
         for name in both:

@@ -1,9 +1,7 @@
-"""A public kit for tests of code that stands on fleetwarden: time, chance, a fleet and its files, all in memory.
+"""Public test kit: an in-memory clock, id source, fleet and configuration.
 
-Everything here is a real implementation of a port, small and obvious, with the truth kept where a test can read it.
-Nothing sleeps, reads the machine's clock or rolls a die: a test says what time it is and what goes wrong.  The kit
-never weakens what it stands in for: a fake actuator keeps the promises of its port, and what it is told to do wrong is
-part of its record.
+Each fake implements a port and exposes its state to tests. None sleeps, reads the system clock or uses randomness.
+Fakes honour their ports' contracts, and injected faults are recorded.
 """
 
 from fleetwarden.testing.builders import (

@@ -1,8 +1,7 @@
-"""Builders of records with sane defaults: a test names only what it is about.
+"""Test data builders with valid defaults.
 
-`a_service(replicas=3)` is a complete valid service; every keyword is a field of the record.  They build what the
-product itself would build and check nothing away: a builder must not make a record that no file and no observer could
-yield.
+`a_service(replicas=3)` is a complete service; every keyword is a field of the record. A builder must not create a
+record that no configuration file or observer could produce.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ def a_fleet(*services: Service, **fields: Any) -> Fleet:
     """A fleet of these services; none given: one `web`."""
     known = services or (a_service(),)
     fields.setdefault("digest", digest(msgspec.json.encode(list(known), order="sorted", enc_hook=str)))
-    return Fleet(services={one.name: one for one in known}, **fields)
+    return Fleet(services={service.name: service for service in known}, **fields)
 
 
 def a_policy(
@@ -87,9 +86,10 @@ def a_configuration(fleet: Fleet | None = None, policy: Policy | None = None) ->
 def a_request(
     service: Service | None = None, *, kind: str = Kind.RESTART, observed_at: Micros | None = None, **fields: Any
 ) -> ActionRequest:
-    """A request of the reconciler for `service` (default: `web`), bound to it as it is declared.
+    """A reconciler request for `service` (default `web`), bound to its declaration.
 
-    `observed_at` dates its evidence.  The key is made from kind, target and parameters: give another for another wish.
+    `observed_at` dates its evidence. The key is derived from kind, target and parameters; pass `key` for a distinct
+    request.
     """
     service = a_service() if service is None else service
     fields.setdefault("key", digest([kind, service.name, fields.get("params", {})])[7:23])
@@ -123,14 +123,14 @@ def an_observation(
     instances: Sequence[ObservedInstance] | None = None,
     **fields: Any,
 ) -> ObservedService:
-    """What an observer saw of `service` at `at`: by default all declared replicas up.
+    """An observation of `service` at `at`, by default with all declared replicas up.
 
-    Counts and status follow from the instances unless they are given.
+    Counts and status are derived from the instances unless given.
     """
     service = a_service() if service is None else service
     seen = tuple(an_instance(index) for index in range(service.replicas)) if instances is None else tuple(instances)
-    ready = sum(one.status is InstanceStatus.UP for one in seen)
-    starting = any(one.status is InstanceStatus.STARTING for one in seen)
+    ready = sum(instance.status is InstanceStatus.UP for instance in seen)
+    starting = any(instance.status is InstanceStatus.STARTING for instance in seen)
     if seen and ready == len(seen):
         status = ServiceStatus.UP
     else:
@@ -143,7 +143,7 @@ def an_observation(
             "status": status,
             "presence": Presence.STARTED if seen else Presence.NEVER_STARTED,
             "ready": ready,
-            "existing": sum(one.status is not InstanceStatus.DOWN for one in seen),
+            "existing": sum(instance.status is not InstanceStatus.DOWN for instance in seen),
             "total": len(seen),
             "instances": seen,
             **fields,

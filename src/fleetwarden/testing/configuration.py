@@ -1,7 +1,7 @@
-"""Files that exist only in memory: what people declared, changed by a test between two looks.
+"""In-memory configuration that tests can change between passes.
 
-As from real files, only complete snapshots come out of it, and a policy that is changed holds from the next `current`
-on.  It reads no file; a FREEZE file is a path that a test says exists.
+Like the file source, it returns only complete snapshots. A change applies from the next `current` call. The FREEZE file
+is simulated too.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ __all__ = ["FakeConfiguration"]
 
 
 class FakeConfiguration:
-    """A `ConfigurationSource` with its snapshot in the open."""
+    """An in-memory `ConfigurationSource`."""
 
     def __init__(self, configuration: Configuration | None = None) -> None:
         self._lock = Lock()
@@ -41,11 +41,11 @@ class FakeConfiguration:
         return self._freeze_file
 
     def freeze(self, path: str = "FREEZE") -> None:
-        """Say that a FREEZE file exists; an empty path takes it away."""
+        """Simulate a FREEZE file. An empty path removes it."""
         self._freeze_file = path
 
     def declare(self, *, fleet: Fleet | None = None, policy: Policy | None = None) -> None:
-        """Replace the registry, the policy, or both at once; a fleet with an error leaves the last good one on show."""
+        """Replace the registry, the policy or both. A fleet with an error leaves `last_good_fleet` unchanged."""
         with self._lock:
             fleet = self._now.fleet if fleet is None else fleet
             self._now = msgspec.structs.replace(

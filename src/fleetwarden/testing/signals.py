@@ -1,7 +1,6 @@
-"""Signals that a test sets: a provider in memory.
+"""Thread-safe in-memory signal provider.
 
-It keeps a copy of what it is given, so that a test's own mapping can change without the provider noticing, and it may
-be used from several threads.  A service without a value is an error, never 0.
+It copies the initial values. A service without a value yields an error, never 0.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ __all__ = ["FakeSignals"]
 
 
 class FakeSignals:
-    """A `ScalingSignalProvider`.  `asked` counts the batches, `batches` keeps what was asked in the last one."""
+    """A fake `ScalingSignalProvider`. `asked` counts calls and `last_batch` holds the last requested pairs."""
 
     name = "fake"
 
@@ -51,8 +50,10 @@ class FakeSignals:
         observed_at: Micros | None = None,
         series: int = 0,
     ) -> None:
-        """Answer with this value from now on, measured `age_s` seconds before each question, or at `observed_at`.
-        `series`: how many series it is made of, 0 where nobody counts them."""
+        """Set a value, measured at `observed_at` or `age_s` seconds before each query.
+
+        `series` is the number of underlying series, or 0 if unknown.
+        """
         with self._lock:
             self._values[service, signal] = value
             self._ages[service, signal] = age_s
@@ -63,12 +64,12 @@ class FakeSignals:
     def set_error(
         self, service: str, signal: str, fault: SampleFault = SampleFault.MISSING, reason: str = "as the test says"
     ) -> None:
-        """Answer with no sample from now on."""
+        """Return NoSample for this signal from now on."""
         with self._lock:
             self._errors[service, signal] = NoSample(service=service, signal=signal, fault=fault, reason=reason)
 
     def fail(self, why: str) -> None:
-        """Raise Retryable at each question from now on; "" ends that."""
+        """Make every query raise Retryable. Pass "" to recover."""
         with self._lock:
             self._broken = why
 

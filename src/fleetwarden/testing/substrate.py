@@ -1,10 +1,8 @@
-"""A substrate in memory: observer and actuator in one, with the truth about every call kept beside what it answers.
+"""In-memory observer and actuator with fault injection.
 
-A test says what becomes of a call (`Delivery`): it is refused, its answer is lost, it arrives late or twice, it gets
-only part of the way.  Whatever it is told, it keeps the promises of its port: nothing lands later than the lateness
-that it declares, a refusal changes nothing, an acknowledged call whose acknowledgement is final is not delivered
-again, and an observation carries the time at which the caller began to look.  `log` is the truth and the product never
-reads it.
+A `Delivery` can make a call be refused, lose its response, arrive late or twice, or apply partially. The port contract
+still holds: no effect exceeds the declared lateness, a refusal changes nothing, a call with a final acknowledgement is
+not redelivered, and observations carry the caller's start time. `log` records the ground truth, for tests only.
 """
 
 from __future__ import annotations
@@ -40,19 +38,19 @@ KINDS = frozenset({Kind.RESTART, Kind.SCALE, Kind.STOP, Kind.START, Kind.DEPLOY,
 
 
 class Answer(StrEnum):
-    """What the caller gets to hear, if the request arrives in time."""
+    """The response to the caller, if the request arrives in time."""
 
     OK = "ok"
     REFUSED = "refused"
-    LOST = "lost"  # it waits until its deadline and never hears
+    LOST = "lost"  # the caller times out
 
 
 class Delivery(Record):
-    """What becomes of one call.  As it stands: carried out at once and acknowledged.
+    """Fault plan for one call. By default it is executed immediately and acknowledged.
 
-    `travel_s`: how long the request is on its way; it goes on its way even if the caller dies.  `lands`: false, and the
-    request is lost.  `doubled_s`: delivered once more, this long after the first time.  `instances`: the effect stops
-    after so many instances.  Arrivals are kept within the call's deadline plus the substrate's lateness.
+    `travel_s` delays the request, which stays in flight even if the caller dies. `lands=False` drops it. `doubled_s`
+    redelivers it after that delay. `instances` stops the effect after that many instances. Arrival times are capped at
+    the call's deadline plus the substrate's lateness.
     """
 
     answer: Answer = Answer.OK
@@ -63,11 +61,12 @@ class Delivery(Record):
 
 
 class Effect(Record):
-    """One line of the truth.  `what`: called | refused | touched (one instance) | landed (all of it) | missed (nothing
-    left to act on) | cut (stopped part of the way) | not_up (a rollout met a broken version) | dropped (the request was
-    lost) | answered (the caller was told; `detail` says what).
+    """A ground-truth log entry.
 
-    `at` is on the clock's monotonic scale, in seconds.  `late` marks what arrived when nobody waited any more.
+    `what` is called, refused, touched (one instance), landed (fully applied), missed (nothing to act on), cut (partly
+    applied), not_up (a rollout hit a broken version), dropped (request lost) or answered (response in `detail`).
+
+    `at` is monotonic time in seconds. `late` marks arrival after the caller stopped waiting.
     """
 
     at: float
@@ -97,13 +96,13 @@ class _State:
     presence: Presence = Presence.NEVER_STARTED
     slots: dict[int, _Instance] = field(default_factory=dict)
     stop_key: str = ""
-    version: str = ""  # what was started last, for what is started again
-    writer: str = ""  # who set it last, besides us
+    version: str = ""  # last version started; the default for new instances
+    writer: str = ""  # last external writer
 
 
 @dataclass(slots=True, eq=False)
 class _Parcel:
-    """A request on its way."""
+    """A request in flight."""
 
     due: float
     call: ActuationCall
@@ -111,16 +110,16 @@ class _Parcel:
     waited_for: bool
     arrived: bool = False
     end: str = ""  # how it ended: landed, cut, missed or not_up
-    double: _Parcel | None = None  # the same request once more
+    double: _Parcel | None = None  # its duplicate delivery
 
 
 class FakeSubstrate:
-    """Serves the services whose `substrate` it is named after ("" for those without a substrate block).
+    """Serves the services with a matching `substrate` ("" for those without a substrate block).
 
-    `lateness_s`, `acknowledged_is_final`, `deadline_s`: what it declares as an actuator.  `start_s`: how long an
-    instance takes to become ready.  `deliver` decides each call's fate.  `at` is told of every point at which another
-    thread could run: "observe", "observed", "call", "effect", "sent", "answer"; a test may block or raise there.
-    `told` hears every line of the log as it is written.
+    `lateness_s`, `acknowledged_is_final` and `deadline_s` are its declared actuator properties. `start_s` is an
+    instance's startup time. `deliver` returns each call's fault plan. `at` is called at every preemption point
+    ("observe", "observed", "call", "effect", "sent", "answer"), where a test may block or raise. `told` receives each
+    log entry.
     """
 
     simulates = False
@@ -147,11 +146,11 @@ class FakeSubstrate:
         self.start_s = start_s
         self.log: list[Effect] = []
         self.hidden: set[str] = set()  # left out of every observation
-        self.blurred: set[str] = set()  # observed, and nobody can tell whether it is well
-        self.failing = ""  # why observing fails altogether; "" = it does not
+        self.blurred: set[str] = set()  # observed with unknown health
+        self.failing = ""  # if set, observation fails with this reason
         self.broken: set[str] = set()  # versions whose instances end as soon as they are started
         self.said: dict[tuple[str, int], Sequence[str]] = {}  # the output of a service's slot
-        self.mute = ""  # why no evidence can be had; "" = it can
+        self.mute = ""  # if set, capture fails with this reason
         self._clock = clock
         self._deadline_s = deadline_s
         self._deliver = deliver or (lambda _: Delivery())
@@ -170,16 +169,20 @@ class FakeSubstrate:
             raise Retryable(f"{self.name} cannot be observed: {self.failing}")
         with self._lock:
             self.arrive()
-            mine = [one for one in services if one.substrate == self.substrate and one.name not in self.hidden]
-            seen = {one.name: self._seen(one, at) for one in mine}
+            visible = [
+                service
+                for service in services
+                if service.substrate == self.substrate and service.name not in self.hidden
+            ]
+            seen = {service.name: self._seen(service, at) for service in visible}
         self._at("observed")
         return seen
 
     def _seen(self, service: Service, at: Micros) -> ObservedService:
         state = self._state(service.name)
         instances = tuple(self._one(service.name, index, state.slots[index]) for index in sorted(state.slots))
-        ready = sum(one.status is InstanceStatus.UP for one in instances)
-        starting = any(one.status is InstanceStatus.STARTING for one in instances)
+        ready = sum(instance.status is InstanceStatus.UP for instance in instances)
+        starting = any(instance.status is InstanceStatus.STARTING for instance in instances)
         if service.name in self.blurred:
             status = ServiceStatus.UNKNOWN
         elif state.presence is not Presence.STARTED:
@@ -188,7 +191,7 @@ class FakeSubstrate:
             status = ServiceStatus.UP
         else:
             status = ServiceStatus.DEGRADED if ready or starting else ServiceStatus.DOWN
-        versions = {one.version for one in state.slots.values()} or {state.version}
+        versions = {instance.version for instance in state.slots.values()} or {state.version}
         return ObservedService(
             name=service.name,
             observed_at=at,
@@ -196,7 +199,7 @@ class FakeSubstrate:
             status=status,
             presence=state.presence,
             ready=ready,
-            existing=sum(one.alive for one in state.slots.values()),
+            existing=sum(instance.alive for instance in state.slots.values()),
             total=len(instances),
             version=next(iter(versions)) if len(versions) == 1 else "",
             instances=instances,
@@ -224,7 +227,7 @@ class FakeSubstrate:
     def capture(
         self, service: Service, only: frozenset[str] | None, *, lines_max: int, bytes_max: int
     ) -> Sequence[InstanceEvidence]:
-        """See EvidenceSource; what `said` holds of a slot is its output."""
+        """Implement `EvidenceSource.capture`, using `said` as each slot's output."""
         if self.mute:
             raise Retryable(f"{self.name} gives no evidence: {self.mute}")
         with self._lock:
@@ -232,17 +235,17 @@ class FakeSubstrate:
             return [
                 InstanceEvidence(
                     id=str(index),
-                    status="alive" if one.alive else "gone",
-                    version=one.version,
-                    started_at=one.started_at,
+                    status="alive" if instance.alive else "gone",
+                    version=instance.version,
+                    started_at=instance.started_at,
                     lines=tuple(line[-bytes_max:] for line in self.said.get((service.name, index), ()))[-lines_max:],
                 )
-                for index, one in slots
+                for index, instance in slots
                 if only is None or str(index) in only
             ]
 
     # ------------------------------------------------------------------------------------------------ actuator
-    def deadline_s(self, request: ActionRequest, service: Service) -> float:  # noqa: ARG002 - the port's
+    def deadline_s(self, request: ActionRequest, service: Service) -> float:  # noqa: ARG002 - required by the port
         return self._deadline_s
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
@@ -278,23 +281,23 @@ class FakeSubstrate:
         if not delivery.lands:
             self._note(call, "dropped")
             return _unheard()
-        parcel = self._post(call, delivery, delivery.travel_s, waited_for=True)
+        pending = self._post(call, delivery, delivery.travel_s, waited_for=True)
         if delivery.doubled_s is not None:
             after_s = delivery.travel_s + delivery.doubled_s
-            parcel.double = self._post(call, delivery, after_s, waited_for=False)
+            pending.double = self._post(call, delivery, after_s, waited_for=False)
         if delivery.travel_s > 0:
             self._at("sent")
-            self._wait_for(parcel, call.deadline)
+            self._wait_for(pending, call.deadline)
         else:
-            self._land(parcel, pausing=True)
-        parcel.waited_for = False
-        if not parcel.arrived or delivery.answer is Answer.LOST:
+            self._land(pending, pausing=True)
+        pending.waited_for = False
+        if not pending.arrived or delivery.answer is Answer.LOST:
             return _unheard()
-        if parcel.end == "missed":
+        if pending.end == "missed":
             return Outcome(ok=False, code="nothing_there", detail="there was nothing to act on")
-        if parcel.end == "cut":
+        if pending.end == "cut":
             return Outcome(ok=False, code="partial", detail="it stopped part of the way")
-        if parcel.end == NOT_UP:
+        if pending.end == NOT_UP:
             return Outcome(ok=False, code="partial", detail="it did not come up", evidence={"failures": [NOT_UP]})
         started = self._state(call.request.target).version if call.request.kind == Kind.START else ""
         return Outcome(ok=True, detail="done", evidence={"version": started} if started else {})
@@ -303,10 +306,10 @@ class FakeSubstrate:
         due = self._clock.monotonic() + after_s
         if self.lateness_s is not None:
             due = min(due, call.deadline + self.lateness_s)
-        parcel = _Parcel(due, call, delivery, waited_for)
+        pending = _Parcel(due, call, delivery, waited_for)
         with self._lock:
-            self._wire.append(parcel)
-        return parcel
+            self._wire.append(pending)
+        return pending
 
     def _wait_for(self, parcel: _Parcel, deadline: float) -> None:
         while not parcel.arrived:
@@ -317,19 +320,19 @@ class FakeSubstrate:
             self._clock.wait(self._never, min(parcel.due, deadline) - now)
 
     def arrive(self) -> None:
-        """Let everything that is on its way and due land now.  Called on every look; a test may call it between."""
+        """Deliver the in-flight requests that are due. Runs on every observation, and tests may call it."""
         if not self._wire:
             return
         with self._lock:
             now = self._clock.monotonic()
-            for parcel in [one for one in self._wire if one.due <= now]:
-                self._land(parcel, pausing=False)
+            for pending in [queued for queued in self._wire if queued.due <= now]:
+                self._land(pending, pausing=False)
 
     @property
     def on_its_way(self) -> Sequence[str]:
-        """Keys of the requests that have not landed yet; a doubled one is listed for each delivery."""
+        """Return the keys of in-flight requests, once per delivery."""
         with self._lock:
-            return [one.call.key for one in self._wire]
+            return [pending.call.key for pending in self._wire]
 
     def _land(self, parcel: _Parcel, *, pausing: bool) -> None:
         with self._lock:
@@ -356,12 +359,12 @@ class FakeSubstrate:
                 break
         with self._lock:
             if parcel.end != "landed" and parcel.double in self._wire:
-                self._wire.remove(parcel.double)  # a failure that is reported is one that stays
+                self._wire.remove(parcel.double)  # a reported failure is final
         self._note(call, parcel.end, late=late)
 
     # ------------------------------------------------------------------------------------------------ effects
     def _steps(self, call: ActuationCall) -> list[_Step]:
-        """What the call would do now: one change for each instance, in order."""
+        """Plan the call's changes, one per instance, in order."""
         state, params = self._state(call.request.target), call.request.params
         kind, key = call.request.kind, call.key
 
@@ -391,18 +394,18 @@ class FakeSubstrate:
         return [*end(others), (last, partial(self._stopped, state, last, key))]
 
     def _start(self, state: _State, index: int, key: str, version: str = "") -> None:
-        """A fresh instance in that slot; of the version that it had, or that was started last, unless one is given."""
+        """Start an instance in the slot. The version defaults to the slot's, then to the last one started."""
         self._made += 1
-        had = state.slots[index].version if index in state.slots else state.version
-        state.version = version or had
+        previous = state.slots[index].version if index in state.slots else state.version
+        state.version = version or previous
         state.presence, state.stop_key = Presence.STARTED, ""
         state.slots[index] = _Instance(
             identity=f"{self.name}-{self._made}",
             key=key,
             started_at=self._clock.now(),
             ready_at=self._clock.monotonic() + self.start_s,
-            version=version or had,
-            alive=(version or had) not in self.broken,
+            version=version or previous,
+            alive=(version or previous) not in self.broken,
         )
 
     @staticmethod
@@ -424,83 +427,85 @@ class FakeSubstrate:
         self.log.append(line)
         self._told(line)
 
-    # ------------------------------------------------------------------------------------------------ the world
+    # -------------------------------------------------------------------------------------------- test controls
     def boot(self, name: str, replicas: int = 1, *, key: str = "", version: str = "") -> None:
-        """Have the service run already, as if it had been started under `key`."""
+        """Set the service up as running, as if started under `key`."""
         with self._lock:
             for index in range(replicas):
                 self._start(self._state(name), index, key, version)
 
     def versions(self, name: str) -> Mapping[int, str]:
-        """The truth: the version of each slot."""
+        """Return the actual version of each slot."""
         with self._lock:
-            return {index: one.version for index, one in sorted(self._state(name).slots.items())}
+            return {index: instance.version for index, instance in sorted(self._state(name).slots.items())}
 
     def scaled(self, name: str, replicas: int, *, by: str = "") -> None:
-        """Somebody else sets the wanted count: slots are made and taken away as by a scale of ours."""
+        """Simulate an external scale."""
         with self._lock:
             state = self._state(name)
             for index in range(replicas):
                 if index not in state.slots:
                     self._start(state, index, "")
-            for index in [one for one in state.slots if one >= replicas]:
+            for index in [slot for slot in state.slots if slot >= replicas]:
                 del state.slots[index]
             state.presence, state.writer = Presence.STARTED, by
 
     def stopped(self, name: str, *, by: str = "") -> None:
-        """Somebody else stops the service for good."""
+        """Simulate an external stop."""
         with self._lock:
             state = self._state(name)
             state.slots.clear()
             state.presence, state.stop_key, state.writer = Presence.STOPPED_BY_OTHER, "", by
 
     def deployed(self, name: str, version: str, *, by: str = "") -> None:
-        """Somebody else sets another version; the instances live on."""
+        """Simulate an external version change that keeps the instances running."""
         with self._lock:
             state = self._state(name)
             state.version, state.writer = version, by
-            for one in state.slots.values():
-                one.version = version
+            for instance in state.slots.values():
+                instance.version = version
 
     def crash(self, name: str, index: int) -> bool:
         """Kill one instance; returns whether there was a live one.  Its slot stays."""
-        return self._change(name, index, lambda one: one.alive, alive=False)
+        return self._change(name, index, lambda instance: instance.alive, alive=False)
 
     def revive(self, name: str, index: int) -> bool:
-        """Let a dead instance come back without us: a new instance in the same slot, under the same key."""
+        """Simulate an external restart of a dead instance, in the same slot and under the same key."""
         with self._lock:
             state = self._state(name)
-            one = state.slots.get(index)
-            if one is None or one.alive:
+            instance = state.slots.get(index)
+            if instance is None or instance.alive:
                 return False
-            self._start(state, index, one.key)
+            self._start(state, index, instance.key)
             return True
 
     def sicken(self, name: str, index: int) -> bool:
         """Let a live instance fail its health check."""
-        return self._change(name, index, lambda one: one.alive, well=False)
+        return self._change(name, index, lambda instance: instance.alive, well=False)
 
     def heal(self, name: str, index: int) -> bool:
-        """Let a sick instance become well by itself."""
-        return self._change(name, index, lambda one: not one.well, well=True)
+        """Make an unhealthy instance recover."""
+        return self._change(name, index, lambda instance: not instance.well, well=True)
 
     def instances(self, name: str) -> Mapping[int, bool]:
-        """The truth: each slot of the service, and whether it lives and is well."""
+        """Return whether each slot is actually alive and healthy."""
         with self._lock:
-            return {index: one.alive and one.well for index, one in sorted(self._state(name).slots.items())}
+            return {
+                index: instance.alive and instance.well for index, instance in sorted(self._state(name).slots.items())
+            }
 
     def presence(self, name: str) -> Presence:
-        """The truth: whether the service was started at all."""
+        """Return the service's actual presence."""
         with self._lock:
             return self._state(name).presence
 
     def _change(self, name: str, index: int, if_: Callable[[_Instance], bool], **to: bool) -> bool:
         with self._lock:
-            one = self._state(name).slots.get(index)
-            if one is None or not if_(one):
+            instance = self._state(name).slots.get(index)
+            if instance is None or not if_(instance):
                 return False
             for attribute, value in to.items():
-                setattr(one, attribute, value)
+                setattr(instance, attribute, value)
             return True
 
     def _state(self, name: str) -> _State:

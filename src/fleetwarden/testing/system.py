@@ -1,7 +1,6 @@
-"""A clock that a test moves, and ids that come out the same in every run.
+"""A manual clock and deterministic ids. Neither waits for real time.
 
-The two scales of the clock are apart on purpose: `step` moves what people call the time and nothing else, as a bad time
-server does, while durations go on undisturbed.  Neither may ever wait for real time to pass.
+`step` moves only the wall clock, as a bad time server would, and leaves monotonic time unchanged.
 """
 
 from __future__ import annotations
@@ -36,20 +35,20 @@ class FakeClock:
             return self._elapsed / SECOND
 
     def wait(self, event: Event, timeout_s: float) -> bool:
-        """Return at once: either the event is set, or the whole time-out has passed on both scales."""
+        """Return immediately, advancing the clock by the timeout if the event is not set."""
         if not event.is_set():
             self.advance(timeout_s)
         return event.is_set()
 
     def advance(self, seconds: float) -> None:
-        """Let time pass on both scales.  Raises ValueError for a negative span: time does not run backwards."""
+        """Advance wall and monotonic time. Raises ValueError for a negative duration."""
         if seconds < 0:
             raise ValueError(f"time cannot advance by {seconds} s; step() sets the wall clock back")
         with self._lock:
             self._elapsed += round(seconds * SECOND)
 
     def step(self, seconds: float) -> None:
-        """Set the wall clock forward or back; durations do not notice."""
+        """Move the wall clock forward or back without changing monotonic time."""
         with self._lock:
             self._base += round(seconds * SECOND)
 

@@ -1,6 +1,6 @@
-"""The HTTP API and the one page: a request becomes a call of `app`, its answer becomes JSON or words.
+"""The HTTP API and web console, which translate requests into `app` calls.
 
-Nothing is decided here.  Roles, attribution and every rule live below; this layer reads strictly, says who asks, and
-turns each error into one constant kind of answer.  It never sees a store, an adapter or a controller.  `application`
-builds the app over a running plane, `server` listens; neither is imported by commands that do not serve.
+This layer parses input strictly, authenticates callers and maps errors to responses. Authorisation, attribution and
+rules live below it, and it never uses a store, adapter or controller. `application` builds the ASGI app and `server`
+serves it; only commands that serve import them.
 """

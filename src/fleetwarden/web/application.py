@@ -1,7 +1,4 @@
-"""The app factory: routers, error table and the guard around them, over one running plane.
-
-A list and nothing more.  What is not listed here does not exist, and answers 404.
-"""
+"""The ASGI app factory: routers, error handlers and middleware for one plane."""
 
 from __future__ import annotations
 
@@ -94,7 +91,7 @@ def create_app(
         version=fleetwarden.__version__,
         description="Every change to a running fleet is a governed action.",
         openapi_url=OPENAPI_URL,
-        docs_url=None,  # they would load scripts from elsewhere
+        docs_url=None,  # the docs pages load third-party scripts
         redoc_url=None,
         redirect_slashes=False,
         generate_unique_id_function=_named,
@@ -105,7 +102,7 @@ def create_app(
     )
     app.state.sessions = Sessions(served.clock)
     app.state.event_desk = EventDesk(served)
-    app.include_router(events.router, prefix=PREFIX)  # a signature may stand for a token: it asks by itself
+    app.include_router(events.router, prefix=PREFIX)  # authenticates itself, by token or signature
     for router in API:
         app.include_router(router, prefix=PREFIX, dependencies=[Depends(caller_of)])
     app.include_router(external.gates, prefix=PREFIX)  # a body may carry the token

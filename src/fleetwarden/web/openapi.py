@@ -1,7 +1,7 @@
-"""The OpenAPI document: what the framework knows of the routes, made true.
+"""The OpenAPI document, corrected to match actual responses.
 
-The framework would promise a 422 that is never sent and keep silent about the refusals that are.  The document is open:
-it holds no secret, and a client can be made before there is a token.
+It drops FastAPI's 422, which is never sent, and adds the real error responses. It contains no secrets and needs no
+token, so clients can be generated first.
 """
 
 from __future__ import annotations
@@ -35,17 +35,17 @@ OF_BODIES = frozenset({"408", "413"})
 
 def document(app: FastAPI) -> dict[str, Any]:
     """The document of all routes that `app` shows."""
-    made = get_openapi(title=app.title, version=app.version, description=app.description, routes=app.routes)
-    components = made.setdefault("components", {}).setdefault("schemas", {})
+    spec = get_openapi(title=app.title, version=app.version, description=app.description, routes=app.routes)
+    components = spec.setdefault("components", {}).setdefault("schemas", {})
     for unsent in ("HTTPValidationError", "ValidationError"):
         components.pop(unsent, None)
     problem = core.ProblemDetails.model_json_schema(ref_template="#/components/schemas/{model}")
     components.update(problem.pop("$defs", {}))
     components[SCHEMA] = problem
-    for path in made["paths"].values():
+    for path in spec["paths"].values():
         for method, operation in path.items():
             _tell_refusals(method, operation)
-    return made
+    return spec
 
 
 def _tell_refusals(method: str, operation: dict[str, Any]) -> None:
@@ -56,5 +56,5 @@ def _tell_refusals(method: str, operation: dict[str, Any]) -> None:
     unsent |= frozenset() if "requestBody" in operation else OF_BODIES
     for status, description in REFUSALS.items():
         if status not in unsent:
-            told = responses.setdefault(status, {"description": description})
-            told.setdefault("content", {})[MEDIA_TYPE] = {"schema": {"$ref": f"#/components/schemas/{SCHEMA}"}}
+            response = responses.setdefault(status, {"description": description})
+            response.setdefault("content", {})[MEDIA_TYPE] = {"schema": {"$ref": f"#/components/schemas/{SCHEMA}"}}

@@ -1,7 +1,7 @@
-"""Who asks: the bearer token of a request, looked up afresh for every request.
+"""Bearer token authentication, checked on every request.
 
-No token, no access, also on loopback.  A token in a query string is never accepted, since addresses end up in logs and
-histories.  The browser's session cookie opens nothing here, so that no other page can use it against the API.
+A token is required even on loopback. Query string tokens are rejected because URLs end up in logs and histories. The
+console's session cookie is not accepted, which prevents CSRF against the API.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ _bearer = HTTPBearer(auto_error=False, scheme_name="token", description="A token
 
 
 def caller_of(request: Request, given: Annotated[HTTPAuthorizationCredentials | None, Depends(_bearer)]) -> Caller:
-    """The caller.  Raises Unauthenticated, StoreUnavailable."""
+    """Authenticate the request. Raises Unauthenticated or StoreUnavailable."""
     return _known(plane_of(request), "" if given is None else given.credentials.strip())
 
 
 def caller_by(plane: ServedPlane, header: str) -> Caller:
-    """The same by the header `Authorization` itself, for routes that need no token from everybody."""
+    """Authenticate a raw `Authorization` header, for routes where a token is not always required."""
     scheme, secret = get_authorization_scheme_param(header)
     return _known(plane, secret.strip() if scheme.lower() == "bearer" else "")
 
@@ -39,7 +39,7 @@ def _known(plane: ServedPlane, secret: str) -> Caller:
 
 
 async def _served(request: Request) -> ServedPlane:
-    """The plane; a coroutine, since the framework hands every plain function to another thread."""
+    """Return the plane. Async, because FastAPI would run a plain function in a worker thread."""
     return plane_of(request)
 
 

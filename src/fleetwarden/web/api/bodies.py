@@ -1,8 +1,7 @@
-"""Bodies, read strictly: bounded while they arrive, real JSON, closed fields, right types.  Anything else is a 400.
+"""Strict request body parsing: streaming size limits, standard JSON, known fields and exact types.
 
-Python's own JSON reader takes more than JSON does (NaN, doubled keys, lone surrogates, numbers of any size); whatever
-no other reader would take, or no database would keep, is refused here, before anything has happened.  A message names
-the field and never repeats its value.
+Python's JSON parser also accepts NaN, duplicate keys, lone surrogates and unbounded numbers. These get a 400 before any
+processing. Error messages name the field and never echo its value.
 """
 
 from __future__ import annotations
@@ -49,25 +48,25 @@ def json_body(model: type[B]) -> Any:
 
 
 def documented(model: type[ClosedBody]) -> dict[str, Any]:
-    """What OpenAPI has to say of a body that a route reads by itself."""
+    """Return the OpenAPI request body for a route that parses its own body."""
     schema = model.model_json_schema()
     schema = _inlined(schema, schema.pop("$defs", {}))
     return {"requestBody": {"required": True, "content": {"application/json": {"schema": schema}}}}
 
 
 def _inlined(schema: Any, parts: dict[str, Any]) -> Any:
-    """The schema with its parts in their places: a reference inside a body's schema would point to nowhere."""
+    """Inline `$defs`, since references inside a body schema would not resolve."""
     if isinstance(schema, list):
-        return [_inlined(one, parts) for one in schema]
+        return [_inlined(item, parts) for item in schema]
     if not isinstance(schema, dict):
         return schema
     if "$ref" in schema:
         return _inlined(parts[str(schema["$ref"]).rsplit("/", 1)[-1]], parts)
-    return {name: _inlined(one, parts) for name, one in schema.items()}
+    return {name: _inlined(item, parts) for name, item in schema.items()}
 
 
 def parsed_json(body: bytes) -> JsonValue:
-    """The value of a JSON text.  Raises Malformed."""
+    """Parse JSON strictly. Raises Malformed."""
     if not body.strip():
         raise Malformed("the body is empty, a JSON object is needed")
     try:
@@ -99,18 +98,18 @@ def _no_number(word: str) -> NoReturn:
 
 
 def _refuse_unkeepable(value: JsonValue) -> None:
-    """Raise Malformed for depth, numbers and text that could not be kept as they are."""
+    """Raise Malformed for nesting, numbers or text that cannot be stored unchanged."""
     todo: list[tuple[JsonValue, int]] = [(value, 1)]
     while todo:
-        one, depth = todo.pop()
+        item, depth = todo.pop()
         if depth > DEPTH_MAX:
             raise Malformed(f"the body is nested deeper than {DEPTH_MAX} levels")
-        if isinstance(one, dict):
-            todo += [(item, depth + 1) for item in one.values()]
-            todo += [(key, depth) for key in one]
-        elif isinstance(one, list):
-            todo += [(item, depth + 1) for item in one]
-        elif problem := _problem_of_scalar(one):
+        if isinstance(item, dict):
+            todo += [(item, depth + 1) for item in item.values()]
+            todo += [(key, depth) for key in item]
+        elif isinstance(item, list):
+            todo += [(item, depth + 1) for item in item]
+        elif problem := _problem_of_scalar(item):
             raise Malformed(problem)
 
 
@@ -131,9 +130,12 @@ def validated(model: type[B], value: JsonValue) -> B:
     try:
         return model.model_validate(value)
     except ValidationError as error:
-        findings = [_finding(model, one["type"], one["loc"], one["msg"]) for one in error.errors(include_input=False)]
-        told = "; ".join(f"{one.file}: {one.reason}" for one in findings)
-        raise Malformed(f"the body cannot be used: {told}", findings) from error
+        findings = [
+            _finding(model, detail["type"], detail["loc"], detail["msg"])
+            for detail in error.errors(include_input=False)
+        ]
+        message = "; ".join(f"{finding.file}: {finding.reason}" for finding in findings)
+        raise Malformed(f"the body cannot be used: {message}", findings) from error
 
 
 def _finding(model: type[ClosedBody], kind: str, loc: tuple[int | str, ...], message: str) -> Problem:

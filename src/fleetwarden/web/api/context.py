@@ -1,7 +1,7 @@
-"""What this layer needs of a running plane: operations, and the way to learn who asks.
+"""The interface that routes need from a running plane: operations and authentication.
 
-A Protocol and not the class that `app.bootstrap` builds, so that importing the routes does not import everything that
-a plane is made of.  It must never grow a store: whatever a route wants to know is an operation with a role.
+It is a Protocol so that importing the routes does not import all of `app.bootstrap`. It must never expose a store:
+routes read only through operations that check roles.
 """
 
 from __future__ import annotations
@@ -93,12 +93,10 @@ class Serving:
 
 
 def serving(request: Request) -> Serving:
-    """What this application serves."""
     found = request.app.state.serving
     assert isinstance(found, Serving)
     return found
 
 
 def plane_of(request: Request) -> ServedPlane:
-    """The plane that this application serves."""
     return serving(request).plane

@@ -1,8 +1,7 @@
-"""Every refusal as one kind of answer: `application/problem+json`, with a stable code and what would satisfy it.
+"""Maps errors to `application/problem+json` responses with a stable code and a hint.
 
-One table says which error is which status; an error that is not in it is a fault of ours, is logged with its trace and
-answered with 500 and nothing of its inside.  Nothing here repeats what the caller sent, so that no token can come back
-in an answer.
+An error missing from the status table is logged with its traceback and returns a 500 without details. Responses never
+echo the request, so they cannot leak a token.
 """
 
 from __future__ import annotations
@@ -59,7 +58,7 @@ class BodyTimeout(errors.Retryable):
     code = "body_timeout"
 
 
-STATUS: tuple[tuple[type[FleetError], int], ...] = (  # the first that fits decides: special before general
+STATUS: tuple[tuple[type[FleetError], int], ...] = (  # first match wins: subclasses first
     (Unauthenticated, 401),
     (Forbidden, 403),
     (errors.NotFound, 404),
@@ -71,7 +70,7 @@ STATUS: tuple[tuple[type[FleetError], int], ...] = (  # the first that fits deci
     (errors.OutcomeUnknown, 503),
     (Misconfigured, 400),
 )
-BY_CODE: Mapping[str, int] = {  # where the class alone says too little
+BY_CODE: Mapping[str, int] = {  # overrides the status of the error class
     "self_approval": 403,  # this person may not, another may
     "not_an_approver": 403,
     "unstorable": 400,
@@ -79,7 +78,7 @@ BY_CODE: Mapping[str, int] = {  # where the class alone says too little
     "too_large": 413,
 }
 
-TITLES: Mapping[int, str] = {413: "Content Too Large"}  # whose name differs between versions of Python
+TITLES: Mapping[int, str] = {413: "Content Too Large"}  # these phrases differ between Python versions
 
 
 def status_of(error: FleetError) -> int:
@@ -98,7 +97,7 @@ def problem(
     findings: Sequence[Problem] = (),
     headers: Mapping[str, str] | None = None,
 ) -> Response:
-    """One refusal.  `code` says exactly what `status` says roughly; `findings` name places."""
+    """Build a problem response. `code` refines `status`, and `findings` locate the errors."""
     body: dict[str, object] = {
         "type": "about:blank",  # the title says no more than the status; the code does
         "title": TITLES.get(status) or HTTPStatus(status).phrase,
@@ -110,7 +109,8 @@ def problem(
         body["hint"] = hint
     if findings:
         body["errors"] = [
-            {"where": f"{one.file}:{one.line}" if one.line else one.file, "reason": one.reason} for one in findings
+            {"where": f"{finding.file}:{finding.line}" if finding.line else finding.file, "reason": finding.reason}
+            for finding in findings
         ]
     return Response(
         msgspec.json.encode(body), status, headers={**_headers_of(status), **(headers or {})}, media_type=MEDIA_TYPE
@@ -126,7 +126,7 @@ def _headers_of(status: int) -> dict[str, str]:
 
 
 def answer_to_error(request: Request, error: Exception) -> Response:
-    """An error of the tree as its status; one without a status is a fault of ours."""
+    """Convert a FleetError to a response. Unmapped errors are internal errors."""
     assert isinstance(error, FleetError)
     status = status_of(error)
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
@@ -138,36 +138,37 @@ def answer_to_error(request: Request, error: Exception) -> Response:
 
 
 def answer_to_http_exception(request: Request, error: Exception) -> Response:
-    """What the router itself refuses: no such route, no such method there."""
+    """Handle router errors: unknown path or unsupported method."""
     assert isinstance(error, HTTPException)
     if error.status_code == HTTPStatus.NOT_FOUND:
         return problem(404, "no_such_address", "there is nothing at this address")
     if error.status_code == HTTPStatus.METHOD_NOT_ALLOWED:
         allowed = ", ".join(_methods_at(request))
-        told = "this address does not take that method"
-        return problem(405, "method_not_allowed", told, hint=f"it takes {allowed}", headers={"Allow": allowed})
+        message = "this address does not take that method"
+        return problem(405, "method_not_allowed", message, hint=f"it takes {allowed}", headers={"Allow": allowed})
     code = HTTPStatus(error.status_code).name.lower()
     return problem(error.status_code, code, str(error.detail), headers=error.headers)
 
 
 def _methods_at(request: Request) -> list[str]:
-    """All methods of an address; the router names only those of the first route that has it."""
+    """Return all methods allowed on the path. The router reports only those of the first matching route."""
     matching = [
-        one for one in iter_route_contexts(request.app.routes) if one.matches(request.scope)[0] is not Match.NONE
+        route for route in iter_route_contexts(request.app.routes) if route.matches(request.scope)[0] is not Match.NONE
     ]
-    exact = [one for one in matching if one.path == request.url.path]  # `/approvals/grant` is no `/approvals/{id}`
-    found = {method for one in exact or matching for method in one.methods or ()}
+    # prefer `/approvals/grant` to `/approvals/{id}`
+    exact = [route for route in matching if route.path == request.url.path]
+    found = {method for route in exact or matching for method in route.methods or ()}
     return sorted(found | ({"HEAD"} if "GET" in found else set()))
 
 
 def answer_to_invalid_parameter(_: Request, error: Exception) -> Response:
-    """What the framework's own validation refuses."""
+    """Handle FastAPI validation errors."""
     assert isinstance(error, RequestValidationError)
-    findings = [Problem(".".join(map(str, one["loc"])), 0, str(one["msg"])) for one in error.errors()]
+    findings = [Problem(".".join(map(str, detail["loc"])), 0, str(detail["msg"])) for detail in error.errors()]
     return problem(400, Malformed.code, "the request cannot be read", findings=findings)
 
 
 def answer_to_unexpected(method: str, path: str, error: Exception) -> Response:
-    """A fault of ours: the log gets everything, the caller a sentence."""
+    """Log an unexpected exception and return a generic 500."""
     log.error("request broke", method=method, route=path, exc_info=error)
     return problem(500, "internal", "the plane failed; its log says why")

@@ -1,8 +1,8 @@
-"""Between the event loop and the threads that judge bodies of events and commit them: many at a time, both ways.
+"""Batches event requests between the event loop and the validation and commit threads.
 
-A turn of a thread costs as much as reading a body does, and so does a look at who sends.  So whatever has arrived
-meanwhile is judged in one turn, with one look for each sender, which happens after all of them have arrived; and the
-answers of one commit come back to the loop in one turn.  Nobody waits for company.
+A thread handoff or a token lookup costs as much as parsing a body. Queued bodies are therefore validated in one
+handoff, with one lookup per sender made after they have all arrived. A commit's results also return in one handoff.
+There is no batching delay.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ from fleetwarden.web.api.context import ServedPlane
 
 __all__ = ["TOGETHER_BYTES", "EventDesk"]
 
-THREADS: Final = 4  # that judge large bodies, one body each
-SENDING_MAX: Final = 128  # requests of one sender at once
-TOGETHER_BYTES: Final = 16 * 1024  # a larger body has a turn of its own, and keeps no small one waiting
-TOGETHER_MAX: Final = 32  # bodies judged in one turn
+THREADS: Final = 4  # for validating large bodies, one each
+SENDING_MAX: Final = 128  # concurrent requests per sender
+TOGETHER_BYTES: Final = 16 * 1024  # larger bodies are handled alone, so they do not delay small ones
+TOGETHER_MAX: Final = 32  # bodies per batch
 
 
 class _Waiting:
-    """One body, and the loop's future that waits for what becomes of it."""
+    """A queued body and the future for its result."""
 
     __slots__ = ("answer", "delivery", "error", "given", "loop", "receipts")
 
@@ -49,7 +49,7 @@ class _Waiting:
 
 
 class EventDesk:
-    """One of each application.  Its requests may come from several loops."""
+    """The application's event batcher. Requests may come from several event loops."""
 
     def __init__(self, plane: ServedPlane) -> None:
         self._plane = plane
@@ -59,11 +59,11 @@ class EventDesk:
         self._arrived: deque[_Waiting] = deque()
         self._judging = False
         self._settled: deque[_Waiting] = deque()
-        self._threads = ThreadPoolExecutor(2, thread_name_prefix="events")  # one judges, one commits
+        self._threads = ThreadPoolExecutor(2, thread_name_prefix="events")  # validate, commit
 
     @contextmanager
     def sender(self, name: str) -> Iterator[None]:
-        """While a request of that sender is in work.  Raises Retryable (`busy`) where too many are."""
+        """Hold one of the sender's concurrency slots. Raises Retryable (`busy`) at the limit."""
         if self._sending[name] >= SENDING_MAX:
             raise Retryable(f"{SENDING_MAX} requests of this sender are in work", code="busy", hint="send it again")
         self._sending[name] += 1
@@ -75,7 +75,7 @@ class EventDesk:
                 del self._sending[name]
 
     async def kept(self, given: str, delivery: Delivery) -> Sequence[Receipt]:
-        """Have a small body judged and kept; its receipts are there after the commit.  Raises as `submit` does."""
+        """Validate and store a small body in a batch, returning after the commit. Raises like `submit`."""
         waiting = _Waiting(given, delivery)
         with self._lock:
             self._arrived.append(waiting)
@@ -85,7 +85,7 @@ class EventDesk:
         return await waiting.answer
 
     async def kept_alone(self, given: str, delivery: Delivery) -> Sequence[Receipt]:
-        """The same for a body of any size, in a turn of its own."""
+        """Validate a body of any size on its own, then store it."""
         waiting = _Waiting(given, delivery)
         await anyio.to_thread.run_sync(self._judge_these, (waiting,), limiter=self.limiter)
         return await waiting.answer
@@ -103,16 +103,16 @@ class EventDesk:
     def _judge_these(self, batch: Sequence[_Waiting]) -> None:
         known: dict[str, Caller | FleetError] = {}
         lead = False
-        for one in batch:
+        for waiting in batch:
             try:
-                asks = partial(self._caller, one.given, known)
-                ticket, leads = self._plane.events.submit(asks, one.delivery, told=self._tell)
+                authenticate = partial(self._caller, waiting.given, known)
+                ticket, leads = self._plane.events.submit(authenticate, waiting.delivery, told=self._tell)
             except BaseException as error:  # noqa: BLE001 -- handed over to the request, whatever it is
-                one.error = error
-                self._settled.append(one)
+                waiting.error = error
+                self._settled.append(waiting)
                 continue
             lead = lead or leads
-            ticket.done.add_done_callback(partial(self._settle, one))
+            ticket.done.add_done_callback(partial(self._settle, waiting))
         if lead:
             self._threads.submit(self._plane.events.admission.lead)
         self._tell()
@@ -136,22 +136,22 @@ class EventDesk:
         self._settled.append(one)
 
     def _tell(self) -> None:
-        """Hand over what is settled, in one turn of each loop that waits."""
+        """Deliver finished results with one callback per event loop."""
         found: dict[asyncio.AbstractEventLoop, list[_Waiting]] = {}
         with suppress(IndexError):
             while True:
-                one = self._settled.popleft()
-                found.setdefault(one.loop, []).append(one)
-        for loop, these in found.items():
+                waiting = self._settled.popleft()
+                found.setdefault(waiting.loop, []).append(waiting)
+        for loop, batch in found.items():
             with suppress(RuntimeError):  # the loop is closed: nobody waits any more
-                loop.call_soon_threadsafe(_hand_over, these)
+                loop.call_soon_threadsafe(_hand_over, batch)
 
 
 def _hand_over(these: Sequence[_Waiting]) -> None:
-    for one in these:
-        if one.answer.done():
+    for waiting in these:
+        if waiting.answer.done():
             continue
-        if one.error is not None:
-            one.answer.set_exception(one.error)
+        if waiting.error is not None:
+            waiting.answer.set_exception(waiting.error)
         else:
-            one.answer.set_result(one.receipts)
+            waiting.answer.set_result(waiting.receipts)

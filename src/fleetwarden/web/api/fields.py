@@ -30,12 +30,12 @@ NAME_PATTERN = "^[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$"
 
 
 def id_pattern(*prefixes: str) -> str:
-    """What an id with one of these prefixes, or without any, looks like."""
+    """Return the regular expression for an id with an optional prefix."""
     return f"^({'|'.join(prefixes)})?[0-9]{{1,18}}$"
 
 
 def short_id(prefix: str) -> Any:
-    """A printed id in an address: `D-12`, or its number."""
+    """Declare a path parameter for an id such as `D-12` or `12`."""
     pattern = id_pattern(f"{prefix}-", *(("action_approval:",) if prefix == "A" else ()))
     return Path(json_schema_extra={"pattern": pattern}, examples=[f"{prefix}-12"])
 
@@ -54,9 +54,7 @@ JobId = Annotated[
 ]
 
 REASON_MAX = 2000
-TEXT_PATTERN = (
-    "^[^\\u0000-\\u0008\\u000b\\u000c\\u000e-\\u001f\\u007f-\\u009f]*$"  # describes; the function below reads
-)
+TEXT_PATTERN = "^[^\\u0000-\\u0008\\u000b\\u000c\\u000e-\\u001f\\u007f-\\u009f]*$"  # documentation only; enforced below
 _ALLOWED_CONTROLS = frozenset("\t\n\r")
 
 Reason = Annotated[str | None, Field(max_length=REASON_MAX, json_schema_extra={"pattern": TEXT_PATTERN})]
@@ -69,7 +67,7 @@ RequiredReason = Annotated[
 
 
 def problem_of_text(text: str) -> str | None:
-    """Why this is no text, or None."""
+    """Return why the text is invalid, or None."""
     if text.isprintable():  # false for controls and surrogates, among others
         return None
     for character in text:

@@ -51,7 +51,7 @@ def no_query(request: Request) -> None:
 
 
 def known_query(request: Request, allowed: Sequence[str]) -> None:
-    """Refuse parameters that the route does not take, and doubled ones.  Raises Malformed."""
+    """Reject unknown and repeated parameters. Raises Malformed."""
     _known(request, allowed)
 
 
@@ -75,8 +75,10 @@ def _bad(name: str, reason: str, hint: str) -> Malformed:
 
 
 def page_from(request: Request, filters: Sequence[str], states: Sequence[str]) -> Page:
-    """The page that a request of a list asks for.  `filters` are those of `target`, `kind`, `state`, `status` that the
-    list takes, `states` the values of the last two.  Raises Malformed."""
+    """Parse list filters and pagination. Raises Malformed.
+
+    `filters` selects among `target`, `kind`, `state` and `status`. `states` lists the valid values of the last two.
+    """
     given = _known(request, (*filters, "since", "limit", "cursor"))
     readers: Mapping[str, Callable[[str], Any]] = {
         "target": lambda value: _text("target", value),
@@ -145,13 +147,13 @@ def _cursor(value: str) -> int:
 
 
 def since_from(request: Request) -> Micros | None:
-    """The one parameter `since`; None if it is left out.  Raises Malformed."""
+    """Parse the optional `since` parameter. Raises Malformed."""
     given = _known(request, ("since",))
     return _time(given["since"]) if "since" in given else None
 
 
 def history_from(request: Request) -> tuple[Micros | None, int, str]:
-    """What a request of a history asks for: since when, how many, and where to go on.  Raises Malformed."""
+    """Parse `since`, `limit` and `cursor`. Raises Malformed."""
     given = _known(request, ("since", "limit", "cursor"))
     since = _time(given["since"]) if "since" in given else None
     cursor = given.get("cursor", "")
@@ -161,7 +163,7 @@ def history_from(request: Request) -> tuple[Micros | None, int, str]:
 
 
 def reason_from(request: Request) -> str:
-    """The one parameter `reason` of a request without a body; "" if it is left out.  Raises Malformed."""
+    """Parse the optional `reason` parameter. Raises Malformed."""
     given = _known(request, ("reason",)).get("reason", "")
     if len(given) > REASON_MAX or problem_of_text(given):
         raise _bad("reason", "is no text", f"at most {REASON_MAX} characters")
@@ -169,35 +171,37 @@ def reason_from(request: Request) -> str:
 
 
 def hint_from(request: Request) -> str:
-    """The one parameter `source` of a body of events; "" if it is left out.  Raises Malformed."""
+    """Parse the optional `source` parameter. Raises Malformed."""
     given = _known(request, ("source",))
     return _text("source", given["source"]) if "source" in given else ""
 
 
 def hint_parameter() -> dict[str, Any]:
-    """The same for OpenAPI."""
+    """Return the OpenAPI parameters for `hint_from`."""
     text = {"type": "string", "pattern": NAME_PATTERN}
-    told = "What the sender is called, where its content does not tell."
-    return {"parameters": [{"name": "source", "in": "query", "required": False, "schema": text, "description": told}]}
+    description = "What the sender is called, where its content does not tell."
+    return {
+        "parameters": [{"name": "source", "in": "query", "required": False, "schema": text, "description": description}]
+    }
 
 
 def reason_parameter() -> dict[str, Any]:
-    """The same for OpenAPI."""
+    """Return the OpenAPI parameters for `reason_from`."""
     text = {"type": "string", "maxLength": REASON_MAX, "pattern": TEXT_PATTERN}
     return {"parameters": [{"name": "reason", "in": "query", "required": False, "schema": text, "description": "Why."}]}
 
 
 def history_parameters() -> dict[str, Any]:
-    """The same for OpenAPI."""
+    """Return the OpenAPI parameters for `history_from`."""
     found = query_parameters((), ())
-    for one in found["parameters"]:
-        if one["name"] == "cursor":
-            one["schema"] = {"type": "string", "pattern": f"^{HISTORY_CURSOR.pattern}$"}
+    for parameter in found["parameters"]:
+        if parameter["name"] == "cursor":
+            parameter["schema"] = {"type": "string", "pattern": f"^{HISTORY_CURSOR.pattern}$"}
     return found
 
 
 def query_parameters(filters: Sequence[str], states: Sequence[str]) -> dict[str, Any]:
-    """The same for OpenAPI."""
+    """Return the OpenAPI parameters for `page_from`."""
     text = {"type": "string", "minLength": 1, "maxLength": TEXT_MAX, "pattern": TEXT_PATTERN}
     state = {"type": "string", "enum": list(states)}
     schemas: dict[str, tuple[dict[str, Any], str]] = {
@@ -232,7 +236,7 @@ LIMIT = re.compile(r"[1-9][0-9]{0,3}", re.ASCII)
 
 
 def signal_page_from(request: Request) -> tuple[int | None, str]:
-    """Limit (None: the default) and cursor ("": the first page) that a request asks for.  Raises Malformed."""
+    """Parse `limit` (None for the default) and `cursor` ("" for the first page). Raises Malformed."""
     known_query(request, ("limit", "cursor"))
     given = dict(request.query_params)
     limit, cursor = given.get("limit"), given.get("cursor")
@@ -248,7 +252,7 @@ def _bad_signal_query(name: str, reason: str, hint: str) -> Malformed:
 
 
 def signal_page_parameters() -> dict[str, Any]:
-    """The same for OpenAPI."""
+    """Return the OpenAPI parameters for `signal_page_from`."""
     limit = {"type": "integer", "minimum": 1, "maximum": SAMPLES_MAX}
     cursor = {"type": "string", "pattern": f"^{CURSOR.pattern}$"}
     return {

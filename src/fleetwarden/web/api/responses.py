@@ -1,7 +1,6 @@
-"""Answers as JSON: what `app` returned, written as it is.
+"""JSON responses, encoded directly from what `app` returns.
 
-No model stands between an operation and its answer, so that nothing is dropped or converted by it; the models in
-`schemas` only describe.
+The models in `schemas` are only documentation, so they never drop or convert a field.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ __all__ = ["answer"]
 
 
 def _plain(value: Any) -> Any:
-    """What the encoder does not know by itself."""
+    """Encoder hook for generic mappings."""
     if isinstance(value, Mapping):
         return dict(value)
     raise TypeError(f"{type(value).__name__} is no JSON value")

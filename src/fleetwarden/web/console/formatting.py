@@ -71,9 +71,9 @@ def status_facts(status: Item) -> list[str]:
 
 
 def _frozen(status: Item) -> str:
-    if status["freeze_file"] or any(one["scope"] == "all" for one in status["freezes"]):
+    if status["freeze_file"] or any(freeze["scope"] == "all" for freeze in status["freezes"]):
         return "FROZEN: nothing acts"
-    parts = [f"{one['scope']} {one['value']}" for one in status["freezes"]]
+    parts = [f"{freeze['scope']} {freeze['value']}" for freeze in status["freezes"]]
     return f"FROZEN in part: {', '.join(parts)}" if parts else "nothing frozen"
 
 
@@ -81,21 +81,21 @@ def freeze_in_words(freeze: Item, now: str) -> str:
     """Who froze what, why, and until when."""
     until = f"until {clock_time(freeze['until'], now)}" if freeze["until"] else "until somebody lifts it"
     reason = f": {freeze['reason']}" if freeze["reason"] else ""
-    what = f"{freeze['scope']} {freeze['value']} " if freeze["value"] else ""
-    return f"{what}frozen by {freeze['owner']} {ago(freeze['at'], now)}, {until}{reason}"
+    scope = f"{freeze['scope']} {freeze['value']} " if freeze["value"] else ""
+    return f"{scope}frozen by {freeze['owner']} {ago(freeze['at'], now)}, {until}{reason}"
 
 
 def load_in_words(signal: Item) -> str:
-    """A signal beside its target: `jobs_waiting 154 jobs, target 50 a replica`; without a value, why there is none."""
+    """Format a signal and its target, such as `jobs_waiting 154 jobs, target 50 a replica`, or why it has no value."""
     target = f"target {signal['target']:g} a replica"
     if signal.get("value") is None:
         return f"{signal['signal']}: no usable sample ({signal.get('reason')}); {target}"
-    each = "" if signal.get("aggregation") == "fleet_total" else " a replica"
-    return f"{signal['signal']} {signal['value']:g} {signal.get('unit') or ''}{each}, {target}"
+    suffix = "" if signal.get("aggregation") == "fleet_total" else " a replica"
+    return f"{signal['signal']} {signal['value']:g} {signal.get('unit') or ''}{suffix}, {target}"
 
 
 def service_state(service: Item) -> str:
-    """`up`, `down`, …; and what it is meant to be where that is not to run."""
+    """Format the observed status, adding the desired state if that is not running."""
     wanted = service["desired"]["state"]
     if wanted == "stopped":
         return STOPPED if state_of(service) == "stopped" else f"{service['status']}, declared stopped"
@@ -103,18 +103,18 @@ def service_state(service: Item) -> str:
 
 
 def ready(service: Item) -> str:
-    """`2/3`: ready of declared; `?/3` where nobody has looked."""
+    """Format ready and desired replicas as `2/3`, or `?/3` if unobserved."""
     wanted = service["desired"]["replicas"] if service["desired"]["state"] == "running" else 0
     return f"{service['ready'] if service['observed'] else '?'}/{wanted}"
 
 
 def outcome_in_words(action: Item) -> str:
-    """What became of an action, said beside what was asked: `done`, `failed`, `outcome unknown`, `running`, …"""
+    """Format an action's state: `done`, `failed`, `outcome unknown`, `running`, …"""
     return _OUTCOMES[action["state"]]
 
 
 def seen_in_words(evidence: Item) -> str:
-    """What was seen when something was asked for: `down, 0 of 2 ready: exited with code 1`; empty if nothing was."""
+    """Format a request's evidence, such as `down, 0 of 2 ready: exited with code 1`, or "" if it has none."""
     if "status" not in evidence:
         return ""
     detail = f": {evidence['detail']}" if evidence.get("detail") else ""
@@ -128,8 +128,10 @@ def last_action(service: Item) -> str:
     if opened is not None:
         if opened["state"] == "recovery_pending":
             return f"{asked_for(opened)}: outcome unknown, {ago(opened['started_at'] or opened['at'], now)}"
-        begun = opened["started_at"]
-        return f"{asked_for(opened)}: " + (f"running for {spelled(_age_s(begun, now))}" if begun else "about to begin")
+        started_at = opened["started_at"]
+        return f"{asked_for(opened)}: " + (
+            f"running for {spelled(_age_s(started_at, now))}" if started_at else "about to begin"
+        )
     if ended is None:
         return "none yet"
     counts = "→".join(map(str, service.get("last_counts") or ()))
@@ -145,17 +147,17 @@ def _needs(approval: Item) -> str:
     if needed["nobody"]:
         return "nobody can grant it: the policy names no team"
     teams = f" of team {' or '.join(needed['teams'])}" if needed["teams"] else ""
-    given = sum(one["decision"] == "approved" for one in approval["votes"])
+    given = sum(vote["decision"] == "approved" for vote in approval["votes"])
     return f"needs {counted(needed['count'], 'approver', 'approvers')}{teams}" + (f", has {given}" if given else "")
 
 
 def approval_facts(approval: Item, now: str) -> list[str]:
-    """Who asked, when it expires and what it needs."""
+    """Describe an approval's requester, expiry and quorum."""
     facts = [
         f"asked by {approval['requested_by']} {ago(approval['at'], now)}",
         f"expires {clock_time(approval['expires_at'], now)}",
         _needs(approval),
     ]
     if approval["votes"]:
-        facts.append("answered so far: " + ", ".join(f"{one['by']} {one['decision']}" for one in approval["votes"]))
+        facts.append("answered so far: " + ", ".join(f"{vote['by']} {vote['decision']}" for vote in approval["votes"]))
     return facts

@@ -1,9 +1,8 @@
-"""The one page: the fleet, what waits for a person, and the freeze button, for a browser without scripts.
+"""Console routes: fleet status, pending approvals and the freeze button, without JavaScript.
 
-A token opens a session; the cookie holds only the session's random id, cannot be read by a script and is sent by no
-other site.  Every form carries the session's own secret and comes from this very address, or is refused.  What a form
-led to is shown on the next page, refusals with what would satisfy them.  The page never shows less than there is: what
-cannot be read makes it say so.
+A token opens a session, whose random id is kept in an HttpOnly, SameSite cookie. Forms need the session's CSRF secret
+and a same-origin request. A form's result or error appears on the next page. If data cannot be read, the page reports
+that instead of showing a partial view.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ from fleetwarden.web.console.view_models import read_page
 
 __all__ = ["router"]
 
-Act: TypeAlias = Callable[[Request, Caller, dict[str, str]], str]  # does what a form asks, and says what came of it
+Act: TypeAlias = Callable[[Request, Caller, dict[str, str]], str]  # handles a form and returns a message
 _TEMPLATES = jinja2.Environment(
     loader=jinja2.PackageLoader("fleetwarden.web"),
     autoescape=True,
@@ -55,7 +54,7 @@ def _sessions(request: Request) -> Sessions:
 
 
 def _cookie_name(request: Request) -> str:
-    """One name for each port, because cookies know none: two planes on one machine keep their sessions apart."""
+    """Include the port in the cookie name, since cookies would otherwise be shared by planes on one host."""
     server = request.scope.get("server")
     return f"fleetwarden_{server[1] if server else 0}"
 
@@ -66,28 +65,28 @@ def _session(request: Request) -> Session | None:
 
 
 def _caller(request: Request, session: Session) -> Caller:
-    """Who opened the session, if that token still holds.  Raises Unauthenticated, StoreUnavailable."""
+    """Re-authenticate the session's token. Raises Unauthenticated or StoreUnavailable."""
     return plane_of(request).recognise(session.token_digest)
 
 
 def _back() -> Response:
-    """To the page, by GET, so that a reload repeats nothing."""
+    """Redirect to the page (POST/redirect/GET), so that a reload does not resubmit."""
     return RedirectResponse("/", 303)
 
 
 def same_origin(request: Request) -> None:
-    """A dependency of every form: refuse one that another page sent.  Raises Forbidden."""
+    """Reject cross-origin form submissions. Raises Forbidden."""
     site, origin = request.headers.get("sec-fetch-site"), request.headers.get("origin")
-    foreign = site is not None and site not in ("same-origin", "none")
+    cross_origin = site is not None and site not in ("same-origin", "none")
     if origin is not None and urlsplit(origin).netloc != request.headers.get("host", ""):
-        foreign = True
-    if foreign:
+        cross_origin = True
+    if cross_origin:
         raise Forbidden("this form was sent from another page", hint="open the page itself and send it from there")
 
 
 @router.get("/")
 def show_page(request: Request) -> Response:
-    """The fleet, or a form that asks for a token."""
+    """Show the fleet page or the login form."""
     session = _session(request)
     if session is None:
         return _html("login.html", refusal="")
@@ -105,7 +104,7 @@ def show_page(request: Request) -> Response:
 
 @router.post("/login", dependencies=[Depends(same_origin)])
 async def log_in(request: Request) -> Response:
-    """Open a session for a token that may look."""
+    """Open a session for a token with read access."""
     form = await form_of(request)
     return await run_in_threadpool(_log_in, request, form.get("token", "").strip())
 
@@ -121,11 +120,11 @@ def _log_in(request: Request, secret: str) -> Response:
     except FleetError as error:
         return _html("login.html", status_of(error), refusal=_told(error))
     session_id = _sessions(request).open(secret_digest(secret))
-    answer = _back()
-    answer.set_cookie(
+    response = _back()
+    response.set_cookie(
         _cookie_name(request), session_id, httponly=True, samesite="strict", secure=request.url.scheme == "https"
     )
-    return answer
+    return response
 
 
 @router.post("/logout", dependencies=[Depends(same_origin)])
@@ -136,14 +135,14 @@ async def log_out(request: Request) -> Response:
         if not session.sent_form((await form_of(request)).get("form_secret", "")):
             return _foreign_form()
         _sessions(request).end(request.cookies[_cookie_name(request)])
-    answer = _back()
-    answer.delete_cookie(_cookie_name(request), httponly=True, samesite="strict")
-    return answer
+    response = _back()
+    response.delete_cookie(_cookie_name(request), httponly=True, samesite="strict")
+    return response
 
 
 @router.post("/page/approvals", dependencies=[Depends(same_origin)])
 async def answer_approval(request: Request) -> Response:
-    """Grant or deny what waits."""
+    """Approve or reject a pending approval."""
     return await _act(request, _answer_approval)
 
 
@@ -156,7 +155,7 @@ def _answer_approval(request: Request, caller: Caller, form: dict[str, str]) -> 
 
 @router.post("/page/freeze", dependencies=[Depends(same_origin)])
 async def set_freeze(request: Request) -> Response:
-    """Freeze everything, or lift it."""
+    """Set or lift the fleet-wide freeze."""
     return await _act(request, _set_freeze)
 
 
@@ -165,21 +164,25 @@ def _set_freeze(request: Request, caller: Caller, form: dict[str, str]) -> str:
     if len(reason) > REASON_MAX:
         raise Malformed(f"a reason is text of at most {REASON_MAX} characters")
     if form.get("on") == "yes":
-        flying = administration.freeze(caller, reason=reason, for_s=None)["in_flight"]
-        return "Frozen: nothing further begins." + (f" In flight: {', '.join(flying)}." if flying else "")
+        in_flight = administration.freeze(caller, reason=reason, for_s=None)["in_flight"]
+        return "Frozen: nothing further begins." + (f" In flight: {', '.join(in_flight)}." if in_flight else "")
     if form.get("on") != "no":
         raise Malformed("the form says neither freeze nor lift", hint="nothing was changed")
     left = administration.thaw(caller, reason=reason, scope="all")
     if left["freeze_file"]:
         return f"Still frozen by the file {left['freeze_file']}."
-    parts = [freezes.describe_freeze(one["scope"], one["value"]) for one in left["freezes"] if one["scope"] != "all"]
+    parts = [
+        freezes.describe_freeze(freeze["scope"], freeze["value"])
+        for freeze in left["freezes"]
+        if freeze["scope"] != "all"
+    ]
     if len(parts) < len(left["freezes"]):
         return "Still frozen: an administrator has to release the restored store."
     return "The freeze is lifted." + (f" Still frozen: {', '.join(parts)}." if parts else "")
 
 
 async def _act(request: Request, act: Act) -> Response:
-    """One form of a session: checked, done, and its outcome kept for the next page."""
+    """Validate and handle a form, keeping its result for the next page."""
     session = _session(request)
     if session is None:
         return _back()
@@ -191,26 +194,26 @@ async def _act(request: Request, act: Act) -> Response:
 
 def _told_act(request: Request, session: Session, form: dict[str, str], act: Act) -> Response:
     try:
-        told, good = act(request, _caller(request, session), form), True
+        message, good = act(request, _caller(request, session), form), True
     except Unauthenticated:
         return _html("login.html", 401, refusal="The token of this session has ended; nothing was done.")
     except FleetError as error:
-        told, good = _told(error), False
-    _sessions(request).tell(session, told, good=good)
+        message, good = _told(error), False
+    _sessions(request).tell(session, message, good=good)
     return _back()
 
 
 def _foreign_form() -> Response:
-    told = "This form does not belong to this session: nothing was done. Load the page again and send it from there."
-    return _html("refused.html", 403, refusal=told)
+    message = "This form does not belong to this session: nothing was done. Load the page again and send it from there."
+    return _html("refused.html", 403, refusal=message)
 
 
 def _told(error: FleetError) -> str:
-    """A refusal as a sentence, with what would satisfy it."""
+    """Format an error and its hint."""
     return f"{error.message}. What would help: {error.hint}." if error.hint else f"{error.message}."
 
 
 @router.get("/static/page.css")
 def show_style() -> Response:
-    """The page's one style sheet."""
+    """Serve the style sheet."""
     return Response(_STYLE, media_type="text/css")

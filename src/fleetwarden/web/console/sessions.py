@@ -1,8 +1,7 @@
-"""Sessions of browsers: a random id in a cookie, and behind it the digest of the token that opened it.
+"""In-memory browser sessions, limited in number and lifetime and lost on restart.
 
-They live in memory only: a restart ends them all.  The token itself is not kept, and its digest is looked up again for
-every request, so that a revoked or expired token ends its sessions at once.  The id is kept as a digest, too.  How many
-there are and how long they last is bounded.
+Only digests of the session id and token are kept. The token is looked up on every request, so revocation or expiry ends
+its sessions immediately.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ MESSAGE_S = 60.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Message:
-    """What the last thing that a person did here led to.  `until` is on the clock's monotonic scale."""
+    """A flash message with the result of the last form. `until` is monotonic time."""
 
     text: str
     good: bool
@@ -33,7 +32,7 @@ class Message:
 
 @dataclass(slots=True, kw_only=True)
 class Session:
-    """One browser.  `form_secret` stands in each of its forms, so that no other page can send one."""
+    """A browser session. `form_secret` is its CSRF token."""
 
     token_digest: str
     form_secret: str
@@ -55,16 +54,16 @@ class Sessions:
         self._open: dict[str, Session] = {}
 
     def open(self, token_digest: str) -> str:
-        """Begin a session and return its id.  Past the bound the oldest one ends."""
+        """Create a session and return its id, evicting the oldest at the limit."""
         session_id = self._new_id()
-        made = Session(
+        session = Session(
             token_digest=token_digest, form_secret=self._new_id(), ends_at=self._clock.monotonic() + LIFETIME_S
         )
         with self._lock:
             self._drop_ended()
             while len(self._open) >= SESSIONS_MAX:
                 del self._open[next(iter(self._open))]
-            self._open[secret_digest(session_id)] = made
+            self._open[secret_digest(session_id)] = session
         return session_id
 
     def find(self, session_id: str) -> Session | None:
@@ -74,20 +73,20 @@ class Sessions:
             return found if found is not None and self._clock.monotonic() < found.ends_at else None
 
     def end(self, session_id: str) -> None:
-        """End a session; one that is not there is left so."""
+        """End a session if it exists."""
         with self._lock:
             self._open.pop(secret_digest(session_id), None)
 
     def tell(self, session: Session, text: str, *, good: bool) -> None:
-        """Leave a message for the next pages of that session."""
+        """Set the session's flash message."""
         session.message = Message(text=text, good=good, until=self._clock.monotonic() + MESSAGE_S)
 
     def message_of(self, session: Session) -> Message | None:
-        """The message, while it is fresh."""
+        """Return the flash message unless it has expired."""
         message = session.message
         return message if message is not None and self._clock.monotonic() < message.until else None
 
     def _drop_ended(self) -> None:
         now = self._clock.monotonic()
-        for key in [key for key, one in self._open.items() if one.ends_at <= now]:
+        for key in [key for key, session in self._open.items() if session.ends_at <= now]:
             del self._open[key]

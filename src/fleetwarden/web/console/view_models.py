@@ -1,7 +1,6 @@
-"""What the page shows, read from the operations of `app` and put into words; the template only lays it out.
+"""View models for the console, built from `app` operations. The template only lays them out.
 
-Every part is read for the caller, so that roles hold here as everywhere.  If one part cannot be read the whole page
-says so: an empty list must mean that there is nothing.
+All reads use the caller's roles. If any read fails, the whole page reports it, so an empty list always means no items.
 """
 
 from __future__ import annotations
@@ -34,13 +33,13 @@ class ServiceRow:
     writer: str
     last_action: str
     why: str
-    load: list[str]  # of a service whose count follows it: a sentence a signal
+    load: list[str]  # one sentence per signal, if autoscaled
     mode: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ApprovalCard:
-    """One request that waits for a person."""
+    """A pending approval."""
 
     job_id: str
     short_id: str
@@ -53,7 +52,7 @@ class ApprovalCard:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ActionRow:
-    """One thing that was done, tried, or is about to be."""
+    """A recent or queued action."""
 
     id: str
     at: str
@@ -66,7 +65,7 @@ class ActionRow:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnknownRow:
-    """One action whose outcome nobody knows."""
+    """An action with an unknown outcome."""
 
     id: str
     what: str
@@ -76,7 +75,7 @@ class UnknownRow:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FleetPage:
-    """Everything that one look at the page shows."""
+    """All data for one rendering of the page."""
 
     person: str
     at: str
@@ -102,8 +101,10 @@ class FleetPage:
 
 
 def read_page(plane: ServedPlane, caller: Caller, *, still: bool | None) -> FleetPage:
-    """Read everything.  `still`: whether the page holds still; None: it does while forms with text wait for this
-    person.  Raises Forbidden, StoreUnavailable."""
+    """Build the page's view model. Raises Forbidden or StoreUnavailable.
+
+    `still` pauses auto-refresh. If None, refresh is paused while the page has text forms for this user.
+    """
     status = plane.fleet.status(caller)
     frozen = plane.administration.freeze_status(caller)
     unknown = plane.administration.unknown(caller)
@@ -118,17 +119,17 @@ def read_page(plane: ServedPlane, caller: Caller, *, still: bool | None) -> Flee
         version=status["version"],
         policy=f"{status['policy']['source']}, {status['policy']['rules']} rules",
         facts=formatting.status_facts(status),
-        warnings=[formatting.localised(one, now) for one in _warnings(status)],
+        warnings=[formatting.localised(warning, now) for warning in _warnings(status)],
         frozen=frozen["frozen"],
         frozen_by_file=frozen["freeze_file"] is not None,
-        liftable=any(one["scope"] == "all" for one in frozen["freezes"]),
+        liftable=any(freeze["scope"] == "all" for freeze in frozen["freezes"]),
         freezes=_freezes(frozen, now),
-        in_flight=[f"{asked_for(one)} ({one['id']})" for one in frozen["in_flight_actions"]],
-        services=[_service(one) for one in status["services"]],
-        approvals=[_approval(one, now) for one in waiting["items"]],
+        in_flight=[f"{asked_for(action)} ({action['id']})" for action in frozen["in_flight_actions"]],
+        services=[_service(service) for service in status["services"]],
+        approvals=[_approval(approval, now) for approval in waiting["items"]],
         more_approvals=waiting["next"] is not None,
-        unknown=[_unknown(one, now) for one in unknown["items"]],
-        actions=[_action(one, now) for one in done["items"]],
+        unknown=[_unknown(action, now) for action in unknown["items"]],
+        actions=[_action(action, now) for action in done["items"]],
         may_answer=may_answer,
         may_freeze=may_freeze,
         still=(may_answer and bool(waiting["items"])) if still is None else still,
@@ -136,16 +137,16 @@ def read_page(plane: ServedPlane, caller: Caller, *, still: bool | None) -> Flee
 
 
 def _warnings(status: formatting.Item) -> list[str]:
-    scaling = [one["scaling_warning"] for one in status["services"] if one.get("scaling_warning")]
-    notes = [note for one in status["services"] for note in one["notes"]]
+    scaling = [service["scaling_warning"] for service in status["services"] if service.get("scaling_warning")]
+    notes = [note for service in status["services"] for note in service["notes"]]
     return [*status["warnings"], *notes, *scaling]
 
 
 def _freezes(frozen: formatting.Item, now: str) -> list[str]:
-    told = [formatting.freeze_in_words(one, now) for one in frozen["freezes"]]
+    lines = [formatting.freeze_in_words(freeze, now) for freeze in frozen["freezes"]]
     if frozen["freeze_file"]:
-        told.append(f"frozen by the file {frozen['freeze_file']}, until it is removed")
-    return told
+        lines.append(f"frozen by the file {frozen['freeze_file']}, until it is removed")
+    return lines
 
 
 def _service(one: formatting.Item) -> ServiceRow:

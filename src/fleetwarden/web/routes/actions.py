@@ -1,4 +1,4 @@
-"""A person asks for an action.  What the policy says is the answer, a denial included."""
+"""Route for proposing an action. The response is the policy verdict, even if it is a denial."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ __all__ = ["router"]
 router = APIRouter(tags=["actions"], dependencies=[Depends(no_query)])
 
 
-PARAMS: dict[str, JsonValue] = {  # what a kind takes of them is the policy's first check, and a denial on record
+PARAMS: dict[str, JsonValue] = {  # policy validates these per kind and records a denial
     "maxProperties": 20,
     "propertyNames": {"pattern": "^[a-z_]{1,64}$"},
     "additionalProperties": {
@@ -38,9 +38,10 @@ PARAMS: dict[str, JsonValue] = {  # what a kind takes of them is the policy's fi
 
 
 class Proposal(ClosedBody):
-    """`kind`: one of the fleet's own on a service, or another system's own name on a target of its own.
+    """An action request: a built-in `kind` on a service, or a custom kind on an external target.
 
-    `idempotency_key` makes a repeated request one request; `break_glass` (role admin) passes freezes and windows."""
+    `idempotency_key` deduplicates retries. `break_glass` (role admin) bypasses freezes and maintenance windows.
+    """
 
     kind: Annotated[str, Field(max_length=64, json_schema_extra={"pattern": f"^{OWN_KIND.pattern}$"})]
     target: Annotated[str, Field(json_schema_extra={"pattern": f"^{PLAIN_TARGET.pattern}$"})]
@@ -54,9 +55,9 @@ class Proposal(ClosedBody):
 
 @router.post("/actions", response_model=Proposed, openapi_extra=documented(Proposal))
 def propose_action(caller: AnyCaller, plane: Plane, body: Annotated[Proposal, json_body(Proposal)]) -> Response:
-    """Ask for an action; the policy decides as for everybody.  One of a kind of your own you carry out yourself."""
-    asked = plane.proposing if body.kind in ACTUATED_KINDS else plane.remedies.outside
-    proposed = asked.propose(
+    """Propose an action for policy evaluation. The caller executes actions of a custom kind."""
+    proposer = plane.proposing if body.kind in ACTUATED_KINDS else plane.remedies.outside
+    proposed = proposer.propose(
         caller,
         kind=body.kind,
         target=body.target,

@@ -1,4 +1,4 @@
-"""A person's answer to what waits.  Without an explicit decision nothing is decided."""
+"""Routes for voting on pending approvals. The decision must be explicit."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ class Answer(ClosedBody):
 
 @router.post("/approvals/grant", response_model=core.Answered, openapi_extra=documented(Answer))
 def answer_approval(caller: AnyCaller, plane: Plane, body: Annotated[Answer, json_body(Answer)]) -> Response:
-    """Say yes (`approved`) or no (`denied`)."""
+    """Vote on a pending approval with `approved` or `denied`."""
     return answer(plane.approving.answer(caller, body.job_id, decision=body.decision, reason=body.reason))
 
 
 @router.post("/approvals/reject", response_model=core.Answered, openapi_extra=documented(Rejection))
 def reject_approval(caller: AnyCaller, plane: Plane, body: Annotated[Rejection, json_body(Rejection)]) -> Response:
-    """Say no."""
+    """Reject a pending approval."""
     return answer(plane.approving.answer(caller, body.job_id, decision="denied", reason=body.reason))

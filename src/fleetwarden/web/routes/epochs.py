@@ -1,4 +1,4 @@
-"""Epochs: since when the store has a gap in its memory, and an admin's word that it may go on."""
+"""Routes for listing store epochs and releasing the freeze after a restore."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ router = APIRouter(tags=["epochs"])
 
 
 class Epoch(BaseModel):
-    """`holds`: the plane is frozen because of it."""
+    """A restore or copy of the store. `holds` is true while its freeze is active."""
 
     id: str
     at: str
@@ -37,18 +37,18 @@ class Epochs(BaseModel):
 
 
 class Release(ClosedBody):
-    """`reason`: what was looked at and found."""
+    """A request to release an epoch. `reason` records what was checked."""
 
     reason: Annotated[str, Field(min_length=1, max_length=2000, json_schema_extra={"pattern": TEXT_PATTERN})]
 
 
 @router.get("/epochs", response_model=Epochs)
 def list_epochs(caller: AnyCaller, plane: Plane) -> Response:
-    """Restores and copies that this store went through, newest first."""
+    """List the store's restores and copies, newest first."""
     return answer(plane.epochs.epochs(caller))
 
 
 @router.post("/epochs/release", response_model=Epochs, openapi_extra=documented(Release))
 def release_epoch(caller: AnyCaller, plane: Plane, body: Annotated[Release, json_body(Release)]) -> Response:
-    """End the freeze that a restore began with."""
+    """Lift the freeze set by a restore."""
     return answer(plane.epochs.release(caller, reason=body.reason))

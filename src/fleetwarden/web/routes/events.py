@@ -1,7 +1,7 @@
-"""Events that monitoring systems send: the whole body, read once, answered after the commit.
+"""Webhook routes for monitoring events. They respond after the commit.
 
-The sender's turn is short: its body is read here, judged on one of the few threads that are for events alone, and waits
-in the queue without holding any thread, so that a flood of alerts keeps nobody else from the API.
+Bodies are validated on dedicated threads and then queue without holding a thread, so an alert flood cannot starve the
+rest of the API.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ from fleetwarden.web.api.responses import answer
 
 __all__ = ["EventsFirst", "Taken", "TakenEvent", "router"]
 
-SMALL_BYTES: Final = 64 * 1024  # a larger body is not read before its sender is known
+SMALL_BYTES: Final = 64 * 1024  # larger bodies are read only after authentication
 router = APIRouter(tags=["events"])
 
 
 class TakenEvent(BaseModel):
-    """One event of a body.  `work_id` null: it was known already."""
+    """An ingested event. `work_id` is null for a duplicate."""
 
     event_id: str
     work_id: str | None
@@ -43,7 +43,7 @@ class TakenEvent(BaseModel):
 
 
 class Taken(BaseModel):
-    """What became of a body: how many of its events are new, and how many were known."""
+    """The numbers of new and duplicate events in the request."""
 
     accepted: int
     duplicates: int
@@ -64,9 +64,9 @@ Named = Annotated[str, Path(json_schema_extra={"pattern": NAME_PATTERN})]
 
 
 class EventsFirst:
-    """ASGI middleware: bodies of events go past the framework's routing, which takes longer than all that follows.
+    """ASGI fast path for events, bypassing FastAPI routing, which costs more than the handler.
 
-    `at` is where they are sent, `at` itself or `at/{source}`.  The routes below say the same to the API's description.
+    It matches `at` and `at/{source}`. The equivalent routes below provide the OpenAPI description.
     """
 
     def __init__(self, app: ASGIApp, at: str) -> None:
@@ -81,13 +81,13 @@ class EventsFirst:
             return
         request = Request(scope, receive)
         try:
-            made = await _taken(request, plane_of(request), name)
+            response = await _taken(request, plane_of(request), name)
         except FleetError as error:
-            made = answer_to_error(request, error)
-        await made(scope, receive, send)
+            response = answer_to_error(request, error)
+        await response(scope, receive, send)
 
     def _named(self, scope: Scope) -> str | None:
-        """The source that the address names; None for what is no body of events."""
+        """Return the source named in the path, or None if this is not an event request."""
         if scope["type"] != "http" or scope["method"] != "POST" or not scope["path"].startswith(self._at):
             return None
         rest: str = scope["path"][len(self._at) :]
@@ -98,28 +98,28 @@ class EventsFirst:
 
 @router.post("/events", status_code=202, response_model=Taken, openapi_extra=ANY_BODY)
 async def take_events(request: Request, plane: Plane) -> Response:
-    """Take a body of events (role ingest); the kind of sender is told by its content, or by `?source=`."""
+    """Ingest events (role ingest). The format is detected from the body or given by `?source=`."""
     return await _taken(request, plane, "")
 
 
 @router.post("/events/{source}", status_code=202, response_model=Taken, openapi_extra=ANY_BODY)
 async def take_events_of(request: Request, plane: Plane, source: Named) -> Response:
-    """The same from a source with a name: its kind, its mapping and its keys are those of events.yml."""
+    """Ingest events from a named source, using its kind, mapping and keys from events.yml."""
     return await _taken(request, plane, source)
 
 
 async def _taken(request: Request, plane: ServedPlane, name: str) -> Response:
-    desk = request.app.state.event_desk
-    assert isinstance(desk, EventDesk)
+    batcher = request.app.state.event_desk
+    assert isinstance(batcher, EventDesk)
     given = request.headers.get("authorization", "")
     signed = plane.events.signs(name)
     if not signed and not given:
-        caller_by(plane, "")  # says so, before anything is read
-    with desk.sender(f"{name} {'' if signed else given}"):
+        caller_by(plane, "")  # raises before the body is read
+    with batcher.sender(f"{name} {'' if signed else given}"):
         announced = request.headers.get("content-length", "")
         small = announced.isdecimal() and len(announced) < 9 and int(announced) <= SMALL_BYTES
         if not signed and not small:
-            await anyio.to_thread.run_sync(caller_by, plane, given, limiter=desk.limiter)
+            await anyio.to_thread.run_sync(caller_by, plane, given, limiter=batcher.limiter)
         body = await body_of(request, plane.events.body_bytes_max)
         delivery = Delivery(
             body=body,
@@ -128,5 +128,5 @@ async def _taken(request: Request, plane: ServedPlane, name: str) -> Response:
             hint=hint_from(request),
             headers=dict(request.headers.items()) if signed else {},
         )
-        keep = desk.kept if len(body) <= TOGETHER_BYTES else desk.kept_alone
+        keep = batcher.kept if len(body) <= TOGETHER_BYTES else batcher.kept_alone
         return answer(taken_view(await keep(given, delivery)), status=202)

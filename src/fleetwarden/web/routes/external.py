@@ -1,6 +1,6 @@
-"""Actions that other systems carry out: asking is `POST /actions`; here they look, claim, and say how it ended.
+"""Routes to query, claim and report externally executed actions, which are proposed with `POST /actions`.
 
-The gate's webhook stands apart: whoever sends it may be unable to set a header, so its body may carry the token.
+The gate webhook also accepts a token in the body, because its sender may be unable to set headers.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ OutsideId = Annotated[
 
 NAMES: dict[str, Any] = {"pattern": TEXT_PATTERN}
 _PLAIN: dict[str, Any] = {"anyOf": [{"type": "string", **NAMES}, {"type": ["number", "boolean", "null"]}]}
-LATER: dict[str, Any] = {  # what a newer sender adds: any value, with texts that have no control characters
+LATER: dict[str, Any] = {  # unknown fields from newer senders: any value without control characters
     "anyOf": [
         _PLAIN,
         {"type": "array", "items": _PLAIN},
@@ -56,7 +56,7 @@ METADATA: dict[str, Any] = {
 
 
 class OutsideAction(BaseModel):
-    """An action that its requester carries out.  `may_proceed`: it may be claimed now; `until`: how long that holds."""
+    """An action that its requester executes. If `may_proceed` is true, it can be claimed until `until`."""
 
     id: str
     action_id: str
@@ -84,11 +84,11 @@ class OutsideAction(BaseModel):
 
 
 class Claim(ClosedBody):
-    """An empty object: who claims is the one behind the token."""
+    """An empty object. The token identifies the claimant."""
 
 
 class Result(ClosedBody):
-    """How it ended.  `code`: a machine word, for a failure only."""
+    """The action's result. `code` is a machine-readable code, for failures only."""
 
     ok: bool
     detail: Annotated[str, Field(max_length=DETAIL_MAX, json_schema_extra={"pattern": TEXT_PATTERN})] = ""
@@ -98,9 +98,9 @@ class Result(ClosedBody):
 
 
 class FlaggerHook(ClosedBody):
-    """What Flagger's gates send; fields that it adds one day are not looked at.
+    """A Flagger webhook payload. Unknown fields are ignored.
 
-    `metadata`: `kind` (canary_rollout unless given), `target` (the canary's name unless given), `token`.
+    `metadata` may set `kind` (default canary_rollout), `target` (default the canary's name) and `token`.
     """
 
     model_config = ConfigDict(
@@ -121,7 +121,7 @@ class FlaggerHook(ClosedBody):
 
 
 class GateAnswer(BaseModel):
-    """`go`: 200 says the same as true, 403 as false."""
+    """The gate's verdict. `go` is true with status 200 and false with 403."""
 
     go: bool
     reason: str
@@ -133,8 +133,8 @@ class GateAnswer(BaseModel):
 
 
 @router.get("/actions/{id}", name="get_action", response_model=core.Action | OutsideAction)
-def show_action(caller: AnyCaller, plane: Plane, id: AnyActionId) -> Response:  # noqa: A002 - the address's own word
-    """The record of a side effect by its id (`X-…`), or an action of another system by what it was told (`D-…`)."""
+def show_action(caller: AnyCaller, plane: Plane, id: AnyActionId) -> Response:  # noqa: A002 - path parameter
+    """Get an action by its id (`X-…`), or an external action by its decision id (`D-…`)."""
     if id.strip()[:1].upper() in ("D", "A"):
         return answer(plane.remedies.outside.show(caller, id))
     return answer(plane.lists.show(caller, "actions", id))
@@ -147,7 +147,7 @@ def show_action(caller: AnyCaller, plane: Plane, id: AnyActionId) -> Response:  
     dependencies=[json_body(Claim)],
 )
 def claim_action(caller: AnyCaller, plane: Plane, id: OutsideId) -> Response:  # noqa: A002
-    """Take an authorisation up, once, right before acting; policy is asked again."""
+    """Claim an authorised action, once, just before executing it. Policy is re-evaluated."""
     return answer(plane.remedies.outside.claim(caller, id))
 
 
@@ -158,7 +158,7 @@ def report_action(
     id: OutsideId,  # noqa: A002
     body: Annotated[Result, json_body(Result)],
 ) -> Response:
-    """Say how it ended, once; a grant is closed with it."""
+    """Report an action's result, once. This closes its approval."""
     outside = plane.remedies.outside
     return answer(outside.report(caller, id, ok=body.ok, detail=body.detail, code=body.code))
 
@@ -170,10 +170,10 @@ def report_action(
     openapi_extra={**documented(FlaggerHook), "security": [{"token": []}, {}]},
 )
 def ask_gate(request: Request, plane: Plane, body: Annotated[FlaggerHook, json_body(FlaggerHook)]) -> Response:
-    """A gate of Flagger: 200 lets the canary go on, anything else holds it."""
+    """Evaluate a Flagger gate. 200 lets the canary proceed; any other status blocks it."""
     metadata = body.metadata or {}
     given = request.headers.get("authorization", "")
     caller = caller_by(plane, given or f"Bearer {token_of(metadata)}")
     hook = Hook(name=body.name, namespace=body.namespace, phase=body.phase, checksum=body.checksum, metadata=metadata)
-    told = plane.remedies.gates.ask(caller, hook)
-    return answer(told, status=200 if told["go"] else 403)
+    result = plane.remedies.gates.ask(caller, hook)
+    return answer(result, status=200 if result["go"] else 403)

@@ -1,4 +1,4 @@
-"""The kill switch, and a person's word on outcomes that nobody knows."""
+"""Routes for freezes (the kill switch) and for settling unknown outcomes."""
 
 from __future__ import annotations
 
@@ -32,20 +32,20 @@ SCOPED = ("group", "kind", "service")
 
 
 def _both(one: str, other: str) -> dict[str, JsonValue]:
-    """What an order looks like that names both."""
+    """Return a JSON schema that matches a request with both fields."""
     return {"required": [one, other], "properties": {one: {"type": "string"}, other: {"type": "string"}}}
 
 
 def _every(scope: str) -> dict[str, JsonValue]:
-    """What an order looks like that names all and a part."""
+    """Return a JSON schema that matches a request with both `all` and a scope."""
     return {"required": ["all", scope], "properties": {"all": {"const": True}, scope: {"type": "string"}}}
 
 
 class FreezeOrder(ClosedBody):
-    """`on` freezes, for `for_s` seconds or until it is taken back; off ends freezes.
+    """Sets a freeze (`on` true), optionally for `for_s` seconds, or lifts it (`on` false).
 
-    At most one of `group`, `kind` and `service` says of what; without one it is the freeze of the whole fleet, and
-    those of parts stay.  Off with `all` ends every freeze, those of parts and of others included.
+    At most one of `group`, `kind` and `service` sets the scope. Without one, only the fleet-wide freeze is affected.
+    Lifting with `all` ends every freeze, including scoped ones and other users'.
     """
 
     model_config = ConfigDict(
@@ -68,8 +68,8 @@ class FreezeOrder(ClosedBody):
         """The scope and its name; ("", "") for none.  Raises Malformed for several."""
         given = [(name, value) for name in SCOPED if (value := getattr(self, name)) is not None]
         if len(given) > 1:
-            told = [Problem(name, 0, "only one of group, kind and service") for name, _ in given]
-            raise Malformed("a freeze is of one thing; several freezes may stand at once", told)
+            problems = [Problem(name, 0, "only one of group, kind and service") for name, _ in given]
+            raise Malformed("a freeze is of one thing; several freezes may stand at once", problems)
         return given[0] if given else ("", "")
 
 
@@ -80,13 +80,13 @@ class Settlement(ClosedBody):
 
 @router.get("/freeze", response_model=core.FreezeStatus)
 def show_freeze(caller: AnyCaller, plane: Plane) -> Response:
-    """What is frozen, by whom, until when, and what is in flight all the same."""
+    """Get the active freezes, their owners and expiry, and the actions still in flight."""
     return answer(plane.administration.freeze_status(caller))
 
 
 @router.post("/freeze", response_model=core.FreezeStatus, openapi_extra=documented(FreezeOrder))
 def set_freeze(caller: AnyCaller, plane: Plane, body: Annotated[FreezeOrder, json_body(FreezeOrder)]) -> Response:
-    """Freeze or thaw.  Once `on` has answered, nothing further begins of what it covers."""
+    """Set or lift a freeze. Once a freeze is acknowledged, no new action in its scope starts."""
     scope, value = body.scope()
     reason = body.reason or ""
     if body.all and (body.on or scope):
@@ -110,8 +110,8 @@ def list_unknown_outcomes(caller: AnyCaller, plane: Plane) -> Response:
 def settle_outcome(
     caller: AnyCaller,
     plane: Plane,
-    id: ActionId,  # noqa: A002 - the address's own word
+    id: ActionId,  # noqa: A002 - path parameter
     body: Annotated[Settlement, json_body(Settlement)],
 ) -> Response:
-    """Say what became of an action whose outcome is unknown."""
+    """Settle an action whose outcome is unknown."""
     return answer(plane.administration.settle(caller, id, outcome=body.outcome, reason=body.reason))

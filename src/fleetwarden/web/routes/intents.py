@@ -1,4 +1,4 @@
-"""The chain behind one scale intent; lists and single intents are with the other lists of the ledger."""
+"""Route for a scale intent's lineage. Intents themselves are listed by `records`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ID = Path(json_schema_extra={"pattern": "^(I-)?[0-9]{1,18}$"}, examples=["I-12"]
 
 
 class Lineage(BaseModel):
-    """Everything that one intent led to; null is what it has not led to yet."""
+    """The records that resulted from an intent. Stages not yet reached are null."""
 
     id: str
     at: str
@@ -40,7 +40,7 @@ class Lineage(BaseModel):
 def intent_lineage(
     caller: AnyCaller,
     plane: Plane,
-    id: str = ID,  # noqa: A002 - the address's own word
+    id: str = ID,  # noqa: A002 - path parameter
 ) -> Response:
-    """Intent, decision, approval, outbox record, executions, observations, outcome, watch and notices."""
+    """Get an intent's decision, approval, outbox record, executions, observations, outcome, watch and notices."""
     return answer(plane.lineages.lineage(caller, id))

@@ -1,7 +1,6 @@
-"""The sealed ledger, page by page, as `fleetwarden ledger verify` and `ledger export` read it.
+"""Paginated ledger export, used by `fleetwarden ledger verify` and `ledger export`.
 
-Each page is one short read of the store.  What a page holds is put together by `app.ledger.export`, and judged by
-whoever asked.
+`app.ledger.export` builds each page in one short read. The client verifies it.
 """
 
 from __future__ import annotations
@@ -30,12 +29,12 @@ _CursorQuery = Annotated[
 
 @router.get("/ledger/export", response_model=core.LedgerPage)
 def export_ledger(request: Request, caller: AnyCaller, plane: Plane, cursor: _CursorQuery = None) -> Response:
-    """The next items of the export of the whole ledger: entries, seals, the unsealed tail, texts, checkpoints."""
+    """Export the next page of the ledger: entries, seals, the unsealed tail, texts and checkpoints."""
     known_query(request, ("cursor",))
     return answer(plane.ledger.page(caller, cursor))
 
 
 @router.get("/ledger/texts/{digest}", response_model=core.KeptText, dependencies=[Depends(no_query)])
 def get_text(caller: AnyCaller, plane: Plane, digest: _Digest) -> Response:
-    """A text of the configuration as it was in force, by the digest that decisions name.  Registries: admins."""
+    """Get a configuration snapshot by the digest cited in decisions. Registries require role admin."""
     return answer(plane.ledger.text(caller, digest))

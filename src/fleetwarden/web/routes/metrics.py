@@ -1,4 +1,4 @@
-"""Metrics for Prometheus: open by setting, else for whoever may view."""
+"""Prometheus metrics. They require the viewer role unless configured as public."""
 
 from __future__ import annotations
 

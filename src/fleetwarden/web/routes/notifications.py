@@ -1,4 +1,4 @@
-"""Who is told what, and a test message to one target."""
+"""Routes for notification status and test messages."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ router = APIRouter(tags=["fleet"])
 
 
 class TestMessage(ClosedBody):
-    """`target`: a name in notify.yml."""
+    """A test message request. `target` is a name in notify.yml."""
 
     target: Annotated[str, Field(min_length=1, max_length=63, json_schema_extra={"pattern": TEXT_PATTERN})]
 
 
 @router.get("/notify", response_model=Notify, dependencies=[Depends(no_query)])
 def show_notify(caller: AnyCaller, plane: Plane) -> Response:
-    """Who is told what, what is wrong with a newer file, and how many messages stand where."""
+    """Get notification routes, configuration errors and message counts by state."""
     return answer(plane.messages.overview(caller))
 
 
@@ -39,5 +39,5 @@ def show_notify(caller: AnyCaller, plane: Plane) -> Response:
     openapi_extra=documented(TestMessage),
 )
 def send_test(caller: AnyCaller, plane: Plane, body: Annotated[TestMessage, json_body(TestMessage)]) -> Response:
-    """Send a test message to one target, now and once (role operator)."""
+    """Send a test message to one target immediately, without retries (role operator)."""
     return answer(plane.messages.test(caller, body.target))

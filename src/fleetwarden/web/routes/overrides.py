@@ -1,4 +1,4 @@
-"""What people ask for besides the files, what they say to others' changes, what would happen now, and what happened."""
+"""Routes for service overrides, drift handling, the plan and service history."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ REPLICAS_MAX = 100_000
 
 
 def _whole(value: object) -> object:
-    """JSON has one kind of number: 3.0 is a count as well."""
+    """Accept a whole-valued float such as 3.0, since JSON has only one number type."""
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
 class ServiceOverrideOrder(ClosedBody):
-    """A count, a state, or both, for `for_s` seconds or until it is cleared."""
+    """Overrides the replica count, the state or both, for `for_s` seconds or until cleared."""
 
     replicas: Annotated[Annotated[int, Field(ge=0, le=REPLICAS_MAX)] | None, BeforeValidator(_whole)] = None
     state: Literal["running", "stopped"] | None = None
@@ -36,7 +36,7 @@ class ServiceOverrideOrder(ClosedBody):
 
 
 class ForeignOrder(ClosedBody):
-    """Why."""
+    """The reason for adopting or reverting drift."""
 
     reason: Reason = None
 
@@ -50,7 +50,7 @@ class ForeignOrder(ClosedBody):
 def put_service_override(
     caller: AnyCaller, plane: Plane, name: Name, body: Annotated[ServiceOverrideOrder, json_body(ServiceOverrideOrder)]
 ) -> Response:
-    """Ask for a count or a state of a service; it outranks the files, and replaces the service's earlier override."""
+    """Override a service's declared replica count or state, replacing any earlier override."""
     return answer(
         plane.wishes.put_override(
             caller, name, replicas=body.replicas, state=body.state, for_s=body.for_s, reason=body.reason
@@ -60,7 +60,7 @@ def put_service_override(
 
 @router.delete("/services/{name}/override", response_model=schemas.ServiceOverride, openapi_extra=reason_parameter())
 def clear_service_override(request: Request, caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """End a service's override: the files count again."""
+    """Clear a service's override and return to its declared state."""
     return answer(plane.wishes.clear_override(caller, name, reason=reason_from(request)))
 
 
@@ -73,7 +73,7 @@ def clear_service_override(request: Request, caller: AnyCaller, plane: Plane, na
 def adopt_changes(
     caller: AnyCaller, plane: Plane, name: Name, body: Annotated[ForeignOrder, json_body(ForeignOrder)]
 ) -> Response:
-    """Keep what somebody else set on a service."""
+    """Adopt a service's drift as its desired state."""
     return answer(plane.wishes.adopt(caller, name, reason=body.reason or ""))
 
 
@@ -86,18 +86,18 @@ def adopt_changes(
 def reassert_desired(
     caller: AnyCaller, plane: Plane, name: Name, body: Annotated[ForeignOrder, json_body(ForeignOrder)]
 ) -> Response:
-    """Put back what is asked for: what somebody else set counts no more."""
+    """Revert a service's drift to its desired state."""
     return answer(plane.wishes.reassert(caller, name, reason=body.reason or ""))
 
 
 @router.get("/services/{name}/history", response_model=schemas.History, openapi_extra=history_parameters())
 def show_history(request: Request, caller: AnyCaller, plane: Plane, name: KeptName) -> Response:
-    """Everything that happened to a service, newest first."""
+    """Get a service's history, newest first."""
     since, limit, cursor = history_from(request)
     return answer(plane.history.of(caller, name, since=since, limit=limit, cursor=cursor))
 
 
 @router.get("/plan", response_model=schemas.Plan, dependencies=[Depends(no_query)])
 def show_plan(caller: AnyCaller, plane: Plane) -> Response:
-    """What would happen now, without a side effect."""
+    """Preview the next reconcile pass without side effects."""
     return answer(plane.planning.plan(caller))

@@ -1,4 +1,4 @@
-"""The plane itself: its health, and its end."""
+"""Routes for the plane's health, diagnostics and shutdown."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Diagnosis(BaseModel):
 
 
 class ShutdownOrder(ClosedBody):
-    """`services` true asks for a stop of every managed service and leaves the plane up; false ends the plane."""
+    """A shutdown request. `services` true stops all managed services and leaves the plane up; false stops the plane."""
 
     services: bool
     reason: Reason = None
@@ -51,7 +51,7 @@ def get_health(_: AnyCaller, plane: Plane) -> Response:
 
 @router.get("/doctor", response_model=Diagnosis)
 def examine(caller: AnyCaller, plane: Plane) -> Response:
-    """What is wrong with this plane and its store, and what to do about it."""
+    """Diagnose the plane and its store, with suggested fixes."""
     return answer(plane.diagnosis.examine(caller, examine_services(plane.fleet, caller)))
 
 
@@ -63,13 +63,13 @@ def shut_down(
     plane: Plane,
     body: Annotated[ShutdownOrder, json_body(ShutdownOrder)],
 ) -> Response:
-    """Stop the services, or end the plane.  Ask with `services` until nothing runs, then without."""
+    """Stop the services or the plane. To stop both, repeat with `services` true until nothing runs, then send false."""
     reason = body.reason or ""
     if body.services:
-        told = plane.stopping.stop_services(caller, acting=plane.acting, reason=reason)
-        return answer({"ending": False, **told}, 202)
+        result = plane.stopping.stop_services(caller, acting=plane.acting, reason=reason)
+        return answer({"ending": False, **result}, 202)
     plane.stopping.end_plane(caller, reason=reason)
     told_ending = answer({"ending": True, "running": [], "asked": [], "blocked": []}, 202)
-    tasks.add_task(serving(request).on_shutdown)  # after the answer has gone out
+    tasks.add_task(serving(request).on_shutdown)  # runs after the response is sent
     told_ending.background = tasks
     return told_ending

@@ -1,4 +1,4 @@
-"""Which playbooks answer events here: this deployment's own, then the shipped ones."""
+"""Route for listing custom and built-in playbooks."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ router = APIRouter(tags=["events"], dependencies=[Depends(no_query)])
 
 
 class PlaybookItem(BaseModel):
-    """`on`: `source:severity` or a source.  `steps`: [] for one that is shipped or written in Python."""
+    """A playbook. `on` holds `source` or `source:severity` keys. `steps` is empty for built-in and Python playbooks."""
 
     id: str
     name: str
@@ -30,7 +30,7 @@ class PlaybookItem(BaseModel):
 
 
 class PlaybookList(BaseModel):
-    """`problems`: of a playbooks.yml that is rejected; the last good one stays in force."""
+    """The active playbooks. `problems` lists errors in a rejected playbooks.yml; the last valid file stays active."""
 
     items: list[PlaybookItem]
     problems: list[str]
@@ -38,5 +38,5 @@ class PlaybookList(BaseModel):
 
 @router.get("/playbooks", response_model=PlaybookList)
 def list_playbooks(caller: AnyCaller, plane: Plane) -> Response:
-    """The playbooks in force, in the order in which they are asked."""
+    """List the active playbooks in matching order."""
     return answer(plane.remedies.playbooks.listed(caller))

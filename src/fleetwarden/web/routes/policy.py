@@ -1,4 +1,4 @@
-"""The policy in force, and rules that an administrator writes at run time: they hold from the next decision on."""
+"""Routes for the active policy and runtime rule overrides, which apply from the next decision."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ router = APIRouter(tags=["policy"], dependencies=[Depends(no_query)])
 
 
 class OverrideOrder(ClosedBody):
-    """A rule as it stands in the policy file: under `rule`, under `rule_json` (an object, or JSON as text), or flat.
+    """A rule in policy file syntax, given under `rule`, under `rule_json` (object or JSON string), or inline.
 
-    `active` false keeps it without letting it decide.
+    With `active` false, the rule is stored but not evaluated.
     """
 
     rule: dict[str, Any] | None = None
@@ -47,7 +47,7 @@ class OverrideOrder(ClosedBody):
     final: Any = None
 
     def written(self) -> dict[str, Any]:
-        """The rule itself.  Raises Malformed if it stands in two places."""
+        """Return the rule. Raises Malformed if it is given in more than one form."""
         flat = {name: getattr(self, name) for name in sorted(self.model_fields_set - _ABOUT)}
         places: list[dict[str, Any] | str] = [flat] if flat else []
         places += [one for one in (self.rule, self.rule_json) if one is not None]
@@ -64,20 +64,20 @@ class OverrideOrder(ClosedBody):
         return read
 
 
-_ABOUT = frozenset({"rule", "rule_json", "active", "type", "scope"})  # what is said of a rule, not by it
+_ABOUT = frozenset({"rule", "rule_json", "active", "type", "scope"})  # envelope fields, not part of the rule
 
 
 @router.get("/policy", response_model=core.Policy)
 def get_policy(caller: AnyCaller, plane: Plane) -> Response:
-    """The policy that decides now."""
+    """Get the active policy."""
     return answer(plane.fleet.policy(caller))
 
 
 @router.get("/policy/overrides/{id}", response_model=core.Override)
-def get_override(caller: AnyCaller, plane: Plane, id: Name) -> Response:  # noqa: A002 - the address's own word
-    """One rule that was written at run time."""
+def get_override(caller: AnyCaller, plane: Plane, id: Name) -> Response:  # noqa: A002 - path parameter
+    """Get a runtime policy rule."""
     name = _override_id(id)
-    found = [one for one in plane.administration.overrides(caller) if one["id"] == name]
+    found = [override for override in plane.administration.overrides(caller) if override["id"] == name]
     if not found:
         raise NotFound(f"there is no policy override {name!r}")
     return answer(found[0])
@@ -87,22 +87,22 @@ def get_override(caller: AnyCaller, plane: Plane, id: Name) -> Response:  # noqa
 def put_override(
     caller: AnyCaller,
     plane: Plane,
-    id: Name,  # noqa: A002 - the address's own word
+    id: Name,  # noqa: A002 - path parameter
     body: Annotated[OverrideOrder, json_body(OverrideOrder)],
 ) -> Response:
-    """Write or replace a rule that stands before the file's."""
+    """Create or replace a runtime rule, which takes precedence over the policy file."""
     return answer(plane.administration.put_override(caller, _override_id(id), body.written(), active=body.active))
 
 
 @router.delete("/policy/overrides/{id}", status_code=204)
-def delete_override(caller: AnyCaller, plane: Plane, id: Name) -> Response:  # noqa: A002 - the address's own word
-    """Remove a rule that was written at run time."""
+def delete_override(caller: AnyCaller, plane: Plane, id: Name) -> Response:  # noqa: A002 - path parameter
+    """Delete a runtime policy rule."""
     plane.administration.delete_override(caller, _override_id(id))
     return Response(status_code=204)
 
 
 def _override_id(given: str) -> str:
-    """Raises Malformed if it is no name."""
+    """Validate an override id. Raises Malformed."""
     if name_problem(given):
         raise Malformed("that is no id of an override", hint="1 to 63 letters, digits, '.', '_' or '-'")
     return given

@@ -1,5 +1,4 @@
-"""Probes for whoever restarts processes: open, without a token, and saying yes or no, and what of
-the plane itself does not move."""
+"""Liveness and readiness probes. They need no token and report only status and stalled components."""
 
 from __future__ import annotations
 
@@ -22,7 +21,7 @@ class Alive(BaseModel):
 
 
 class Ready(BaseModel):
-    """`stalled`: what does not move although the plane serves: overdue passes, leases that nobody holds, a queue."""
+    """Readiness status. `stalled` lists overdue passes, unheld leases and stuck queues."""
 
     status: Literal["ready", "not ready"]
     stalled: list[str] = []
@@ -30,13 +29,13 @@ class Ready(BaseModel):
 
 @router.get("/livez", response_model=Alive)
 def is_alive() -> Response:
-    """The process answers."""
+    """Liveness probe: the process responds."""
     return answer({"status": "alive"})
 
 
 @router.get("/readyz", response_model=Ready, responses={503: {"model": Ready}})
 def is_ready(plane: Plane) -> Response:
-    """The plane serves: its store, its policy and its registry can be read."""
+    """Readiness probe: the store, policy and registry are readable."""
     ready = plane.fleet.ready()
     status = "ready" if ready else "not ready"
     return answer({"status": status, "stalled": plane.diagnosis.stalled()}, 200 if ready else 503)

@@ -1,4 +1,4 @@
-"""A person's word that a version which failed its watch may be deployed again."""
+"""Route for clearing version quarantines."""
 
 from __future__ import annotations
 

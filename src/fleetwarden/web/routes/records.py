@@ -1,4 +1,4 @@
-"""Lists of what was decided, done and written down, newest first, and each single record by its printed id."""
+"""Routes that list records, newest first, and get one by id."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ __all__ = ["LISTED", "Listed", "router"]
 
 
 class Listed(NamedTuple):
-    """One kind of list: its address, the shapes of an item in a list and alone, its filters, and its states."""
+    """A listable resource: its path, list and detail schemas, filters and states."""
 
     topic: str
     item: type[BaseModel]
@@ -38,7 +38,7 @@ class Listed(NamedTuple):
 
     @property
     def state_names(self) -> tuple[str, ...]:
-        return () if self.states is None else tuple(one.value for one in self.states)
+        return () if self.states is None else tuple(state.value for state in self.states)
 
 
 _ALL = ("target", "kind", "state")
@@ -74,14 +74,14 @@ def _page_of(listed: Listed) -> Callable[..., Response]:
 def _single_of(listed: Listed) -> Callable[..., Response]:
     ids = short_id(TOPICS[listed.topic].prefix)
 
-    def show_one(caller: AnyCaller, plane: Plane, id: str = ids) -> Response:  # noqa: A002 - the address's own word
+    def show_one(caller: AnyCaller, plane: Plane, id: str = ids) -> Response:  # noqa: A002 - path parameter
         return answer(plane.lists.show(caller, listed.topic, id))
 
     return show_one
 
 
 def _add(listed: Listed) -> None:
-    one = {"watches": "watch"}.get(listed.topic, listed.topic.removesuffix("s"))
+    singular = {"watches": "watch"}.get(listed.topic, listed.topic.removesuffix("s"))
     page_model: Any = core.PageOf[listed.item]  # type: ignore[name-defined]
     router.add_api_route(
         f"/{listed.topic}",
@@ -93,12 +93,12 @@ def _add(listed: Listed) -> None:
         openapi_extra=query_parameters(listed.filters, listed.state_names),
     )
     if listed.topic == "actions":
-        return  # one by its id is also one of another system's: `routes.outside`
+        return  # `routes.external` serves the detail route, which also covers external actions
     router.add_api_route(
         f"/{listed.topic}/{{id}}",
         _single_of(listed),
         methods=["GET"],
-        name=f"get_{one}",
+        name=f"get_{singular}",
         summary=f"One record of {listed.topic}, by the id that was printed",
         response_model=listed.single,
         dependencies=[Depends(no_query)],

@@ -1,4 +1,4 @@
-"""The fleet: what is declared, what was seen, and why nothing more happens."""
+"""Routes for services, fleet status and explanations."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ router = APIRouter(tags=["fleet"])
 
 @router.get("/services", response_model=core.Services, dependencies=[Depends(no_query)])
 def list_services(caller: AnyCaller, plane: Plane) -> Response:
-    """All services, by name."""
+    """List all services by name."""
     return answer(plane.fleet.services(caller))
 
 
 @router.get("/services/{name}", response_model=core.Service, dependencies=[Depends(no_query)])
 def get_service(caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """One service."""
+    """Get a service."""
     return answer(plane.fleet.service(caller, name))
 
 
 @router.get("/services/{name}/explain", response_model=core.Explanation, dependencies=[Depends(no_query)])
 def explain_service(caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """Why it stands where it stands: rule, budgets, evidence, and what would change the answer."""
+    """Explain a service's status: the rule, budgets, evidence and what would change the verdict."""
     return answer(plane.explaining.explain(caller, name))
 
 
 @router.get("/status", response_model=core.Status, dependencies=[Depends(no_query)])
 def get_status(caller: AnyCaller, plane: Plane) -> Response:
-    """What is on, off, frozen and dry run, with warnings and all services."""
+    """Get fleet status: enabled controllers, freezes, dry-run mode, warnings and all services."""
     return answer(plane.fleet.status(caller))

@@ -1,4 +1,4 @@
-"""Samples that services push: taken whole or refused whole, each refusal with its place and reason."""
+"""Routes for reading signals and pushing samples. A batch is accepted or rejected as a whole."""
 
 from __future__ import annotations
 
@@ -46,9 +46,9 @@ class PushedSample(ClosedBody):
 
     source: Annotated[str, _text(1, 128)]
     service: Annotated[str, _text(1, 63)]
-    kind: Annotated[str, Field(json_schema_extra={"enum": [one.value for one in SignalKind]})]
+    kind: Annotated[str, Field(json_schema_extra={"enum": [choice.value for choice in SignalKind]})]
     value: float | int
-    aggregation: Annotated[str, Field(json_schema_extra={"enum": [one.value for one in Aggregation]})]
+    aggregation: Annotated[str, Field(json_schema_extra={"enum": [choice.value for choice in Aggregation]})]
     unit: Annotated[str, _text(1, 64)]
     sampled_at: Time = None
     event_at: Time = None
@@ -66,7 +66,7 @@ class PushedBatch(ClosedBody):
 
 
 class Taken(BaseModel):
-    """How many samples were taken."""
+    """The number of accepted samples."""
 
     accepted: int
 
@@ -78,13 +78,13 @@ class RefusedSample(BaseModel):
 
 
 class RefusedBatch(BaseModel):
-    """Nothing of the batch was taken."""
+    """Errors in a rejected batch. No sample was stored."""
 
     errors: list[RefusedSample]
 
 
 class SignalReading(BaseModel):
-    """What one signal of one service answers now; `fault` null: a usable value."""
+    """The current value of a service's signal. It is usable if `fault` is null."""
 
     signal: str
     service: str
@@ -96,7 +96,7 @@ class SignalReading(BaseModel):
 
 
 class SignalReadings(BaseModel):
-    """One page; `snapshot` names what is declared, and stays the same from page to page."""
+    """A page of readings. `snapshot` identifies the configuration and is the same on every page."""
 
     items: list[SignalReading]
     next: str | None
@@ -105,7 +105,7 @@ class SignalReadings(BaseModel):
 
 @router.get("/signals", response_model=SignalReadings, openapi_extra=signal_page_parameters())
 def check_signals(request: Request, caller: AnyCaller, plane: Plane) -> Response:
-    """Ask every source for what services scale on, now: page by page."""
+    """Query the current values of all scaling signals, paginated."""
     limit, cursor = signal_page_from(request)
     return answer(plane.signals.readings(caller, limit=limit, cursor=cursor))
 
@@ -122,15 +122,15 @@ def push_signals(caller: AnyCaller, plane: Plane, body: Annotated[PushedBatch, j
     """Push samples (role ingest): the newest of each source, service, unit and kind is kept."""
     refused: list[dict[str, object]] = []
     samples: list[SentSample] = []
-    for index, one in enumerate(body.samples):
+    for index, item in enumerate(body.samples):
         try:
-            samples.append(_sample(one))
+            samples.append(_sample(item))
         except ValueError as error:
             refused.append({"index": index, "code": "malformed", "reason": str(error)})
     if not refused:
         refused = [
-            {"index": one.index, "code": one.code.value, "reason": one.reason}
-            for one in plane.signals.push(caller, samples)
+            {"index": rejection.index, "code": rejection.code.value, "reason": rejection.reason}
+            for rejection in plane.signals.push(caller, samples)
         ]
     if refused:
         return JSONResponse({"errors": refused}, status_code=409)
@@ -166,7 +166,7 @@ def _sample(one: PushedSample) -> SentSample:
 
 
 def _whole(value: float | None) -> int | None:
-    """JSON knows no whole numbers: 3.0 is one."""
+    """Accept a whole-valued float such as 3.0, since JSON has only one number type."""
     if value is None:
         return None
     if value != int(value):

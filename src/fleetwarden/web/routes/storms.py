@@ -1,4 +1,4 @@
-"""The storm breaker: what is open, and a person's word that closes it."""
+"""Routes for the storm circuit breaker."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ router = APIRouter(tags=["freeze and recovery"], dependencies=[Depends(no_query)
 
 
 class OpenBreaker(BaseModel):
-    """`scope`: `fleet` or `group:NAME`.  `calm_since`: since when fewer than `threshold` are sick."""
+    """An open circuit breaker.
+
+    `scope` is `fleet` or `group:NAME`. `calm_since` is when the number of unhealthy services fell below `threshold`.
+    """
 
     scope: str
     since: str
@@ -42,11 +45,11 @@ class StormClear(ClosedBody):
 
 @router.get("/storm", response_model=StormStatus)
 def show_storm(caller: AnyCaller, plane: Plane) -> Response:
-    """Which breakers are open: what controllers ask there is denied."""
+    """List open circuit breakers. Controller requests in their scope are denied."""
     return answer(plane.remedies.storms.status(caller))
 
 
 @router.post("/storm/clear", response_model=StormStatus, openapi_extra=documented(StormClear))
 def clear_storm(caller: AnyCaller, plane: Plane, body: Annotated[StormClear, json_body(StormClear)]) -> Response:
-    """Close every open breaker.  Who is sick now does not count again before it was up."""
+    """Close all open circuit breakers. Currently unhealthy services count again only after they have recovered."""
     return answer(plane.remedies.storms.clear(caller, reason=body.reason))

@@ -1,4 +1,4 @@
-"""Tokens: who may ask.  A secret is answered once, when it is made, and is nowhere afterwards."""
+"""Routes for API tokens. A secret is returned once, on creation, and never stored."""
 
 from __future__ import annotations
 
@@ -30,8 +30,10 @@ router = APIRouter(tags=["tokens"], dependencies=[Depends(no_query)])
 
 
 class TokenOrder(ClosedBody):
-    """`person` is what the ledger attributes and what votes (default: the token's name); `for_s` ends the token after
-    that long.  The roles `operator` and `approver` may be limited to a group: `approver:web`.
+    """A token request.
+
+    `person` is the identity used in the ledger and for votes, by default the token's name. `for_s` is its lifetime. The
+    roles `operator` and `approver` can be limited to a group, as in `approver:web`.
     """
 
     name: Annotated[str, Field(min_length=1, max_length=63, json_schema_extra={"pattern": NAME_PATTERN})]
@@ -57,8 +59,8 @@ def list_tokens(caller: AnyCaller, plane: Plane) -> Response:
 
 @router.post("/tokens", response_model=core.TokenWithSecret, status_code=201, openapi_extra=documented(TokenOrder))
 def create_token(caller: AnyCaller, plane: Plane, body: Annotated[TokenOrder, json_body(TokenOrder)]) -> Response:
-    """Make a token.  The answer holds its secret."""
-    made = plane.administration.create_token(
+    """Create a token. The response contains its secret."""
+    token = plane.administration.create_token(
         caller,
         name=_token_name(body.name),
         roles=tuple(body.roles),
@@ -66,12 +68,15 @@ def create_token(caller: AnyCaller, plane: Plane, body: Annotated[TokenOrder, js
         for_s=body.for_s,
         teams=tuple(body.teams),
     )
-    return answer(made, 201)
+    return answer(token, 201)
 
 
 class Rotation(ClosedBody):
-    """`overlap_s`: how long the old secret stays valid; `for_s` ends the new one after that long (default: as long as
-    the old one was made for)."""
+    """A rotation request.
+
+    The old secret stays valid for `overlap_s`. `for_s` is the new secret's lifetime, by default the same as the old
+    one's.
+    """
 
     overlap_s: Annotated[float, Field(ge=0, le=OVERLAP_MAX_S)] = 0.0
     for_s: Annotated[float | None, Field(ge=1, le=3660 * 86_400)] = None
@@ -85,26 +90,26 @@ class RotatedToken(core.TokenWithSecret):
 def rotate_token(
     caller: AnyCaller, plane: Plane, name: Name, body: Annotated[Rotation, json_body(Rotation)]
 ) -> Response:
-    """Exchange a token's secret.  The answer holds the new one."""
-    made = plane.administration.rotate_token(caller, _printable(name), overlap_s=body.overlap_s, for_s=body.for_s)
-    return answer(made)
+    """Rotate a token's secret. The response contains the new one."""
+    token = plane.administration.rotate_token(caller, _printable(name), overlap_s=body.overlap_s, for_s=body.for_s)
+    return answer(token)
 
 
 @router.delete("/tokens/{name}", response_model=core.Token)
 def revoke_token(caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """End a token at once, with every session of a browser that was opened with it."""
+    """Revoke a token immediately, along with its console sessions."""
     return answer(plane.administration.revoke_token(caller, _printable(name)))
 
 
 def _printable(given: str) -> str:
-    """Any name that a token may have got elsewhere.  Raises Malformed for what could be none."""
+    """Validate an existing token's name leniently, as it may not come from this API. Raises Malformed."""
     if len(given) > 63 or not given.isprintable():
         raise Malformed("that is no name of a token", hint="GET /api/fleet/tokens lists them")
     return given
 
 
 def _token_name(given: str) -> str:
-    """Raises Malformed if it could not stand in an address."""
+    """Check that a new token's name is usable in a URL. Raises Malformed."""
     if name_problem(given):
         raise Malformed("that is no name of a token", hint="1 to 63 letters, digits, '.', '_' or '-'")
     return given

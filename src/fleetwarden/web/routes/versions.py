@@ -1,4 +1,4 @@
-"""One service closer up: which versions of it there are, and what its replicas wrote last."""
+"""Routes for a service's versions and recent logs."""
 
 from __future__ import annotations
 
@@ -34,8 +34,11 @@ class RanVersion(BaseModel):
 
 
 class Versions(BaseModel):
-    """`known`: what a deploy or rollback can go to.  `note`: why what runs is not what is declared, where a deploy
-    would not mend it."""
+    """A service's versions.
+
+    `known` lists the possible targets of a deploy or rollback. `note` explains a difference from the declared version
+    that a deploy would not fix.
+    """
 
     service: str
     declared: str | None
@@ -52,7 +55,11 @@ def show_versions(caller: AnyCaller, plane: Plane, name: Name) -> Response:
 
 
 class ReplicaOutput(BaseModel):
-    """`ended`: how its process ended, "" while it lives.  `lines`: oldest first; `cut`: there is more of it."""
+    """A replica's log tail.
+
+    `ended` describes the process exit ("" while running). `lines` is oldest first, and `cut` means that it was
+    truncated.
+    """
 
     id: str
     status: str
@@ -65,7 +72,7 @@ class ReplicaOutput(BaseModel):
 
 
 class Output(BaseModel):
-    """`problem`: what is not told of, such as replicas beyond the thirty-second."""
+    """A service's recent logs. `problem` describes omissions, such as replicas beyond the first 32."""
 
     service: str
     instances: list[ReplicaOutput]
@@ -74,5 +81,5 @@ class Output(BaseModel):
 
 @router.get("/services/{name}/logs", response_model=Output, dependencies=[Depends(no_query)])
 def show_logs(caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """The last lines that each replica wrote: at most 100 of them and 16 KiB, without secrets."""
+    """Get each replica's log tail: at most 100 lines and 16 KiB, with secrets redacted."""
     return answer(plane.logs.of(caller, name))

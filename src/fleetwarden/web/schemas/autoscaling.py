@@ -1,7 +1,4 @@
-"""The shapes of answers about scaling: intents and where a service stands with the autoscaler.
-
-For the OpenAPI document only, as `schemas`.
-"""
+"""OpenAPI response schemas for scale intents and autoscaler status."""
 
 from __future__ import annotations
 
@@ -47,8 +44,10 @@ class Intent(BaseModel):
 
 
 class Evaluation(BaseModel):
-    """Where a service stood at the autoscaler's last tick.  `observe_only`: another controller writes its count, or its
-    mode is observe: nothing is carried out."""
+    """A service's status at the last autoscaler tick.
+
+    `observe_only` means that nothing is executed, because another controller scales the service or its mode is observe.
+    """
 
     at: Time
     code: str

@@ -1,8 +1,7 @@
-"""Response schemas of the core routes, for the OpenAPI document.
+"""OpenAPI response schemas of the core routes.
 
-Answers are written by `app.serializers`; these models describe them and take no part in making them, so nothing is
-filtered out or converted on the way.  A test compares what the routes really answer with what stands here.  Objects are
-open: a client has to tolerate fields that it does not know.
+These models are only documentation; `app.serializers` builds the responses, and a test checks that the two agree.
+Clients must tolerate unknown fields.
 """
 
 from __future__ import annotations
@@ -59,7 +58,7 @@ class PageOf(BaseModel, Generic[T]):
 
 
 class KeptText(BaseModel):
-    """A text of the configuration; `at`: when it was first in force."""
+    """A configuration snapshot. `at` is when it first became active."""
 
     digest: str
     kind: Literal["policy", "registry"]
@@ -88,7 +87,7 @@ class Finding(BaseModel):
 
 
 class ProblemDetails(BaseModel):
-    """A refusal (RFC 9457)."""
+    """An error response (RFC 9457)."""
 
     type: str
     title: str
@@ -153,13 +152,13 @@ class Decision(BaseModel):
 
 
 class DecisionWithRule(Decision):
-    """`rule_text`: the rule as it stood in the policy when it decided; null where it has no text of its own."""
+    """A decision. `rule_text` is the rule's source at decision time, or null if it has none."""
 
     rule_text: str | None
 
 
 class Needed(BaseModel):
-    """`teams` empty: anybody with the role, unless `nobody` can."""
+    """An approval's quorum. Empty `teams` allows anyone with the role; `nobody` means that no one can approve."""
 
     count: int
     teams: list[str]
@@ -202,7 +201,7 @@ class Approval(BaseModel):
 
 
 class Answered(Approval):
-    """An approval after somebody's answer."""
+    """An approval after a vote."""
 
     outcome: Literal["granted", "rejected", "noted"]
     message: str
@@ -227,7 +226,7 @@ class Execution(BaseModel):
 
 
 class ExecutionWithHistory(Execution):
-    """The newest row of one action, with all of its rows, oldest first, and what was seen right before it."""
+    """An action's latest execution record, its full history (oldest first) and the evidence captured before it."""
 
     history: list[Execution]
     captured: Json | None
@@ -288,7 +287,7 @@ class Report(BaseModel):
 
 
 class Freeze(BaseModel):
-    """`id` "file" is a FREEZE file: nobody knows since when (`at` null)."""
+    """A freeze. For a FREEZE file, `id` is "file" and `at` is null."""
 
     id: str
     at: Time | None
@@ -302,7 +301,7 @@ class Freeze(BaseModel):
 
 
 class FreezeStatus(BaseModel):
-    """What is frozen, and what runs all the same because it had begun."""
+    """The active freezes, and the actions that had already started."""
 
     frozen: bool
     freezes: list[Freeze]
@@ -358,7 +357,7 @@ class Service(BaseModel):
 
 
 class Explanation(BaseModel):
-    """Why a service stands where it stands, and what would change that."""
+    """The reason for a service's status, and what would change it."""
 
     service: str
     at: Time
@@ -393,7 +392,7 @@ class PolicyInShort(BaseModel):
 
 
 class Status(BaseModel):
-    """The whole picture; times of the form `…_s` are in seconds."""
+    """Fleet status. Fields ending in `_s` are in seconds."""
 
     at: Time
     version: str
@@ -433,7 +432,7 @@ class Defaults(BaseModel):
 
 
 class Policy(BaseModel):
-    """The policy in force, in the file's own shape, and what is wrong with a newer file."""
+    """The active policy in file syntax, and any errors in a newer file."""
 
     digest: str
     source: str
@@ -493,7 +492,10 @@ class Asked(BaseModel):
 
 
 class Stopping(BaseModel):
-    """What ending the plane led to.  With `services` it stays up, and `running` says what is left to stop."""
+    """The result of a shutdown request.
+
+    With `services`, the plane stays up and `running` lists what is left to stop.
+    """
 
     ending: bool
     running: list[str] = []
@@ -503,8 +505,11 @@ class Stopping(BaseModel):
 
 
 class Proposed(BaseModel):
-    """What became of a proposal.  `held` says what will make it stand once it has begun; `state` is of an action that
-    the caller carries out."""
+    """The result of a proposal.
+
+    `held` describes how the change will be kept in place once started. `state` applies to actions that the caller
+    executes.
+    """
 
     decision: Verdict
     decision_id: str

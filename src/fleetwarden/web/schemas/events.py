@@ -1,4 +1,4 @@
-"""The shape of an event in answers, for the OpenAPI document; see `schemas`."""
+"""OpenAPI response schema for events."""
 
 from __future__ import annotations
 
@@ -14,8 +14,11 @@ Time = Annotated[str, Field(json_schema_extra={"format": "date-time"})]
 
 
 class Event(BaseModel):
-    """What a monitoring system told.  `target` is the service, `kind` the source and `state` the phase, as lists filter
-    by them; `open`: it reports something that lasts."""
+    """A monitoring event.
+
+    As in list filters, `target` is the service, `kind` the source and `state` the phase. `open` means that the
+    condition is ongoing.
+    """
 
     id: str
     at: Time

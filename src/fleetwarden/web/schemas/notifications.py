@@ -1,4 +1,4 @@
-"""Shapes of messages to people, and of who is told what.  No address of a target is ever part of one."""
+"""OpenAPI response schemas for notifications. Target URLs are never included."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class SentLine(BaseModel):
 
 
 class Sent(BaseModel):
-    """One message for one target.  `notices`: how many are in it; `next_at`: when it is sent at the earliest."""
+    """A message for one target. `notices` counts the grouped notices, and `next_at` is the earliest send time."""
 
     id: str
     at: Time
@@ -48,7 +48,7 @@ class MessageCount(BaseModel):
 
 
 class Notify(BaseModel):
-    """Who is told what.  `problems`: of a newer file that is not in force; `stays`: what holds meanwhile."""
+    """Notification routing. `problems` lists errors in a rejected file, and `stays` describes what applies instead."""
 
     targets: list[str]
     routes: list[NotifyRoute]
@@ -58,7 +58,7 @@ class Notify(BaseModel):
 
 
 class TestSent(BaseModel):
-    """What became of a test message; `error` without what looks like a secret."""
+    """The result of a test message. Secrets are redacted from `error`."""
 
     target: str
     delivered: bool

@@ -1,7 +1,4 @@
-"""The shapes of answers about wishes: overrides, changes by somebody else, the plan, a service's history.
-
-For the OpenAPI document only, as `schemas`.
-"""
+"""OpenAPI response schemas for overrides, drift, the plan and service history."""
 
 from __future__ import annotations
 
@@ -19,7 +16,7 @@ Json = dict[str, Any]
 
 
 class ServiceOverride(BaseModel):
-    """What an operator asks for besides the files."""
+    """An operator's override of a service's declared replica count or state."""
 
     id: str
     at: Time
@@ -35,7 +32,7 @@ class ServiceOverride(BaseModel):
 
 
 class ForeignChange(BaseModel):
-    """What somebody else set, and what became of it."""
+    """Drift: a change made outside fleetwarden, and how it was handled."""
 
     id: str
     at: Time
@@ -54,7 +51,7 @@ class ForeignChange(BaseModel):
 
 
 class ForeignAnswer(BaseModel):
-    """What adopting or reasserting led to."""
+    """The result of adopting or reverting drift."""
 
     service: str
     changes: list[ForeignChange]
@@ -97,7 +94,7 @@ class Grant(BaseModel):
 
 
 class Plan(BaseModel):
-    """What a pass would do now."""
+    """A preview of the next reconcile pass."""
 
     at: Time
     reconciler: Literal["on", "off"]

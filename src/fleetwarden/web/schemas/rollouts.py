@@ -1,4 +1,4 @@
-"""The shapes of watches and quarantines in answers, for the OpenAPI document; see `schemas`."""
+"""OpenAPI response schemas for watches and quarantines."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ Time = Annotated[str, Field(json_schema_extra={"format": "date-time"})]
 
 
 class Probe(BaseModel):
-    """One look, or the first of several that said the same."""
+    """One probe, or the first of several with the same result."""
 
     at: Time
     sight: Sight
@@ -25,7 +25,7 @@ class Probe(BaseModel):
 
 
 class Watch(BaseModel):
-    """A watch over a service after something was done to it.  `proven`: its success proves the version."""
+    """A health watch that follows an action. `proven` means that its success marks the version as good."""
 
     id: str
     at: Time
@@ -56,7 +56,7 @@ class Watch(BaseModel):
 
 
 class Quarantine(BaseModel):
-    """A version that failed its watch, set aside for its service until a person clears it."""
+    """A version that failed its watch and is blocked for its service until an operator clears it."""
 
     id: str
     at: Time
