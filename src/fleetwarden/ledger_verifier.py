@@ -278,7 +278,7 @@ def of_sqlite(file: Path) -> Iterator[Item]:
 def _items(connection: sqlite3.Connection) -> Iterator[Item]:
     yield {"type": "header", "format": FORMAT}
     seals = [dict(row) for row in connection.execute("SELECT * FROM seals ORDER BY last, number")]
-    covered = max((one["last"] for one in seals), default=0)
+    covered = max((seal_row["last"] for seal_row in seals), default=0)
     sealed = connection.execute("SELECT * FROM ledger WHERE position <= ? ORDER BY position, seq", [covered])
     at = 0
     for entry in sealed:

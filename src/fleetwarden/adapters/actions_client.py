@@ -1,7 +1,7 @@
-"""Asking another process's plane about an action of one's own, over its HTTP API.
+"""HTTP client for a remote plane's external actions API.
 
-Bounded in time and size; redirects are not followed, so that the token goes to nobody else.  Nothing is asked twice: an
-answer that was lost is an error, and what it would have said is not guessed.
+Responses are limited in time and size. Redirects are not followed, so the token cannot leak. Requests are never
+retried; a lost response is an error.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ _ERRORS: Mapping[int, type[FleetError]] = {
 
 
 class ActionsOverHttp:
-    """The outside actions of the plane at `url` (`https://host:port`), as the person behind `token`.
+    """External actions on the plane at `url` (`https://host:port`), authenticated by `token`.
 
-    `timeout_s`: seconds for each answer, above 0.  Every method raises the FleetError that the plane answered with, or
-    Retryable where there is no answer that can be read.
+    `timeout_s` is the positive per-request timeout. Methods raise the FleetError that the plane returned, or Retryable
+    if there is no readable response.
     """
 
     def __init__(self, url: str, token: str, *, timeout_s: float = 10.0) -> None:
@@ -50,16 +50,16 @@ class ActionsOverHttp:
     def propose(
         self, *, kind: str, target: str, params: Mapping[str, JsonValue], reason: str, key: str
     ) -> Mapping[str, Any]:
-        """Ask; `POST /actions`."""
+        """Propose an action with `POST /actions`."""
         body = {"kind": kind, "target": target, "params": dict(params), "reason": reason, "idempotency_key": key}
         return self._sent("POST", "/actions", body)
 
     def claim(self, action_id: str) -> Mapping[str, Any]:
-        """Take an authorisation up; `POST /actions/{id}/claim`."""
+        """Claim an authorised action with `POST /actions/{id}/claim`."""
         return self._sent("POST", f"/actions/{quote(action_id, safe='')}/claim", {})
 
     def report(self, action_id: str, *, ok: bool, detail: str = "", code: str | None = None) -> Mapping[str, Any]:
-        """Say how it ended; `POST /actions/{id}/result`."""
+        """Report the result with `POST /actions/{id}/result`."""
         body: dict[str, JsonValue] = {"ok": ok, "detail": detail}
         return self._sent(
             "POST", f"/actions/{quote(action_id, safe='')}/result", body | ({"code": code} if code else {})
@@ -69,27 +69,27 @@ class ActionsOverHttp:
         try:
             with (
                 httpx2.Client(timeout=self._timeout_s, trust_env=False, follow_redirects=False) as client,
-                client.stream(method, self._url + path, headers=self._headers, json=body) as answer,
+                client.stream(method, self._url + path, headers=self._headers, json=body) as response,
             ):
-                told = bytearray()
-                for part in answer.iter_bytes():
-                    told += part
-                    if len(told) > ANSWER_BYTES_MAX:
+                content = bytearray()
+                for part in response.iter_bytes():
+                    content += part
+                    if len(content) > ANSWER_BYTES_MAX:
                         raise Retryable("the plane answers with more than an answer")
-                return _read(answer.status_code, bytes(told))
+                return _read(response.status_code, bytes(content))
         except (httpx2.HTTPError, httpx2.InvalidURL, OSError, UnicodeError) as error:
             raise Retryable(f"the plane cannot be asked: {type(error).__name__}") from error
 
 
 def _read(status: int, body: bytes) -> Mapping[str, Any]:
     try:
-        told = _ANSWER.decode(body)
+        payload = _ANSWER.decode(body)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise Retryable(f"the plane answers with status {status}, and no JSON object") from error
     if status == 200:
-        return told
-    words, code = str(told.get("detail") or f"the plane answers with status {status}"), told.get("code")
-    refusal = _ERRORS.get(status, Retryable)(words, hint=str(told.get("hint") or ""))
+        return payload
+    message, code = str(payload.get("detail") or f"the plane answers with status {status}"), payload.get("code")
+    refusal = _ERRORS.get(status, Retryable)(message, hint=str(payload.get("hint") or ""))
     if isinstance(code, str):
         refusal.code = code
     raise refusal

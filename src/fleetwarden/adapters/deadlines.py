@@ -1,9 +1,8 @@
-"""A bound on every call that reaches out, whatever is behind the port.
+"""Timeout wrappers for ports, in case an adapter hangs past its own deadline.
 
-An adapter keeps its own deadlines; this decorator is for when it cannot: a driver that hangs, a disk that does not
-answer.  The call runs on a daemon thread and is given up when its time is over, so that it can hold neither the loop
-nor the end of the plane.  A given-up action is an unknown outcome, never a failure, for its effect may still land;
-until its thread has really ended, no other action on the same target is begun.  A given-up look is repeated later.
+Each call runs on a daemon thread and is abandoned on timeout, so it cannot block the scheduler or shutdown. An
+abandoned action has an unknown outcome, since it may still take effect, and blocks its target until its thread exits.
+An abandoned observation is retried later.
 """
 
 from __future__ import annotations
@@ -44,29 +43,29 @@ class _Call(Generic[T]):
         self._thread = Thread(target=self._run, name=name, daemon=True)
 
     def start(self) -> None:
-        """Begin.  Raises RuntimeError if this process may have no further thread; then nothing was begun."""
+        """Start the thread. Raises RuntimeError, without making the call, at the thread limit."""
         self._thread.start()
 
     def _run(self) -> None:
         try:
             self._result.append(self._function())
-        except BaseException as error:  # noqa: BLE001 - handed to whoever asked, as if there were no thread between
+        except BaseException as error:  # noqa: BLE001 - re-raised in the caller's thread
             self.error = error
         self._ended(self)
         self.done.set()
 
     def answer(self) -> T:
-        """What the call returned; raises what it raised.  Only once it is done."""
+        """Return the finished call's result, or raise its exception."""
         if self.error is not None:
             raise self.error
         return self._result[0]
 
 
 class DeadlineActuator:
-    """A FleetActuator whose calls end.
+    """A FleetActuator with a hard timeout.
 
-    A call is given up `slack_s` after the latest moment at which its adapter says an effect may land: its deadline plus
-    its lateness bound.  `refusal` and `deadline_s` are look-ups and go straight through.
+    A call is abandoned after its deadline plus the adapter's lateness bound plus `slack_s`. `refusal` and `deadline_s`
+    are delegated directly.
     """
 
     def __init__(self, clock: Clock, inner: FleetActuator, *, slack_s: float = 1.0) -> None:
@@ -88,7 +87,7 @@ class DeadlineActuator:
         return self._inner.refusal(request, service)
 
     def actuate(self, call: ActuationCall) -> Outcome:
-        """See FleetActuator; besides, raises NotCalled while an earlier, given-up call on this target still runs."""
+        """See FleetActuator. Also raises NotCalled while an abandoned call on this target is still running."""
         target = call.request.target
         with self._lock:
             if target in self._running:
@@ -112,10 +111,9 @@ class DeadlineActuator:
 
 
 class DeadlineObserver:
-    """A FleetObserver whose looks end.
+    """A FleetObserver that times out after `bound_s`.
 
-    `bound_s`: how long one look may take.  `abandoned_max`: with so many given-up looks still running no further one is
-    begun, so that an observer that hangs costs a bounded number of threads.
+    To bound thread use, new calls are refused while `abandoned_max` abandoned ones are still running.
     """
 
     def __init__(self, clock: Clock, inner: FleetObserver, *, bound_s: float = 10.0, abandoned_max: int = 2) -> None:
@@ -129,7 +127,7 @@ class DeadlineObserver:
         self.substrates = inner.substrates
 
     def observe(self, services: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
-        """See FleetObserver; raises Retryable for a look that did not come back in time."""
+        """See FleetObserver. Raises Retryable on timeout."""
         with self._lock:
             if len(self._abandoned) >= self._abandoned_max:
                 raise Retryable(f"observer {self.name} has {len(self._abandoned)} looks hanging", code="deadline")
@@ -153,9 +151,9 @@ class DeadlineObserver:
 
 
 class DeadlineEvidence:
-    """An EvidenceSource whose captures end: an action waits at most `bound_s` for them, and then goes without.
+    """An EvidenceSource that times out after `bound_s`, letting the action proceed without evidence.
 
-    `abandoned_max`: with so many given-up captures still running no further one is begun.
+    New calls are refused while `abandoned_max` abandoned ones are still running.
     """
 
     def __init__(self, clock: Clock, inner: EvidenceSource, *, bound_s: float = 1.0, abandoned_max: int = 4) -> None:
@@ -170,7 +168,7 @@ class DeadlineEvidence:
     def capture(
         self, service: Service, only: frozenset[str] | None, *, lines_max: int, bytes_max: int
     ) -> Sequence[InstanceEvidence]:
-        """See EvidenceSource; raises Retryable for a capture that did not come back in time."""
+        """See EvidenceSource. Raises Retryable on timeout."""
         with self._lock:
             if len(self._abandoned) >= self._abandoned_max:
                 raise Retryable(f"{len(self._abandoned)} captures of {self.substrate} are hanging", code="deadline")
@@ -197,10 +195,10 @@ class DeadlineEvidence:
 
 
 class DeadlineChannel:
-    """A Channel whose messages end: one that does not is given up, and may still arrive.
+    """A Channel that times out after `bound_s`. A timed-out message may still arrive.
 
-    `bound_s`: how long one message may take.  `abandoned_max`: with so many given-up ones of a target still running no
-    further one is begun for it, so that a target that hangs costs a bounded number of threads, and no other target any.
+    A target with `abandoned_max` abandoned sends still running gets no new ones. This bounds thread use without
+    affecting other targets.
     """
 
     def __init__(self, clock: Clock, inner: Channel, *, bound_s: float = 10.0, abandoned_max: int = 2) -> None:
@@ -212,7 +210,7 @@ class DeadlineChannel:
         self._abandoned: dict[str, set[_Call[None]]] = {}
 
     def send(self, target: Target, message: Message) -> None:
-        """See Channel; raises Retryable for a message that did not come back in time."""
+        """See Channel. Raises Retryable on timeout."""
         with self._lock:
             hanging = len(self._abandoned.get(target.name, ()))
         if hanging >= self._abandoned_max:
@@ -241,9 +239,9 @@ class DeadlineChannel:
 
 
 class DeadlineNotifier:
-    """A Notifier whose notices end: one that does not come back in time was not delivered, and is told again.
+    """A Notifier with a timeout. A timed-out notice counts as undelivered and is retried.
 
-    No further notice is begun while a given-up one still runs.
+    New notices are refused while an abandoned one is still running.
     """
 
     def __init__(self, clock: Clock, inner: Notifier, *, bound_s: float = 10.0) -> None:

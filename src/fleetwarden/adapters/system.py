@@ -1,8 +1,7 @@
-"""The machine's own clock and randomness behind the ports that everybody else is given.
+"""The system clock and random source.
 
-The only place, with its fellow adapters, where the product reads the time or draws a number.  `monotonic` measures
-durations and never goes back; `now` follows the machine's clock, may step, and is for people and for the store, which
-alone decides what time a rule reads.
+Only adapters read the time or draw random numbers. Use `monotonic` for durations. `now` may step, and is for display
+and for the store, which supplies the time that rules use.
 """
 
 from __future__ import annotations

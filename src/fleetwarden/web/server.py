@@ -1,9 +1,8 @@
-"""Listening: one address of this machine, one application, and an end that lets answers finish.
+"""HTTP server: binding, serving and graceful shutdown.
 
-The port is bound before anything is served, so that a port in use is a clear refusal and port 0 has a number to
-report.  Beyond loopback it needs TLS, or a declared proxy that ends it: else a token would travel in clear text.
-Nothing is logged per request; what changed the fleet is in the ledger.  Signals only ask for the end: what a plane does
-then is its owner's business.
+The port is bound first, so a port in use gives a clear error and port 0 can be reported. A non-loopback address
+requires TLS or a declared TLS-terminating proxy, to keep tokens encrypted. There is no access log; changes are in the
+ledger. Signals only request shutdown, and the caller stops the plane.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
 class Beyond(NamedTuple):
-    """What makes it safe to listen beyond loopback: a certificate chain with its key, or the proxy's addresses."""
+    """Settings that allow a non-loopback address: a certificate chain and key, or trusted proxy addresses."""
 
     certificate: Path | None = None
     key: Path | None = None
@@ -49,17 +48,17 @@ class Beyond(NamedTuple):
 
 
 def bind(host: str, port: int, beyond: Beyond = Beyond()) -> socket.socket:  # noqa: B008 -- it cannot be changed
-    """A socket that listens soon.  `port` 0 takes one that is free.
+    """Bind the server socket. Port 0 picks a free port.
 
-    Raises Misconfigured: beyond loopback without TLS and proxy, port in use or not allowed, no such address.
+    Raises Misconfigured for an unusable address or port, or a non-loopback address without TLS or a proxy.
     """
     address = _address(host, beyond)
-    # Said to be TCP, or asyncio would leave Nagle's algorithm on and every answer would wait 40 ms for its second half.
+    # Without an explicit TCP protocol, asyncio leaves Nagle's algorithm on, delaying each response by 40 ms.
     listening = socket.socket(
         socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP
     )
     try:
-        listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # a port of a plane that has just ended is free
+        listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # allow an immediate restart
         listening.bind((address, port))
         listening.listen(BACKLOG)
     except OSError as error:
@@ -115,11 +114,11 @@ def serve(
     ends: threading.Event | None = None,
     beyond: Beyond = Beyond(),  # noqa: B008 -- it cannot be changed
 ) -> None:
-    """Serve `plane` until SIGINT, SIGTERM, `POST /shutdown` or `ends`, then let open requests finish (at most 10 s).
+    """Serve `plane` until SIGINT, SIGTERM, `POST /shutdown` or `ends`, then drain requests for up to 10 s.
 
-    `on_ready` gets the URL once it answers; `on_shutdown` is called once, when the end begins.  In the main thread
-    signals are taken meanwhile and given back afterwards, not raised again: the caller stops the plane.  A second
-    SIGINT gives up on open requests.  Raises Misconfigured as `bind` does, before anything is served.
+    `on_ready` receives the URL once it is serving. `on_shutdown` is called once, when shutdown begins. On the main
+    thread, signal handlers are installed and later restored without re-raising, so the caller can stop the plane. A
+    second SIGINT skips draining. Raises Misconfigured like `bind`, before serving anything.
     """
     listening = bind(host, port, beyond)
     with contextlib.closing(listening):
@@ -130,11 +129,11 @@ def _application(plane: ServedPlane, ends: threading.Event, beyond: Beyond) -> A
     app: ASGIApp = TakesTheRest(create_app(plane, on_shutdown=ends.set))
     if not beyond.proxy:
         return app
-    return BehindProxy(app, [ipaddress.ip_network(one, strict=False) for one in beyond.proxy])
+    return BehindProxy(app, [ipaddress.ip_network(network, strict=False) for network in beyond.proxy])
 
 
 class _Server(uvicorn.Server):
-    """One server, which ends for one of several reasons and says so once."""
+    """A uvicorn server with ready and shutdown callbacks."""
 
     def __init__(
         self,
@@ -173,24 +172,23 @@ class _Server(uvicorn.Server):
         super().__init__(config)
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
-        """Begin to answer, and say so."""
         await super().startup(sockets)
         self._on_ready(self._url)
 
     async def on_tick(self, counter: int) -> bool:
-        """Ten times a second: whether to end."""
+        """Check for a shutdown request. Called ten times a second."""
         if self._ends.is_set():
             self.should_exit = True
         return await super().on_tick(counter)
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-        """Tell the owner, then let open requests finish."""
+        """Call `on_shutdown`, then drain open requests."""
         self._on_shutdown()
         await super().shutdown(sockets)
 
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
-        """Take the signals while serving, and give them back without raising them again."""
+        """Install signal handlers while serving, and restore them without re-raising the signal."""
         if threading.current_thread() is not threading.main_thread():
             yield
             return

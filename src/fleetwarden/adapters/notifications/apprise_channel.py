@@ -1,8 +1,7 @@
-"""The way to chat, mail, web hooks and a hundred other places: through apprise, or a notifier that was installed.
+"""Delivers notifications through Apprise (chat, email, webhooks and more) or a notifier plugin.
 
-An address is a secret: it is read when it is needed, and what this module logs or raises names the target only.  The
-library is imported with the first message, so that a plane without `notify.yml` does not need it.  A failure is raised
-with what the library said, without what looks like a secret and without the address.
+Target URLs are secret: they are read on demand, and logs and errors name only the target. Errors include Apprise's log
+output with secrets and URLs removed. Apprise is imported on first use, so it is not needed without `notify.yml`.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from fleetwarden.ports.system import Notice, Notifier
 __all__ = ["AppriseChannel", "library_problem"]
 
 ADDRESS_BYTES_MAX = 4096
-SAID_MAX = 300  # characters of what the library says
+SAID_MAX = 300  # characters of Apprise log output
 _TYPES: Mapping[str, str] = {"critical": "failure", "error": "failure", "warning": "warning", "info": "info"}
 _LIBRARY = "apprise"
 
@@ -45,15 +44,14 @@ def _library() -> Any:
             f"the library that sends messages is not installed ({error})",
             hint="pip install 'fleetwarden[notify]', then restart the plane",
         ) from error
-    logging.getLogger(_LIBRARY).propagate = False  # its lines hold addresses
+    logging.getLogger(_LIBRARY).propagate = False  # its log lines contain URLs
     return found
 
 
 class AppriseChannel:
     """Implements `ports.notices.Channel`.
 
-    `folder`: from which paths of address files start.  `plugins`: makes the notifier of that name, raises Misconfigured
-    where there is none.
+    `folder` is the base for `url_file` paths. `plugins` creates a notifier by name or raises Misconfigured.
     """
 
     def __init__(self, folder: Path, plugins: Callable[[str], Notifier]) -> None:
@@ -68,17 +66,17 @@ class AppriseChannel:
             return
         address = self._address(target)
         library = _library()
-        with _Listening(library) as said:
+        with _Listening(library) as captured:
             sender = library.Apprise()
             if not sender.add(address):
                 raise Misconfigured(
-                    f"the address of {target.name} is of no form that apprise knows{said.told(address)}"
+                    f"the address of {target.name} is of no form that apprise knows{captured.told(address)}"
                 )
             done = sender.notify(
                 title=message.title, body=message.body, notify_type=_TYPES.get(message.severity, "info")
             )
             if not done:
-                raise Retryable(f"{target.name} did not take the message{said.told(address)}")
+                raise Retryable(f"{target.name} did not take the message{captured.told(address)}")
 
     def _through_plugin(self, target: Target, message: Message) -> None:
         with self._lock:
@@ -92,7 +90,7 @@ class AppriseChannel:
             raise Retryable(f"the notifier {target.plugin} did not take the message")
 
     def _address(self, target: Target) -> str:
-        """Read anew for each message, so that a secret is exchanged by writing the file."""
+        """Return the target's URL. Its file is re-read for each message so that it can be rotated."""
         if target.url:
             return target.url
         file = self._folder / target.url_file
@@ -108,10 +106,10 @@ class AppriseChannel:
 
 
 class _Listening(logging.Handler):
-    """What the library says while it sends: it returns only whether it worked.
+    """Captures Apprise's log output, since sending returns only a boolean.
 
-    The library sends on threads of its own, so that words cannot be told apart while several messages are on their way.
-    Then none are taken: those of another target may hold its address.
+    Apprise uses its own threads, so output from concurrent sends cannot be attributed. It is then discarded, because it
+    could contain another target's URL.
     """
 
     _lock = threading.Lock()
@@ -127,8 +125,8 @@ class _Listening(logging.Handler):
         with self._lock:
             self._present.add(self)
             if len(self._present) > 1:
-                for one in self._present:
-                    one.alone = False
+                for listener in self._present:
+                    listener.alone = False
         self._logger.addHandler(self)
         return self
 
@@ -141,16 +139,16 @@ class _Listening(logging.Handler):
         self._said.append(record.getMessage())
 
     def told(self, address: str) -> str:
-        """That, as the end of a sentence.  Whatever shares a longer piece with the address is left out."""
+        """Format the captured output as a message suffix, omitting anything that contains part of the URL."""
         if not self.alone:
             return ""
-        pieces = [one for one in _pieces(address) if len(one) >= 6]
+        pieces = [piece for piece in _pieces(address) if len(piece) >= 6]
         kept = [redact(line) for line in self._said if not any(piece.lower() in line.lower() for piece in pieces)]
         return f": {'; '.join(kept)[:SAID_MAX]}" if kept else ""
 
 
 def _pieces(address: str) -> list[str]:
-    """What an address is made of, besides its scheme."""
+    """Split a URL into its components, without the scheme."""
     rest = address.partition("://")[2]
     for mark in "/@:?&=,":
         rest = rest.replace(mark, " ")

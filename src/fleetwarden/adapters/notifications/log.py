@@ -1,8 +1,7 @@
-"""Notifiers: where notices go once they stand in the journal.
+"""The default notifier, which only logs. Deployments can inject another.
 
-The journal in the store is always written, by whoever makes the news.  The default notifier adds a line to the log and
-sends nothing anywhere; a deployment injects another.  A notifier never decides what is news, and never raises for a
-delivery that failed.
+The producer of a notice always writes it to the journal first. Notifiers never filter notices or raise on a failed
+delivery.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ log = structlog.get_logger(__name__)
 
 
 class JournalNotifier:
-    """The default: the journal is enough, and the log says so."""
+    """Logs each notice."""
 
     name = "journal"
 

@@ -1,7 +1,7 @@
-"""What administrators and operators change beside the fleet itself: unknown outcomes, overrides, tokens; and freezes.
+"""Administrative operations: unknown outcomes, policy overrides, tokens and freezes.
 
-Works on a store alone, so that a stopped plane can still be frozen, settled and given a token.  Every change is one
-transaction with a line in the journal that says who and why.
+They need only a store, so they also work while the plane is stopped. Each change is one transaction with a journal
+entry that records who and why.
 """
 
 from __future__ import annotations
@@ -51,10 +51,10 @@ class Administration(FreezeOperations):
         """Actions whose outcome is unknown."""
         require(caller, Role.VIEWER)
         rows = self._store.read(lambda tx: tx.outbox.in_state(OutboxState.RECOVERY_PENDING))
-        return {"items": [serializers.record(one) for one in reversed(rows)], "next": None}
+        return {"items": [serializers.record(record) for record in reversed(rows)], "next": None}
 
     def settle(self, caller: Caller, action: str, *, outcome: str, reason: str) -> serializers.Item:
-        """A person's word on an unknown outcome.  Raises NotFound, Conflict, Refused (before the horizon)."""
+        """Settle an unknown outcome manually. Raises NotFound, Conflict or Refused (before the horizon)."""
         require_somewhere(caller, Role.OPERATOR)
         if outcome not in ("succeeded", "failed"):
             raise Misconfigured(f"an outcome is settled as succeeded or failed, not as {outcome!r}")
@@ -68,7 +68,7 @@ class Administration(FreezeOperations):
     def put_override(
         self, caller: Caller, name: str, rule: Mapping[str, JsonValue], *, active: bool
     ) -> serializers.Item:
-        """Write a policy rule that holds from the next decision on.  Raises Misconfigured if it is no valid rule."""
+        """Store a policy rule that applies from the next decision. Raises Misconfigured if it is invalid."""
         require(caller, Role.ADMIN)
         try:
             if policies.read_override(name, dict(rule), active=True) is None:
@@ -116,7 +116,7 @@ class Administration(FreezeOperations):
 
     def overrides(self, caller: Caller) -> list[serializers.Item]:
         require(caller, Role.VIEWER)
-        return [serializers.override(one) for one in self._store.read(lambda tx: tx.overrides.all())]
+        return [serializers.override(override) for override in self._store.read(lambda tx: tx.overrides.all())]
 
     def create_token(
         self,
@@ -128,7 +128,7 @@ class Administration(FreezeOperations):
         for_s: float | None,
         teams: tuple[str, ...] = (),
     ) -> dict[str, JsonValue]:
-        """A new token; the answer holds its secret, which is shown once and never stored."""
+        """Create a token. Its secret is returned once and never stored."""
         require(caller, Role.ADMIN)
         wanted, members = read_roles(roles), read_teams(teams)
         if not name or len(name) > 63:
@@ -140,7 +140,7 @@ class Administration(FreezeOperations):
         def run(tx: Tx) -> serializers.Item:
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
             _refuse_other_spelling(tx, person or name)
-            made = tx.tokens.add(
+            created = tx.tokens.add(
                 name=name,
                 secret_digest=secret_digest(secret),
                 roles=wanted,
@@ -156,7 +156,7 @@ class Administration(FreezeOperations):
                 summary=f"{caller.person} made the token {name} ({', '.join(wanted)}) for {person or name}"
                 + (f", team {', '.join(members)}" if members else ""),
             )
-            return serializers.token(made)
+            return serializers.token(created)
 
         return {**self._store.transact("create_token", run), "secret": secret}
 
@@ -165,16 +165,16 @@ class Administration(FreezeOperations):
         return rotate(self._store, caller, name, overlap_s=overlap_s, for_s=for_s)
 
     def revoke_token(self, caller: Caller, name: str) -> serializers.Item:
-        """Ends a token at once, with its earlier secret.  Raises NotFound; Conflict for the last live admin token."""
+        """Revoke a token and any overlapping secret. Raises NotFound, or Conflict for the last live admin token."""
         require(caller, Role.ADMIN)
 
         def run(tx: Tx) -> serializers.Item:
             tokens = tx.tokens.all()
             names = [name, *overlapping(tokens, name, tx.now())]
-            admins = {one.name for one in live_admins(tokens, tx.now())}
+            admins = {token.name for token in live_admins(tokens, tx.now())}
             if admins and admins <= set(names):
                 raise Conflict(f"{name} is the last admin token", hint="create another admin token first")
-            ended, *_ = [tx.tokens.revoke(one) for one in names]
+            ended, *_ = [tx.tokens.revoke(token_name) for token_name in names]
             tx.journal.write(
                 topic="token",
                 actor=caller.person,
@@ -189,13 +189,13 @@ class Administration(FreezeOperations):
     def tokens(self, caller: Caller) -> dict[str, JsonValue]:
         require(caller, Role.ADMIN)
         rows = self._store.read(lambda tx: tx.tokens.all())
-        return {"items": [serializers.token(one) for one in reversed(rows)], "next": None}
+        return {"items": [serializers.token(token) for token in reversed(rows)], "next": None}
 
 
 def _refuse_other_spelling(tx: Tx, person: str) -> None:
-    """Two spellings of one name would be two voters, and one of them could approve what the other asked for."""
-    known = {one.person for one in tx.tokens.all()}
-    alike = sorted(one for one in known if one.casefold().split() == person.casefold().split())
+    """Reject a variant spelling of a known person, which would be a second voter and allow self-approval."""
+    known = {token.person for token in tx.tokens.all()}
+    alike = sorted(name for name in known if name.casefold().split() == person.casefold().split())
     if alike and person not in known:
         raise Conflict(
             f"{person!r} differs from {alike[0]!r} only in case or spaces, and would count as another person",

@@ -1,7 +1,6 @@
-"""A person's answer to an approval, with role and attribution.
+"""Voting on approvals, with role checks and attribution.
 
-The person is always the one behind the token, never a name in a body.  An answer without a decision is refused: it is
-no yes.
+The voter is always the token's owner, never a name in the request. A vote without an explicit decision is refused.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ REASON_MAX = 2000
 
 
 class NotExecuted(Conflict):
-    """The grant was taken and refused at once: forbidden by now, or not needed any more."""
+    """The grant was voided immediately, because the action is now forbidden or unnecessary."""
 
     code = "voided"
 
@@ -38,16 +37,16 @@ class ApprovalOperations:
             raise Misconfigured(f"decision {decision!r} is neither 'approved' nor 'denied'", hint="nothing was decided")
         if reason is not None and (not isinstance(reason, str) or len(reason) > REASON_MAX):
             raise Misconfigured(f"a reason is text of at most {REASON_MAX} characters")
-        seq, why = parse_id("A", job_id), str(reason or "")
+        seq, reason_text = parse_id("A", job_id), str(reason or "")
         require(caller, Role.APPROVER, self._desk.show(seq).request.group)
         if decision == "denied":
-            rejected = self._desk.reject(seq, by=caller.person, reason=why, teams=caller.teams)
+            rejected = self._desk.reject(seq, by=caller.person, reason=reason_text, teams=caller.teams)
             return {
                 "outcome": VoteResult.REJECTED.value,
                 "message": f"{rejected.id} is rejected",
                 **serializers.approval(rejected),
             }
-        voiced, approval, message = self._desk.grant(seq, by=caller.person, reason=why, teams=caller.teams)
-        if voiced is VoteResult.VOIDED:
+        result, approval, message = self._desk.grant(seq, by=caller.person, reason=reason_text, teams=caller.teams)
+        if result is VoteResult.VOIDED:
             raise NotExecuted(f"{approval.id} is not carried out: {message}")
-        return {"outcome": voiced.value, "message": message, **serializers.approval(approval)}
+        return {"outcome": result.value, "message": message, **serializers.approval(approval)}

@@ -1,7 +1,7 @@
-"""Actions that other systems carry out, as those systems meet them: asking, claiming, and saying how it ended.
+"""Propose, claim and report operations for actions that other systems execute.
 
-The person is the one behind the token.  A target that is one of our services belongs to its group, so that a role that
-is limited to a group asks for nothing else.  Nothing is carried out here, and nothing that cannot be read is a yes.
+The requester is the token's owner. A target that is a managed service belongs to its group for role checks. Nothing is
+executed here, and read errors fail closed.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ SWEEP_S = 10.0
 
 
 def limits_of(parts: ComponentContext) -> ExternalLimits:
-    """How long a claim may wait and take, by the settings."""
+    """Read the claim and execution timeouts from the settings."""
     settings = parts.settings
     return ExternalLimits(
         start_us=int(settings.fleet_outside_start_s * SECOND), run_us=int(settings.fleet_outside_run_s * SECOND)
@@ -53,10 +53,9 @@ def request_of(
     facts: Mapping[str, JsonValue] | None = None,
     break_glass: bool = False,
 ) -> ActionRequest:
-    """A request for an action of an outside system, in its target's group if that is a service of ours.
+    """Build an external action request, in its target's group if the target is a managed service.
 
-    Raises Misconfigured (kind, target, params), Forbidden, Refused (the service is not live: a yes would be carried out
-    for real, whatever simulates here).
+    Raises Misconfigured (kind, target, params), Forbidden, or Refused if the service is not live.
     """
     if problem := kind_problem(kind):
         raise Misconfigured(problem, hint="nothing was decided")
@@ -83,7 +82,7 @@ def request_of(
 
 
 def _refuse_unless_live(service: Service | None) -> None:
-    """Nothing here can simulate what another system does: a service that is not live is left alone by it, too."""
+    """Refuse services that are not live, since an external action cannot be simulated."""
     if service is not None and service.mode is not Mode.LIVE:
         raise Refused(
             f"the mode of {service.name} is {service.mode.value}: what another system does to it would be real",
@@ -93,14 +92,14 @@ def _refuse_unless_live(service: Service | None) -> None:
 
 
 class ExternalOperations(Component):
-    """The outside actions of one plane."""
+    """External action operations for one plane."""
 
     def __init__(self, parts: ComponentContext) -> None:
         self._parts = parts
         self.desk = ClaimService(parts.store, parts.configuration, parts.gate.texts, limits=limits_of(parts))
 
     def subscriptions(self) -> Sequence[Subscription]:
-        """What runs: claims without a result become unknown outcomes."""
+        """Schedule the sweep that turns unreported claims into unknown outcomes."""
         return [Subscription(name="outside_claims", interval_s=SWEEP_S, run=self.desk.sweep, vital=False)]
 
     def propose(
@@ -114,10 +113,10 @@ class ExternalOperations(Component):
         key: str | None = None,
         break_glass: bool = False,
     ) -> dict[str, JsonValue]:
-        """Ask for an action that the caller will carry out.  Returns what `Proposing.propose` does, with `state`.
+        """Propose an action that the caller will execute. Returns the `ProposalOperations.propose` fields and `state`.
 
-        `action_id` names it from now on, unless it is denied.  Raises Forbidden, Misconfigured, Conflict (the key came
-        with another body), StoreUnavailable.
+        `action_id` identifies it unless it is denied. Raises Forbidden, Misconfigured, Conflict (key reused with a
+        different body) or StoreUnavailable.
         """
         require_somewhere(caller, Role.OPERATOR)
         check_request_fields(reason, key)
@@ -147,7 +146,7 @@ class ExternalOperations(Component):
         return self._proposed(self._shown(newest.seq))
 
     def _newest(self, caller: Caller, decision: ActionDecision) -> tuple[ActionDecision, str]:
-        """The last answer to a key that was asked again after a freeze or a storm, and the key of a further one."""
+        """Return the latest decision for a key retried after a freeze or storm, and the key for the next retry."""
 
         def read(tx: Tx) -> tuple[ActionDecision, str]:
             newest = decision
@@ -161,21 +160,21 @@ class ExternalOperations(Component):
         return self._parts.store.read(read)
 
     def _held_still(self, request: ActionRequest) -> bool:
-        """Whether a freeze or a storm would deny it now as well: then it is not asked again, and writes nothing."""
+        """Whether a freeze or storm would still deny the request, in which case a retry records nothing."""
         configuration = self._parts.configuration
         files, file = configuration.current(), configuration.freeze_file()
         ruling = self._parts.store.read(lambda tx: evaluate_policy(tx, files, file, request))
         return ruling.verdict is Verdict.DENY and ruling.code in LASTING
 
     def show(self, caller: Caller, action_id: str) -> dict[str, JsonValue]:
-        """One outside action by its id, its approval's (`A-…`) or its record's (`X-…`).  Raises Forbidden, NotFound."""
+        """Get an external action by its own, approval (`A-…`) or record (`X-…`) id. Raises Forbidden or NotFound."""
         require(caller, Role.VIEWER)
         return external_view(self._shown(self._found(action_id).decision.seq))
 
     def claim(self, caller: Caller, action_id: str) -> dict[str, JsonValue]:
-        """Take the authorisation up, right before acting: whoever gets an answer is the only one who does.
+        """Claim the authorisation just before acting. Only one claim succeeds.
 
-        Raises Forbidden, NotFound, Conflict, Refused as `ClaimService.claim` does; then nothing was claimed.
+        Raises Forbidden, NotFound, Conflict or Refused like `ClaimService.claim`, without claiming anything.
         """
         decision_seq = self._operable(caller, action_id)
         target = self._found(action_id).request.target
@@ -185,9 +184,9 @@ class ExternalOperations(Component):
     def report(
         self, caller: Caller, action_id: str, *, ok: bool, detail: str = "", code: str | None = None
     ) -> dict[str, JsonValue]:
-        """Say how it ended, once.  `code`: a machine word for a failure.
+        """Report the result, once. `code` is a machine-readable failure code.
 
-        Raises Forbidden, Misconfigured, NotFound, Conflict, Refused as `ClaimService.report` does.
+        Raises Forbidden, Misconfigured, NotFound, Conflict or Refused like `ClaimService.report`.
         """
         decision_seq = self._operable(caller, action_id)
         if ok and code:
@@ -212,17 +211,17 @@ class ExternalOperations(Component):
 
     @staticmethod
     def _proposed(action: ExternalAction) -> dict[str, JsonValue]:
-        told = external_view(action)
+        view = external_view(action)
         decision, approval = action.decision, action.approval
-        denied = told["decision"] == "deny"
-        fresh = told["state"] in ("waiting", "authorised", "denied")  # else what stands before it, or what became of it
+        denied = view["decision"] == "deny"
+        fresh = view["state"] in ("waiting", "authorised", "denied")  # otherwise report its blocker or result
         return {
-            "decision": told["decision"],
+            "decision": view["decision"],
             "decision_id": decision.id,
-            "approval_id": told["approval_id"],
+            "approval_id": view["approval_id"],
             "action_id": None if denied else decision.id,
-            "state": ExternalState.HELD.value if denied and decision.code in LASTING else told["state"],
-            "reason": decision.reason if fresh else told["reason"],
+            "state": ExternalState.HELD.value if denied and decision.code in LASTING else view["state"],
+            "reason": decision.reason if fresh else view["reason"],
             "requested_by": decision.request.requested_by,
             "dry_run": False,
             "break_glass": decision.request.break_glass,
@@ -232,12 +231,12 @@ class ExternalOperations(Component):
 
 
 def _decided(admission: Admission) -> int:
-    """The number of the decision that stands for an admission."""
+    """Return the sequence number of the admission's decision."""
     if admission.decision is not None:
         return admission.decision.seq
     if admission.answer is not AdmissionResult.WAITING or admission.approval is None:
         raise Conflict(f"nothing was decided: {admission.reason}", code="target_busy", hint="try again later")
-    return admission.approval.decision_seq  # somebody was asked about this very request before
+    return admission.approval.decision_seq  # this request already has a pending approval
 
 
 def _decision_of(tx: Tx, action_id: str) -> int:

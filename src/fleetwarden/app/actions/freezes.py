@@ -1,8 +1,8 @@
-"""The kill switch: freezes of the whole fleet, of a group, of a kind of action, or of one service.
+"""Freezes (the kill switch), scoped to the fleet, a group, an action kind or a service.
 
-Works on a store alone, so that a stopped plane can be frozen before it is started.  Every change is one transaction
-under the admission lock with a line in the journal: once `freeze` has answered, nothing that it covers is begun any
-more.  Whether a FREEZE file exists is always looked up before a transaction begins, never inside one.
+They need only a store, so a plane can be frozen before it starts. Each change is one journalled transaction under the
+admission lock, so no covered action starts after `freeze` returns. The FREEZE file is always checked before a
+transaction, never inside one.
 """
 
 from __future__ import annotations
@@ -25,12 +25,15 @@ from fleetwarden.ports.stores import Freeze, Page, Store, Tx
 __all__ = ["FOR_MAX_S", "REASON_MAX", "FreezeOperations"]
 
 FOR_MAX_S = 366 * 86_400
-REASON_MAX = 500  # it stands in every denial while the freeze holds
+REASON_MAX = 500  # repeated in every denial during the freeze
 
 
 class FreezeOperations:
-    """`freeze_file` looks for a FREEZE file now and returns its path or ""; `fleet` is what is declared now (left out:
-    names are taken as they are given)."""
+    """Sets and lifts freezes.
+
+    `freeze_file` returns the path of an existing FREEZE file, or "". `fleet` returns the registry; without it, names
+    are not validated.
+    """
 
     def __init__(self, store: Store, freeze_file: Callable[[], str], fleet: Callable[[], Fleet] | None = None) -> None:
         self._store = store
@@ -46,10 +49,10 @@ class FreezeOperations:
     def freeze(
         self, caller: Caller, *, reason: str, for_s: float | None, scope: str = "all", value: str = ""
     ) -> dict[str, JsonValue]:
-        """Stop actuation in a scope.  Once this has answered nothing further is fenced there; `in_flight` names what of
-        it is running.
+        """Freeze a scope. No further action is fenced there after this returns; `in_flight` lists running ones.
 
-        Raises Forbidden, Misconfigured (`for_s` not in 1 s to 366 d, no such scope or kind), NotFound (group, service).
+        Raises Forbidden, Misconfigured (`for_s` not in 1 s to 366 d, unknown scope or kind) or NotFound (group,
+        service).
         """
         self._require(caller, scope, value)
         if len(reason) > REASON_MAX:
@@ -62,7 +65,7 @@ class FreezeOperations:
         def run(tx: Tx) -> dict[str, JsonValue]:
             tx.lock_admission(exclusive=True)
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
-            made = tx.freezes.add(owner=caller.person, reason=reason, until=until, scope=scope, value=value)
+            freeze = tx.freezes.add(owner=caller.person, reason=reason, until=until, scope=scope, value=value)
             tx.journal.write(
                 topic="freeze",
                 actor=caller.person,
@@ -70,34 +73,36 @@ class FreezeOperations:
                 severity="warning",
                 summary=f"{caller.person} froze {freezes.describe_freeze(scope, value)}"
                 + (f": {reason}" if reason else ""),
-                detail={"freeze": made.seq},
+                detail={"freeze": freeze.seq},
             )
             return _frozen(tx, file, scope, value)
 
         return self._store.transact("freeze_on", run)
 
     def thaw(self, caller: Caller, *, reason: str, scope: str = "", value: str = "") -> dict[str, JsonValue]:
-        """End freezes that a command made: of exactly that scope, `all` being the whole fleet's; "" ends every one.
+        """Lift the freezes of exactly this scope. `all` is the fleet-wide freeze, and "" lifts every freeze.
 
-        What is left, and a FREEZE file, which stays until it is removed, are in the answer.  Raises Forbidden; NotFound
-        if a part of the fleet was named and nothing is frozen there.
+        The result lists remaining freezes and any FREEZE file, which must be removed by hand. Raises Forbidden, or
+        NotFound if a named partial scope is not frozen.
         """
         self._require(caller, scope or "all", value)
         file = self._freeze_file()
 
         def run(tx: Tx) -> dict[str, JsonValue]:
             tx.lock_admission(exclusive=True)
-            held = {one.freeze_seq for one in tx.epochs.holding()}  # after a restore: only an admin's release ends it
-            standing = [one for one in tx.freezes.active() if one.seq not in held]
-            chosen = [one for one in standing if not scope or (one.scope, one.value) == (scope, value)]
+            restore_freezes = {
+                epoch.freeze_seq for epoch in tx.epochs.holding()
+            }  # after a restore: only an admin's release ends it
+            liftable = [freeze for freeze in tx.freezes.active() if freeze.seq not in restore_freezes]
+            chosen = [freeze for freeze in liftable if not scope or (freeze.scope, freeze.value) == (scope, value)]
             if not chosen and scope == "all":
                 return _frozen(tx, file, "all", "")
             if scope and not chosen:
                 raise NotFound(f"no freeze of {scope} {value} stands", hint="freeze status names all")
-            for one in chosen:
-                tx.freezes.lift(one.seq, caller.person)
-            ids = ", ".join(show_id("F", one.seq) for one in chosen)
-            what = (
+            for freeze in chosen:
+                tx.freezes.lift(freeze.seq, caller.person)
+            ids = ", ".join(show_id("F", freeze.seq) for freeze in chosen)
+            description = (
                 f"the freeze of {freezes.describe_freeze(scope, value)}"
                 if scope
                 else f"every freeze ({ids or 'none stood'})"
@@ -107,7 +112,7 @@ class FreezeOperations:
                 actor=caller.person,
                 subject=value,
                 severity="warning",
-                summary=f"{caller.person} lifted {what}" + (f": {reason}" if reason else ""),
+                summary=f"{caller.person} lifted {description}" + (f": {reason}" if reason else ""),
             )
             return _frozen(tx, file, "all", "")
 
@@ -121,7 +126,7 @@ class FreezeOperations:
         return require(caller, Role.OPERATOR, None if service is None else service.group)
 
     def _refuse_unknown(self, scope: str, value: str) -> None:
-        """A freeze of something that does not exist would freeze nothing, and look like one that does."""
+        """Reject an unknown scope or name, which would appear to work but freeze nothing."""
         if scope not in freezes.SCOPES:
             raise Misconfigured(f"{scope!r} is no scope of a freeze", hint=f"one of {', '.join(freezes.SCOPES)}")
         if (scope == "all") == bool(value):
@@ -130,7 +135,7 @@ class FreezeOperations:
         if scope == "kind" and self._of_others(value):
             return
         known = {"kind": KNOWN_KINDS, "group": _groups(fleet), "service": fleet.services}.get(scope)
-        # While the registry cannot be read its names cannot be checked, and freezing comes first.
+        # If the registry is unreadable, skip the name check so that freezing still works.
         if known is not None and value not in known and (scope == "kind" or not fleet.error):
             close = get_close_matches(value, known, n=1)
             hint = f"did you mean {close[0]!r}?" if close else f"known: {', '.join(sorted(known)[:20]) or 'none'}"
@@ -138,7 +143,7 @@ class FreezeOperations:
             raise error(f"there is no {scope} {value!r}: nothing was frozen", hint=hint)
 
     def _of_others(self, kind: str) -> bool:
-        """Whether it names a kind of another system's own: no slip of the pen for one of ours, or decided before."""
+        """Whether this is an external kind: either used before, or not a likely typo of a built-in kind."""
         if kind in KNOWN_KINDS or kind_problem(kind):
             return False
         decided = self._store.read(lambda tx: tx.decisions.list(Page(kind=kind, limit=1)))
@@ -147,27 +152,27 @@ class FreezeOperations:
 
 def _groups(fleet: Fleet) -> frozenset[str]:
     """Every group that is declared or that a service is in."""
-    return frozenset({*fleet.groups, *(one.group for one in fleet.services.values() if one.group)})
+    return frozenset({*fleet.groups, *(service.group for service in fleet.services.values() if service.group)})
 
 
 def _frozen(tx: Tx, file: str, scope: str, value: str) -> dict[str, JsonValue]:
-    """What is frozen, and what of a scope is in flight all the same.
+    """Return the freeze status and the scope's in-flight actions.
 
-    An unknown outcome may still land until its horizon, or for ever where none is known.
+    An action with an unknown outcome counts as in flight until its horizon, or indefinitely if it has none.
     """
     active: Sequence[Freeze] = tx.freezes.active()
     running = [
-        one
-        for one in tx.outbox.in_state(OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
-        if _in(one, scope, value)
-        and (one.state is OutboxState.RUNNING or one.negatives_by_person or not after_horizon(one, tx.now()))
+        record
+        for record in tx.outbox.in_state(OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
+        if _in(record, scope, value)
+        and (record.state is OutboxState.RUNNING or record.negatives_by_person or not after_horizon(record, tx.now()))
     ]
     return {
         "frozen": bool(active or file),
-        "freezes": [serializers.freeze(one) for one in active],
+        "freezes": [serializers.freeze(freeze) for freeze in active],
         "freeze_file": file or None,
-        "in_flight": [one.id for one in running],
-        "in_flight_actions": [serializers.record(one) for one in running],
+        "in_flight": [record.id for record in running],
+        "in_flight_actions": [serializers.record(record) for record in running],
     }
 
 

@@ -1,7 +1,4 @@
-"""What every request of a person has to carry, whoever will carry it out: a reason, and a key that is its person's own.
-
-Pure checks and one digest.  Nothing is decided or written here.
-"""
+"""Validation of a request's reason, and per-user idempotency keys."""
 
 from __future__ import annotations
 
@@ -24,12 +21,12 @@ def check_request_fields(reason: str, key: str | None) -> None:
 
 
 def key_of(person: str, key: str) -> str:
-    """The key in the ledger: two people may use the same one without meeting."""
+    """Namespace an idempotency key by user, so that two users' keys cannot collide."""
     return digest(["proposal", person, key]).removeprefix("sha256:")
 
 
 def other_body(before: ActionRequest) -> OutboxConflict:
-    """The refusal of a key that came with another request before."""
+    """Build the error for a key reused with a different request."""
     return OutboxConflict(
         f"this idempotency key came with another request before: {before.kind} {before.target}",
         hint="a new request needs a new key",

@@ -1,9 +1,8 @@
-"""A person proposes an action of the fleet's own kinds, through the same gate as every controller.
+"""Operator proposals of built-in actions, admitted through the same gate as controller requests.
 
-The person is the one behind the token, and the ledger says so.  An idempotency key belongs to its person: the same key
-with the same body is answered as it was, with another it is a conflict.  Breaking the glass is an administrator's: it
-passes freezes and maintenance windows, is told to everybody, and changes nothing else about the decision.  Nothing is
-ever begun here.
+The ledger attributes them to the token's owner. Idempotency keys are per user: the same body gets the original
+response, and a different one is a conflict. Break-glass is for administrators; it bypasses only freezes and maintenance
+windows, and always notifies. Nothing is executed here.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ from fleetwarden.ports.system import IdSource
 
 __all__ = ["ProposalOperations"]
 
-COMPLETED = {Kind.START.value: "replicas", Kind.ROLLBACK.value: "version"}  # what may be left to the plane
+COMPLETED = {Kind.START.value: "replicas", Kind.ROLLBACK.value: "version"}  # parameters with a computed default
 
 # Where the rules of the implied kind are stricter, the caller is pointed to that kind.
 _OTHER_KIND: Mapping[str, tuple[Kind, str]] = {
@@ -47,8 +46,11 @@ _OTHER_KIND: Mapping[str, tuple[Kind, str]] = {
 
 
 class ProposalOperations:
-    """`refusal`: why no actuator of this plane would ever carry a request out, or None.  `acting`: substrates that may
-    act; elsewhere what is proposed is decided and simulated."""
+    """Handles operator proposals.
+
+    `refusal` returns why no actuator could ever execute a request, or None. `acting` lists the substrates with
+    actuation enabled; on the others, proposals are decided and simulated.
+    """
 
     def __init__(
         self,
@@ -80,11 +82,11 @@ class ProposalOperations:
         key: str | None = None,
         break_glass: bool = False,
     ) -> dict[str, JsonValue]:
-        """Ask for one action.  Returns `{decision, decision_id, approval_id, action_id, reason, held, …}`.
+        """Propose an action. Returns `{decision, decision_id, approval_id, action_id, reason, held, …}`.
 
-        Raises Forbidden, Misconfigured (kind, key or reason), NotFound (the target), Refused (nothing here could carry
-        it out), Conflict (another action of the target is open; the key came with another body), Retryable (the target
-        cannot be observed now).  A denial is an answer, and on record.
+        Raises Forbidden, Misconfigured (kind, key or reason), NotFound (target), Refused (no capable actuator),
+        Conflict (target busy, or key reused with a different body) or Retryable (target unobservable). A denial is
+        recorded and returned, not raised.
         """
         require_somewhere(caller, Role.OPERATOR)
         _check(kind)
@@ -96,14 +98,13 @@ class ProposalOperations:
             repeated = {**_left_out(kind, params, before.request), **params}
             _refuse_other_body(before.request, kind, target, repeated, reason, break_glass)
             return self._answer(before)
-        asked = self._completed(kind, params, service)
-        request = self._request(caller, service, kind, asked, reason, inner, break_glass)
+        full_params = self._completed(kind, params, service)
+        request = self._request(caller, service, kind, full_params, reason, inner, break_glass)
         [admission] = self._gate.admit([request], fence=None)
         return self._admitted(admission)
 
     def _completed(self, kind: str, params: Mapping[str, JsonValue], service: Service) -> Mapping[str, JsonValue]:
-        """A start without a count is one of as many as are asked for, a rollback without a version one to the last
-        version that was verified healthy."""
+        """Fill in defaults: the desired replica count for a start, the last verified version for a rollback."""
         if kind == Kind.START and "replicas" not in params:
             return {**params, "replicas": service.replicas}
         if kind == Kind.ROLLBACK and "version" not in params:
@@ -111,8 +112,11 @@ class ProposalOperations:
         return dict(params)
 
     def _verified(self, service: Service) -> str:
-        """The version to go back to.  Raises Refused where there is none, or what runs was itself gone back to, and
-        Conflict while a change of the service is open."""
+        """Return the rollback target version.
+
+        Raises Refused if there is none or the running version came from a rollback, and Conflict while an action is
+        open.
+        """
         running = versions.running(self._seen(service))
         known, ran, open_now = self._store.read(
             lambda tx: (
@@ -121,7 +125,7 @@ class ProposalOperations:
                 tx.outbox.open_of(service.name),
             )
         )
-        if open_now is not None:  # what it leads to is not known yet, so neither is what to go back from
+        if open_now is not None:  # its result determines the version to roll back from
             raise Conflict(
                 f"nothing was decided: {open_now.id} of {service.name} is still open",
                 code="target_busy",
@@ -149,7 +153,7 @@ class ProposalOperations:
         return seen
 
     def _service(self, target: str) -> Service:
-        """The service as it is asked for now, overrides included."""
+        """Return the service's desired state, including overrides."""
         fleet = self._store.read(lambda tx: effective_configuration(tx, self._configuration.current())).fleet
         if fleet.error:
             raise Retryable(f"the registry cannot be read: {fleet.error}", hint="nothing was proposed")
@@ -194,8 +198,8 @@ class ProposalOperations:
             need, service, seen, key=key, source=Source.OPERATOR, by=caller.person, acting=self._acting
         )
         request = msgspec.structs.replace(request, holds=True, break_glass=break_glass)
-        if (why := self._refusal(request, service)) is not None:
-            raise Refused(f"nothing was proposed: {why}", code="not_served")
+        if (refusal := self._refusal(request, service)) is not None:
+            raise Refused(f"nothing was proposed: {refusal}", code="not_served")
         if kind in _OTHER_KIND:
             files, freeze_file = self._configuration.current(), self._configuration.freeze_file()
             ruling = self._store.read(lambda tx: evaluate_policy(tx, files, freeze_file, request))
@@ -209,7 +213,7 @@ class ProposalOperations:
     def _admitted(self, admission: Admission) -> dict[str, JsonValue]:
         if admission.answer in (AdmissionResult.BUSY, AdmissionResult.STALE):
             raise Conflict(f"nothing was decided: {admission.reason}", code="target_busy", hint="try again later")
-        if admission.decision is None:  # somebody was asked about this very request before
+        if admission.decision is None:  # this request already has a pending approval
             assert admission.approval is not None
             seq = admission.approval.decision_seq
             return self._answer(self._store.read(lambda tx: tx.decisions.get(seq)))
@@ -247,7 +251,7 @@ def _check(kind: str) -> None:
 
 
 def _left_out(kind: str, params: Mapping[str, JsonValue], before: ActionRequest) -> Mapping[str, JsonValue]:
-    """What this request leaves to the plane, as it was found for the same one before."""
+    """Return the defaults that the original request computed, for comparing a retry with it."""
     name = COMPLETED.get(kind, "")
     known = before.kind == kind and name in before.params and name not in params
     return {name: before.params[name]} if known else {}

@@ -1,7 +1,7 @@
-"""Gates of rollouts that another controller runs: its webhook, read into a request, and the answer go or halt.
+"""Webhook gates for rollouts run by another controller.
 
-`name`, `namespace` and `checksum` name one revision of one canary, and a yes is for that revision alone.  What else the
-webhook says is evidence; a token in it opens the gate's door and is kept nowhere.
+`name`, `namespace` and `checksum` identify one canary revision, and an authorisation covers only that revision. Other
+fields are recorded as evidence. A token in the payload is used for authentication and never stored.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ VALUE_MAX = 512
 
 
 class Hook:
-    """What a gate's webhook says.  `metadata` may name `kind`, `target` and, where headers cannot be set, `token`."""
+    """A gate webhook payload. `metadata` may hold `kind`, `target` and, if headers cannot be set, `token`."""
 
     def __init__(
         self, *, name: str, namespace: str = "", phase: str = "", checksum: str = "", metadata: Mapping[str, str] = {}
@@ -56,9 +56,9 @@ class RolloutGates:
         )
 
     def ask(self, caller: Caller, hook: Hook) -> dict[str, JsonValue]:
-        """`{go, reason, kind, target, decision, decision_id, approval_id}`.
+        """Evaluate the gate. Returns `{go, reason, kind, target, decision, decision_id, approval_id}`.
 
-        Raises Forbidden, Misconfigured (a kind or target that cannot be), StoreUnavailable: all of them are no go.
+        Raises Forbidden, Misconfigured (invalid kind or target) or StoreUnavailable, all of which halt the rollout.
         """
         require_somewhere(caller, Role.OPERATOR)
         if len(hook.metadata) > METADATA_MAX:
@@ -74,22 +74,22 @@ class RolloutGates:
             key=f"gate.{self._parts.ids.new()}",
             facts=_facts(hook),
         )
-        answer = self._gate.ask(request)
+        result = self._gate.ask(request)
         return {
-            "go": answer.go,
-            "reason": answer.reason,
+            "go": result.go,
+            "reason": result.reason,
             "kind": kind,
             "target": target,
-            "decision": None if answer.decision is None else answer.decision.verdict.value,
-            "decision_id": None if answer.decision is None else answer.decision.id,
-            "approval_id": None if answer.approval is None else answer.approval.id,
+            "decision": None if result.decision is None else result.decision.verdict.value,
+            "decision_id": None if result.decision is None else result.decision.id,
+            "approval_id": None if result.approval is None else result.approval.id,
         }
 
 
 def _facts(hook: Hook) -> dict[str, JsonValue]:
-    told = {
+    metadata = {
         redact(name)[:64]: MASK if names_secret(name) else redact(value)[:VALUE_MAX]
         for name, value in hook.metadata.items()
         if name not in (TOKEN, KIND_KEY, TARGET_KEY)
     }
-    return {"phase": redact(hook.phase)[:64], "metadata": told}
+    return {"phase": redact(hook.phase)[:64], "metadata": metadata}

@@ -1,8 +1,8 @@
-"""Who asks: tokens, roles, and the one place where they are checked.
+"""Token authentication and role-based authorisation.
 
-Only a digest of a token's secret is stored, so a copied database gives no access.  No token, no access, also on
-loopback.  A role is checked per operation, never per route or screen.  `operator` and `approver` may be limited to one
-group of services (`approver:web`); such a role changes nothing outside it, and reads everything.
+Only digests of secrets are stored, so a copied database grants no access. A token is required even on loopback. Roles
+are checked per operation, not per route. `operator` and `approver` can be limited to a group (`approver:web`), which
+restricts writes but not reads.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ LIMITED = frozenset({Role.OPERATOR, Role.APPROVER})  # roles that can be limited
 
 
 class Caller(Record):
-    """A person or robot with its roles and teams.  `person` is what the ledger attributes and what votes."""
+    """An authenticated user or service account. `person` is the identity used in the ledger and for votes."""
 
     person: str
     token: str
@@ -87,9 +87,9 @@ class Caller(Record):
 def require(caller: Caller, role: Role, group: str | None = None) -> None:
     """Raise Forbidden unless the caller has the role: for services of `group`, or (None) for the whole fleet."""
     if not caller.may(role, group):
-        have = ", ".join(caller.roles) or "none"
+        roles = ", ".join(caller.roles) or "none"
         where = "" if group is None else f" for group {group}" if group else " for services without a group"
-        raise Forbidden(f"this needs the role {role.value}{where}; the token {caller.token!r} has: {have}")
+        raise Forbidden(f"this needs the role {role.value}{where}; the token {caller.token!r} has: {roles}")
 
 
 def require_somewhere(caller: Caller, role: Role) -> None:
@@ -104,7 +104,7 @@ def new_secret() -> str:
 
 
 def secret_digest(secret: str) -> str:
-    """What is stored of a secret.  Secrets are random and long, so one plain digest is enough."""
+    """Hash a secret for storage. Secrets are long and random, so a plain digest is enough."""
     return "sha256:" + hashlib.sha256(secret.encode()).hexdigest()
 
 
@@ -114,7 +114,7 @@ def authenticate(store: Store, secret: str) -> Caller:
 
 
 def authenticate_digest(store: Store, wanted: str) -> Caller:
-    """The caller behind a secret's digest, for who must not keep the secret.  Raises as `authenticate` does."""
+    """Authenticate by digest, for callers that must not keep the secret. Raises like `authenticate`."""
     found = store.read(lambda tx: tx.tokens.by_digest(wanted)) if wanted else None
     if found is None or not hmac.compare_digest(found.secret_digest, wanted):
         raise Unauthenticated(
@@ -128,7 +128,7 @@ def caller_of(token: StoredToken) -> Caller:
 
 
 def local_admin() -> Caller:
-    """Whoever owns the data folder while no plane runs: the file system is the proof."""
+    """Return the admin identity for offline commands, authorised by access to the data folder."""
     return Caller(person=LOCAL_ADMIN, token="local", roles=(Role.ADMIN.value,))  # noqa: S106  a label, not a secret
 
 
@@ -138,7 +138,7 @@ def read_roles(names: tuple[str, ...]) -> tuple[str, ...]:
         raise Misconfigured("a token needs a role", hint=f"roles: {', '.join(Role)}")
     for name in names:
         role, colon, group = name.partition(":")
-        if role not in {one.value for one in Role}:
+        if role not in {choice.value for choice in Role}:
             raise Misconfigured(f"unknown role {role!r}", hint=f"roles: {', '.join(Role)}")
         if colon and Role(role) not in LIMITED:
             raise Misconfigured(

@@ -1,7 +1,7 @@
-"""The admin token that a plane begins with: the one that its settings name, or one that is made once.
+"""Bootstraps the first admin token, from the settings or by generating one.
 
-The settings' token is always made valid, and exchanged when its file changes; the one before it ends then.  A made one
-is only made while no admin token opens anything.
+A configured token is always made valid; when its file changes, it replaces the previous one. A token is generated only
+if there is no valid admin token.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ def first_admin_token(store: Store, settings: Settings, secret: str) -> str | No
 
 
 def _make(store: Store, wanted: str, *, given: bool) -> str | None:
-    """`given`: the settings say so, whatever tokens there are; the one that they said before ends."""
+    """Create the token. If `given` by the settings, do so unconditionally and revoke its predecessor."""
     name = FROM_SETTINGS if given else "admin"
 
     def run(tx: Tx) -> str | None:
         known = tx.tokens.by_digest(secret_digest(wanted))
         if known is not None:
             return None
-        live = [one for one in tx.tokens.all() if one.revoked_at is None]
+        live = [token for token in tx.tokens.all() if token.revoked_at is None]
         if not given and live_admins(live, tx.now()):
             return None
-        if any(one.name == name for one in live):
+        if any(token.name == name for token in live):
             tx.tokens.revoke(name)
         tx.tokens.add(name=name, secret_digest=secret_digest(wanted), roles=(Role.ADMIN.value,), person="admin")
         tx.journal.write(
@@ -46,7 +46,7 @@ def _make(store: Store, wanted: str, *, given: bool) -> str | None:
 
 
 def watched(store: Store, settings: Settings) -> AdminTokenFile | None:
-    """What looks after the file of the admin token, if there is one."""
+    """Return a watcher for the admin token file, if one is configured."""
     file, first = settings.fleet_admin_token_file, settings.fleet_admin_token
     if file is None or first is None:
         return None

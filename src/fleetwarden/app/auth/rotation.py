@@ -1,7 +1,7 @@
-"""A token's secret is exchanged: the new one is valid at once, the old one for as long as was said, and no longer.
+"""Token rotation with an optional overlap period.
 
-While both are valid the old one is called `NAME.old`, so that it can be listed and ended early; two are the most.  What
-counts as a live admin token is said here once, because an expired one opens nothing.
+The new secret is valid immediately. During the overlap the old one is named `NAME.old`, so it can be listed and revoked
+early. A token has at most two valid secrets.
 """
 
 from __future__ import annotations
@@ -23,13 +23,17 @@ NAME_MAX = 63
 
 
 def live_admins(tokens: Sequence[StoredToken], now: Micros) -> list[StoredToken]:
-    """Admin tokens that open something now."""
-    return [one for one in tokens if _lives(one, now) and Role.ADMIN.value in one.roles]
+    """Return the admin tokens that are neither revoked nor expired."""
+    return [token for token in tokens if _lives(token, now) and Role.ADMIN.value in token.roles]
 
 
 def overlapping(tokens: Sequence[StoredToken], name: str, now: Micros) -> list[str]:
     """The name under which an earlier secret of this token is still valid, if one is."""
-    return [one.name for one in tokens if one.name == name + OLD and one.expires_at is not None and _lives(one, now)]
+    return [
+        token.name
+        for token in tokens
+        if token.name == name + OLD and token.expires_at is not None and _lives(token, now)
+    ]
 
 
 def _lives(one: StoredToken, now: Micros) -> bool:
@@ -37,12 +41,12 @@ def _lives(one: StoredToken, now: Micros) -> bool:
 
 
 def rotate(store: Store, caller: Caller, name: str, *, overlap_s: float, for_s: float | None) -> dict[str, JsonValue]:
-    """A new secret for a live token; the answer holds it, once.
+    """Rotate a live token and return its new secret, which is shown only once.
 
-    `overlap_s` (0 to 30 days): how long the old one stays valid beside it; it never outlives its own end.  `for_s`: how
-    long the new one is valid; left out, as long as the old one was made for.
+    The old secret stays valid for `overlap_s` (0 to 30 days), but never past its own expiry. `for_s` is the new
+    secret's lifetime and defaults to the old one's.
 
-    Raises Forbidden, NotFound, Misconfigured, Conflict (an earlier rotation still overlaps; it is a setting's token).
+    Raises Forbidden, NotFound, Misconfigured or Conflict (an overlap is in progress, or the token is set in settings).
     """
     require(caller, Role.ADMIN)
     if not 0 <= overlap_s <= OVERLAP_MAX_S:
@@ -59,13 +63,13 @@ def rotate(store: Store, caller: Caller, name: str, *, overlap_s: float, for_s: 
 
     def run(tx: Tx) -> dict[str, JsonValue]:
         now = tx.now()
-        live = [one for one in tx.tokens.all() if _lives(one, now)]
-        old = next((one for one in live if one.name == name), None)
+        live = [token for token in tx.tokens.all() if _lives(token, now)]
+        old = next((token for token in live if token.name == name), None)
         if old is None:
             raise NotFound(f"no token that is valid is named {name!r}", hint="token list names them all")
         ends = _retired(tx, old, live, now + int(overlap_s * SECOND) if overlap_s else None)
         span = _span(old) if for_s is None else int(for_s * SECOND)
-        made = tx.tokens.add(
+        created = tx.tokens.add(
             name=name,
             secret_digest=secret_digest(secret),
             roles=old.roles,
@@ -81,7 +85,7 @@ def rotate(store: Store, caller: Caller, name: str, *, overlap_s: float, for_s: 
             severity="warning",
             summary=f"{caller.person} rotated the token {name}{until}",
         )
-        return {**serializers.token(made), "old_expires_at": rfc3339(ends)}
+        return {**serializers.token(created), "old_expires_at": rfc3339(ends)}
 
     return {**store.transact("rotate_token", run), "secret": secret}
 
@@ -91,13 +95,13 @@ def _span(old: StoredToken) -> Micros | None:
 
 
 def _retired(tx: Tx, old: StoredToken, live: Sequence[StoredToken], until: Micros | None) -> Micros | None:
-    """End the old secret now, or let it go on under another name; returns until when."""
+    """Revoke the old secret, or rename it for the overlap and return its expiry."""
     if until is None:
         for name in (old.name, *overlapping(live, old.name, tx.now())):
             tx.tokens.revoke(name)
         return None
     aside = old.name + OLD
-    if any(one.name == aside for one in live):
+    if any(token.name == aside for token in live):
         raise Conflict(
             f"{aside} is still valid from an earlier rotation",
             hint=f"fleetwarden token revoke {aside}, then rotate again",

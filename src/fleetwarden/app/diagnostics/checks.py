@@ -1,7 +1,6 @@
-"""What is wrong with a store or a running plane, as findings that say what to do about each.
+"""Read-only diagnostic checks of a store or running plane, with suggested fixes.
 
-Reads and compares, changes nothing, and puts no secret into a finding.  What a controller met is taken from what it
-reported; nothing is probed that a pass does not look at anyway.
+They use what controllers have already reported and add no probes. Findings never contain secrets.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ __all__ = ["Diagnosis", "Finding", "Level", "examine_store", "plain", "store_unr
 
 T = TypeVar("T")
 Level: TypeAlias = Literal["ok", "warning", "error"]
-QUEUE_WAITS_S = 120  # something that can be done now is begun within a second or two
+QUEUE_WAITS_S = 120  # due work normally starts within a second or two
 STEPS_LOOKED_AT = 500
 LEASE_GRACE_S = 30
 SKEW_WARNING_S, SKEW_ERROR_S = 2, 30
@@ -33,7 +32,7 @@ EXPIRES_SOON_S = 3 * 86_400
 
 
 class Finding(Record):
-    """One thing that was looked at.  `hint`: what to do about it; empty where nothing is to be done."""
+    """The result of one check. `hint` suggests a fix, if one is needed."""
 
     check: str
     level: Level
@@ -45,15 +44,16 @@ def plain(findings: Sequence[Finding]) -> dict[str, JsonValue]:
     """`{findings, errors, warnings}`."""
     return {
         "findings": [
-            {"check": one.check, "level": one.level, "told": one.told, "hint": one.hint or None} for one in findings
+            {"check": finding.check, "level": finding.level, "told": finding.told, "hint": finding.hint or None}
+            for finding in findings
         ],
-        "errors": sum(1 for one in findings if one.level == "error"),
-        "warnings": sum(1 for one in findings if one.level == "warning"),
+        "errors": sum(1 for finding in findings if finding.level == "error"),
+        "warnings": sum(1 for finding in findings if finding.level == "warning"),
     }
 
 
 def store_unreachable(error: FleetError) -> Finding:
-    """The first thing that has to work."""
+    """Build the finding for an unreachable store."""
     return Finding(
         check="store",
         level="error",
@@ -63,7 +63,7 @@ def store_unreachable(error: FleetError) -> Finding:
 
 
 def examine_store(store: Readable, clock: Clock) -> list[Finding]:
-    """What the store itself tells, with or without a plane."""
+    """Run the checks that need only the store."""
     try:
         health = store.health()
         found = store.read(lambda tx: _in_store(tx, clock))
@@ -97,41 +97,47 @@ def _skew(theirs: Micros, ours: Micros) -> list[Finding]:
 
 
 def _freezes(tx: Tx) -> list[Finding]:
-    held = {one.freeze_seq: one for one in tx.epochs.holding()}
+    epochs = {epoch.freeze_seq: epoch for epoch in tx.epochs.holding()}
     found = []
-    for one in tx.freezes.active():
-        if one.seq in held:
-            told = f"the store was restored and is frozen since {rfc3339(one.at)}"
+    for freeze in tx.freezes.active():
+        if freeze.seq in epochs:
+            message = f"the store was restored and is frozen since {rfc3339(freeze.at)}"
             hint = "look at the services and at 'fleetwarden recover list', then: fleetwarden db release --reason …"
-            found.append(Finding(check="epoch", level="error", told=told, hint=hint))
+            found.append(Finding(check="epoch", level="error", told=message, hint=hint))
         else:
-            where = "everything" if one.scope == "all" else f"{one.scope} {one.value}"
-            told = f"{show_id('F', one.seq)} by {one.owner} freezes {where}" + (f": {one.reason}" if one.reason else "")
-            hint = "fleetwarden freeze off" + ("" if one.scope == "all" else f" --{one.scope} {one.value}")
-            found.append(Finding(check="freeze", level="warning", told=told, hint=hint))
+            where = "everything" if freeze.scope == "all" else f"{freeze.scope} {freeze.value}"
+            message = f"{show_id('F', freeze.seq)} by {freeze.owner} freezes {where}" + (
+                f": {freeze.reason}" if freeze.reason else ""
+            )
+            hint = "fleetwarden freeze off" + ("" if freeze.scope == "all" else f" --{freeze.scope} {freeze.value}")
+            found.append(Finding(check="freeze", level="warning", told=message, hint=hint))
     return found or [Finding(check="freeze", level="ok", told="nothing is frozen")]
 
 
 def _waits_s(tx: Tx, now: Micros) -> int:
-    """How long a step that can be done has been waiting, as far as the newest of them tell."""
+    """Estimate how long due work has been waiting, from the newest ready items."""
     due = tx.work.next_due()
     if due is None or now - due <= QUEUE_WAITS_S * SECOND:
         return 0
     ready = tx.work.list(Page(state=WorkState.READY.value, limit=STEPS_LOOKED_AT))
-    since = [max(one.not_before, one.updated_at) for one in ready]  # put in the queue, or back into it
-    return max(0, *((now - one) // SECOND for one in since)) if since else 0
+    since = [max(item.not_before, item.updated_at) for item in ready]  # enqueued or requeued
+    return max(0, *((now - queued_at) // SECOND for queued_at in since)) if since else 0
 
 
 def _queue(tx: Tx, now: Micros) -> list[Finding]:
     late = _waits_s(tx, now)
     if late > QUEUE_WAITS_S:
-        told = f"the queue does not drain: a step has been waiting for {late} s"
+        message = f"the queue does not drain: a step has been waiting for {late} s"
         hint = "is a plane running?  'fleetwarden work list --state ready' names the steps"
-        return [Finding(check="queue", level="error", told=told, hint=hint)]
-    waiting = [one for one in tx.outbox.in_state(OutboxState.PREPARED) if now - one.expires_at > QUEUE_WAITS_S * SECOND]
+        return [Finding(check="queue", level="error", told=message, hint=hint)]
+    waiting = [
+        record
+        for record in tx.outbox.in_state(OutboxState.PREPARED)
+        if now - record.expires_at > QUEUE_WAITS_S * SECOND
+    ]
     if waiting:
-        told = f"{len(waiting)} authorised actions have lapsed and nobody put them away, the oldest {waiting[0].id}"
-        return [Finding(check="queue", level="error", told=told, hint="the executor does not run: is a plane up?")]
+        message = f"{len(waiting)} authorised actions have lapsed and nobody put them away, the oldest {waiting[0].id}"
+        return [Finding(check="queue", level="error", told=message, hint="the executor does not run: is a plane up?")]
     return [Finding(check="queue", level="ok", told="no step waits longer than it has to")]
 
 
@@ -139,26 +145,32 @@ def _unknown(tx: Tx) -> list[Finding]:
     rows = tx.outbox.in_state(OutboxState.RECOVERY_PENDING)
     if not rows:
         return [Finding(check="outcomes", level="ok", told="every outcome is known")]
-    told = f"the outcome of {len(rows)} actions is unknown, the oldest {rows[0].id} on {rows[0].request.target}"
-    return [Finding(check="outcomes", level="warning", told=told, hint="fleetwarden recover list")]
+    message = f"the outcome of {len(rows)} actions is unknown, the oldest {rows[0].id} on {rows[0].request.target}"
+    return [Finding(check="outcomes", level="warning", told=message, hint="fleetwarden recover list")]
 
 
 def _tokens(tx: Tx, now: Micros) -> list[Finding]:
-    standing = [one for one in tx.tokens.all() if one.revoked_at is None]
+    unrevoked = [token for token in tx.tokens.all() if token.revoked_at is None]
     found = []
-    for one in standing:
-        if one.name.endswith(OLD):  # what a rotation replaced is meant to end
+    for token in unrevoked:
+        if token.name.endswith(OLD):  # a rotated secret is expected to expire
             continue
-        if one.expires_at is not None and one.expires_at <= now:
-            told, hint = f"the token {one.name} expired at {rfc3339(one.expires_at)}", "token revoke or token rotate"
-            found.append(Finding(check="tokens", level="warning", told=told, hint=f"fleetwarden {hint}"))
-        elif one.expires_at is not None and one.expires_at - now < EXPIRES_SOON_S * SECOND:
-            told, hint = f"the token {one.name} expires at {rfc3339(one.expires_at)}", f"token rotate {one.name}"
-            found.append(Finding(check="tokens", level="warning", told=told, hint=f"fleetwarden {hint}"))
-    live = [one for one in standing if one.expires_at is None or one.expires_at > now]
-    if not any(Role.ADMIN.value in one.roles for one in live):
-        told, hint = "no admin token is valid", "fleetwarden token create --local, while no plane runs"
-        found.append(Finding(check="tokens", level="error", told=told, hint=hint))
+        if token.expires_at is not None and token.expires_at <= now:
+            message, hint = (
+                f"the token {token.name} expired at {rfc3339(token.expires_at)}",
+                "token revoke or token rotate",
+            )
+            found.append(Finding(check="tokens", level="warning", told=message, hint=f"fleetwarden {hint}"))
+        elif token.expires_at is not None and token.expires_at - now < EXPIRES_SOON_S * SECOND:
+            message, hint = (
+                f"the token {token.name} expires at {rfc3339(token.expires_at)}",
+                f"token rotate {token.name}",
+            )
+            found.append(Finding(check="tokens", level="warning", told=message, hint=f"fleetwarden {hint}"))
+    live = [token for token in unrevoked if token.expires_at is None or token.expires_at > now]
+    if not any(Role.ADMIN.value in token.roles for token in live):
+        message, hint = "no admin token is valid", "fleetwarden token create --local, while no plane runs"
+        found.append(Finding(check="tokens", level="error", told=message, hint=hint))
     counted = (
         "1 token is valid, it does not expire soon"
         if len(live) == 1
@@ -168,7 +180,7 @@ def _tokens(tx: Tx, now: Micros) -> list[Finding]:
 
 
 class Readable(Protocol):
-    """What can be read of a store, by its owner or by a glance."""
+    """The read-only part of a store."""
 
     def read(self, fn: Callable[[Tx], T]) -> T: ...
 
@@ -176,8 +188,11 @@ class Readable(Protocol):
 
 
 class Diagnosis:
-    """Examines a running plane.  `leased`: the passes that need a lease; `ticks`: what each pass did last;
-    `silent_hosts`: a sentence for each other host that has services and is not heard of."""
+    """Diagnoses a running plane.
+
+    `leased` names the passes that need a lease, `ticks` holds each pass's last run, and `silent_hosts` describes the
+    other hosts that have services but are not reporting.
+    """
 
     def __init__(
         self,
@@ -198,49 +213,54 @@ class Diagnosis:
         self._silent_hosts = silent_hosts
 
     def examine(self, caller: Caller, of_services: Sequence[Finding] = ()) -> dict[str, JsonValue]:
-        """All findings of the plane and its store, with what is in order."""
+        """Return all findings for the plane and its store, including passed checks."""
         require(caller, Role.VIEWER)
         settings = [
-            Finding(check="settings", level="warning", told=one, hint="in the settings or the configuration folder")
-            for one in self._warnings
+            Finding(check="settings", level="warning", told=warning, hint="in the settings or the configuration folder")
+            for warning in self._warnings
         ]
         found = [*self._passes(), *self._held(), *self._dependencies(), *self._hosts(), *settings]
         return plain([*examine_store(self._store, self._clock), *found, *of_services])
 
     def stalled(self) -> list[str]:
-        """What does not move, in the words of a probe: no names of services, no secrets.  Never raises."""
+        """List stalled components for the readiness probe, without service names or secrets. Never raises."""
         found = [*self._passes(), *self._held()]
         try:
             found += self._store.read(lambda tx: _queue(tx, tx.now()))
         except FleetError:
             found.append(Finding(check="store", level="error", told="the store cannot be read"))
-        return [f"{one.check}: {one.told}" for one in found if one.level == "error"]
+        return [f"{finding.check}: {finding.told}" for finding in found if finding.level == "error"]
 
     def _passes(self) -> list[Finding]:
         found = []
         for name, state in sorted(self._ticks.items()):
             if state.late:
-                told, hint = f"{name} is overdue: {state.late}", "plane.log says what it waits for; restart the plane"
-                found.append(Finding(check="pass", level="error", told=told, hint=hint))
+                message, hint = (
+                    f"{name} is overdue: {state.late}",
+                    "plane.log says what it waits for; restart the plane",
+                )
+                found.append(Finding(check="pass", level="error", told=message, hint=hint))
             if state.slow:
-                told = f"{name} is slow: {state.slow}"
+                message = f"{name} is slow: {state.slow}"
                 hint = "nothing is held for that; see what it waits for in plane.log, or raise its interval"
-                found.append(Finding(check="pass", level="warning", told=told, hint=hint))
+                found.append(Finding(check="pass", level="warning", told=message, hint=hint))
             if state.error:
-                told, hint = f"the last pass of {name} failed: {state.error}", "it is tried again by itself"
-                found.append(Finding(check="pass", level="warning", told=told, hint=hint))
+                message, hint = f"the last pass of {name} failed: {state.error}", "it is tried again by itself"
+                found.append(Finding(check="pass", level="warning", told=message, hint=hint))
             if state.restarts:
-                told = f"the thread of {name} died and was started again, {state.restarts} times"
-                found.append(Finding(check="pass", level="warning", told=told, hint="please report it, with plane.log"))
+                message = f"the thread of {name} died and was started again, {state.restarts} times"
+                found.append(
+                    Finding(check="pass", level="warning", told=message, hint="please report it, with plane.log")
+                )
         return found or [Finding(check="pass", level="ok", told=f"{len(self._ticks)} passes run on time")]
 
     def _held(self) -> list[Finding]:
         try:
             now, leases = self._store.read(lambda tx: (tx.now(), tx.leases.list()))
         except FleetError:
-            return []  # the store is named as what is wrong
-        held = {one.fence.cadence for one in leases if _lives(one, now)}
-        begun = {name for name in self._leased if self._ticks[name].runs}
+            return []  # the store check reports this
+        held = {lease.fence.cadence for lease in leases if _lives(lease, now)}
+        started = {name for name in self._leased if self._ticks[name].runs}
         found = [
             Finding(
                 check="lease",
@@ -248,7 +268,7 @@ class Diagnosis:
                 told=f"nobody holds the lease of {name}",
                 hint="its pass cannot begin: 'fleetwarden status' names its last error",
             )
-            for name in sorted(begun - held)
+            for name in sorted(started - held)
         ]
         return found or [Finding(check="lease", level="ok", told="every lease is held")]
 
@@ -256,17 +276,17 @@ class Diagnosis:
         try:
             silent = self._silent_hosts()
         except FleetError:
-            return []  # the store is named as what is wrong
+            return []  # the store check reports this
         hint = "start that host's plane, or correct `host:` in fleet.yml"
-        return [Finding(check="host", level="error", told=one, hint=hint) for one in silent]
+        return [Finding(check="host", level="error", told=message, hint=hint) for message in silent]
 
     def _dependencies(self) -> list[Finding]:
         found = []
-        for name, one in sorted(self._supervision.evidence().dependencies.items()):
-            if one.status is not HealthStatus.HEALTHY and name != "store" and not name.startswith("controller:"):
-                told = f"{name} is {one.status.value}: {'; '.join(one.diagnostics) or 'no evidence'}"
+        for name, dependency in sorted(self._supervision.evidence().dependencies.items()):
+            if dependency.status is not HealthStatus.HEALTHY and name != "store" and not name.startswith("controller:"):
+                message = f"{name} is {dependency.status.value}: {'; '.join(dependency.diagnostics) or 'no evidence'}"
                 hint = "nothing is proposed on what it cannot tell; 'fleetwarden status' says more"
-                found.append(Finding(check="substrate", level="error", told=told, hint=hint))
+                found.append(Finding(check="substrate", level="error", told=message, hint=hint))
         return found or [Finding(check="substrate", level="ok", told="everything that is observed answers")]
 
 

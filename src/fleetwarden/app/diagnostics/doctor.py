@@ -1,7 +1,7 @@
-"""`doctor` on this machine: settings, files, data folder and store, before and beside a plane.
+"""Local `doctor` checks: settings, configuration files, data folder and store.
 
-Looks into a store only where no plane answers for it and its schema is today's, and takes no lock, so that looking
-changes nothing and is in nobody's way.  A finding names places, never what is secret in them.
+The store is read directly only if no plane serves it and its schema is current, and without taking a lock. Findings
+name locations, never secret values.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _MIB = 1024 * 1024
 
 
 class LocalExamination:
-    """What was found on this machine; `settings` is None where they cannot be read."""
+    """Results of the local checks. `settings` is None if they could not be loaded."""
 
     def __init__(self, findings: list[Finding], settings: Settings | None, running: RunningPlane | None) -> None:
         self.findings = findings
@@ -42,16 +42,16 @@ class LocalExamination:
 
 
 def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalExamination:
-    """Look at everything that can be looked at without a plane."""
+    """Run all checks that do not need a running plane."""
     try:
         settings = load_settings(config_dir, environ)
     except Misconfigured as error:
-        problems = [str(one) for one in error.problems] or [error.message]
+        problems = [str(problem) for problem in error.problems] or [error.message]
         hint = error.hint or "docs/reference/settings.md lists them all"
-        found = [Finding(check="settings", level="error", told=one, hint=hint) for one in problems]
+        found = [Finding(check="settings", level="error", told=problem, hint=hint) for problem in problems]
         return LocalExamination(found, None, None)
-    looks = (_settings, _configuration, _signals, _events, _playbooks, _notify, _folder)
-    found = [one for look in looks for one in look(settings)]
+    checks = (_settings, _configuration, _signals, _events, _playbooks, _notify, _folder)
+    found = [finding for check in checks for finding in check(settings)]
     try:
         running = running_plane(settings)
     except Misconfigured as error:
@@ -77,23 +77,23 @@ def _substrates(settings: Settings, environ: Mapping[str, str]) -> list[Finding]
 
 def _settings(settings: Settings) -> list[Finding]:
     found = [
-        Finding(check="settings", level="warning", told=str(one), hint="correct it or leave it out")
-        for one in settings.warnings
+        Finding(check="settings", level="warning", told=str(warning), hint="correct it or leave it out")
+        for warning in settings.warnings
     ]
     usual = Path.cwd() / "fleet"
-    besides = f"; {usual} is not used" if usual.is_dir() and usual != settings.config_dir else ""
-    return found or [Finding(check="settings", level="ok", told=f"read for {settings.config_dir}{besides}")]
+    note = f"; {usual} is not used" if usual.is_dir() and usual != settings.config_dir else ""
+    return found or [Finding(check="settings", level="ok", told=f"read for {settings.config_dir}{note}")]
 
 
 def _configuration(settings: Settings) -> list[Finding]:
     if not settings.config_dir.is_dir():
-        told = f"there is no configuration folder {settings.config_dir}"
-        return [Finding(check="configuration", level="error", told=told, hint="fleetwarden init makes one")]
+        message = f"there is no configuration folder {settings.config_dir}"
+        return [Finding(check="configuration", level="error", told=message, hint="fleetwarden init makes one")]
     read = configuration_of(settings, system_clock())
     current, found = read.current(), list[Finding]()
     if current.fleet.error:
-        told = f"the registry cannot be read: {current.fleet.error}"
-        found.append(Finding(check="configuration", level="error", told=told, hint="correct the file; nothing acts"))
+        message = f"the registry cannot be read: {current.fleet.error}"
+        found.append(Finding(check="configuration", level="error", told=message, hint="correct the file; nothing acts"))
     for problem in (*current.fleet.problems, *current.policy_problems):
         hint = "correct it; until then the last good one holds, or none"
         found.append(Finding(check="configuration", level="error", told=str(problem), hint=hint))
@@ -107,20 +107,20 @@ def _configuration(settings: Settings) -> list[Finding]:
 
 
 def _signals(settings: Settings) -> list[Finding]:
-    """What scaling reads; nothing where there is no such file."""
+    """Check `signals.yml`, if present."""
     if not (settings.config_dir / SIGNALS).exists():
         return []
     url = "" if settings.scaling_prometheus_url is None else str(settings.scaling_prometheus_url)
     file = SignalsFile(settings.config_dir, default_url=url)
     hint = "correct it; until then a running plane keeps the last good one, and a new one has no signals"
-    found = [Finding(check="signals", level="error", told=str(one), hint=hint) for one in file.problems]
+    found = [Finding(check="signals", level="error", told=str(problem), hint=hint) for problem in file.problems]
     known = len(file.current().definitions)
-    told = "1 signal is declared" if known == 1 else f"{known} signals are declared"
-    return found or [Finding(check="signals", level="ok", told=told)]
+    message = "1 signal is declared" if known == 1 else f"{known} signals are declared"
+    return found or [Finding(check="signals", level="ok", told=message)]
 
 
 def _playbooks(settings: Settings) -> list[Finding]:
-    """What answers events: what is installed and chosen, and the file where there is one."""
+    """Check the enabled playbook plugins, and `playbooks.yml` if present."""
     try:
         with_installed(settings.fleet_playbooks)
     except Misconfigured as error:
@@ -129,42 +129,42 @@ def _playbooks(settings: Settings) -> list[Finding]:
     file = settings.config_dir / PLAYBOOKS
     if not file.exists():
         return []
-    told = check_playbooks(file)
+    result = check_playbooks(file)
     hint = "correct it; until then a running plane keeps the last good one, and a new one has the shipped ones only"
-    found = [Finding(check="playbooks", level="error", told=str(one), hint=hint) for one in told.problems]
-    number = "1 playbook is" if told.number == 1 else f"{told.number} playbooks are"
+    found = [Finding(check="playbooks", level="error", told=str(problem), hint=hint) for problem in result.problems]
+    number = "1 playbook is" if result.number == 1 else f"{result.number} playbooks are"
     return found or [Finding(check="playbooks", level="ok", told=f"{number} declared")]
 
 
 def _notify(settings: Settings) -> list[Finding]:
-    """Who is told what; nothing where there is no such file."""
+    """Check `notify.yml`, if present."""
     if not (settings.config_dir / NOTIFY).exists():
         return []
-    told = check_notify(settings.config_dir)
+    result = check_notify(settings.config_dir)
     hint = "correct it; until then a running plane keeps the last good one"
-    found = [Finding(check="notify", level="error", told=one, hint=hint) for one in told["problems"]]
+    found = [Finding(check="notify", level="error", told=problem, hint=hint) for problem in result["problems"]]
     hint = "people are not told until this is put right"
-    found += [Finding(check="notify", level="warning", told=one, hint=hint) for one in told["warnings"]]
-    return found or [Finding(check="notify", level="ok", told=told["told"])]
+    found += [Finding(check="notify", level="warning", told=warning, hint=hint) for warning in result["warnings"]]
+    return found or [Finding(check="notify", level="ok", told=result["told"])]
 
 
 def _events(settings: Settings) -> list[Finding]:
-    """Who sends events by name; nothing where there is no such file."""
+    """Check `events.yml`, if present."""
     if not (settings.config_dir / EVENTS).exists():
         return []
     file = EventsFile(settings.config_dir)
     hint = "correct it; until then a running plane keeps the last good one, and a new one knows no source by name"
-    found = [Finding(check="events", level="error", told=str(one), hint=hint) for one in file.problems]
+    found = [Finding(check="events", level="error", told=str(problem), hint=hint) for problem in file.problems]
     known = len(file.current().sources)
-    told = "1 source of events is declared" if known == 1 else f"{known} sources of events are declared"
-    return found or [Finding(check="events", level="ok", told=told)]
+    message = "1 source of events is declared" if known == 1 else f"{known} sources of events are declared"
+    return found or [Finding(check="events", level="ok", told=message)]
 
 
 def _folder(settings: Settings) -> list[Finding]:
     folder = settings.fleet_data_dir
     if not folder.is_dir():
-        told = f"there is no data folder {folder} yet"
-        return [Finding(check="data folder", level="warning", told=told, hint="the first 'fleetwarden up' makes it")]
+        message = f"there is no data folder {folder} yet"
+        return [Finding(check="data folder", level="warning", told=message, hint="the first 'fleetwarden up' makes it")]
     found = []
     if not os.access(folder, os.W_OK | os.X_OK):
         hint = "it belongs to whoever runs the plane; FLEET_DATA_DIR names another"
@@ -174,13 +174,16 @@ def _folder(settings: Settings) -> list[Finding]:
             continue
         mode = stat.S_IMODE(path.stat().st_mode)
         if mode & ~allowed & 0o077:
-            told = f"{path} can be read by others (mode {mode:o})"
-            found.append(Finding(check="data folder", level="warning", told=told, hint=f"chmod {allowed:o} {path}"))
+            message = f"{path} can be read by others (mode {mode:o})"
+            found.append(Finding(check="data folder", level="warning", told=message, hint=f"chmod {allowed:o} {path}"))
     free = shutil.disk_usage(folder).free
     if free < SPACE_WARNING:
         level: Level = "error" if free < SPACE_ERROR else "warning"
-        told, hint = f"{free // _MIB} MiB are free in {folder}", "without room nothing can be decided or written down"
-        found.append(Finding(check="disk", level=level, told=told, hint=hint))
+        message, hint = (
+            f"{free // _MIB} MiB are free in {folder}",
+            "without room nothing can be decided or written down",
+        )
+        found.append(Finding(check="disk", level=level, told=message, hint=hint))
     if found:
         return found
     return [Finding(check="data folder", level="ok", told=f"{folder} is private, {free // _MIB} MiB are free")]
@@ -189,35 +192,35 @@ def _folder(settings: Settings) -> list[Finding]:
 def _plane(running: RunningPlane | None) -> Finding:
     if running is None:
         return Finding(check="plane", level="warning", told="no plane runs here", hint="fleetwarden up starts one")
-    who = f"process {running.pid} on {running.host}"
+    owner = f"process {running.pid} on {running.host}"
     if not running.url:
-        told = f"{who} holds the data folder and has no address yet"
-        return Finding(check="plane", level="warning", told=told, hint="it starts, or another command has the store")
-    return Finding(check="plane", level="ok", told=f"{who} holds the data folder and answers at {running.url}")
+        message = f"{owner} holds the data folder and has no address yet"
+        return Finding(check="plane", level="warning", told=message, hint="it starts, or another command has the store")
+    return Finding(check="plane", level="ok", told=f"{owner} holds the data folder and answers at {running.url}")
 
 
 def _store(settings: Settings, running: RunningPlane | None) -> list[Finding]:
     file = database_file(settings)
     kind = "" if file is None else network_file_system(file)
     if kind:
-        told = f"the database lies on a network file system ({kind}), where it cannot be locked"
+        message = f"the database lies on a network file system ({kind}), where it cannot be locked"
         hint = "a local FLEET_DATA_DIR, or PostgreSQL: a plane is refused there"
-        return [Finding(check="store", level="error", told=told, hint=hint)]
+        return [Finding(check="store", level="error", told=message, hint=hint)]
     try:
         schema = Storage(settings, system_clock()).schema()
     except FleetError as error:
         return [store_unreachable(error)]
     if schema["newer"]:
-        told = f"the store has schema {schema['schema']}, newer than this version knows ({schema['newest']})"
+        message = f"the store has schema {schema['schema']}, newer than this version knows ({schema['newest']})"
         hint = "run the newer version, or restore a backup from before"
-        return [Finding(check="schema", level="error", told=told, hint=hint)]
+        return [Finding(check="schema", level="error", told=message, hint=hint)]
     if schema["schema"] is None:
-        told = "there is no store yet"
-        return [Finding(check="schema", level="ok", told=f"{told}: the first start makes it")]
+        message = "there is no store yet"
+        return [Finding(check="schema", level="ok", told=f"{message}: the first start makes it")]
     if schema["outdated"]:
-        told = f"the store has schema {schema['schema']}, this version has {schema['newest']}"
+        message = f"the store has schema {schema['schema']}, this version has {schema['newest']}"
         hint = "fleetwarden db migrate (a start does it too), after a backup that it makes itself"
-        return [Finding(check="schema", level="warning", told=told, hint=hint)]
+        return [Finding(check="schema", level="warning", told=message, hint=hint)]
     found = [Finding(check="schema", level="ok", told=f"schema {schema['schema']}")]
     if running is None:
         found += _closed_store(settings, file)
@@ -225,7 +228,7 @@ def _store(settings: Settings, running: RunningPlane | None) -> list[Finding]:
 
 
 def _closed_store(settings: Settings, file: Path | None) -> list[Finding]:
-    """What the rows tell.  A file's lock is not taken: a plane may start in this moment."""
+    """Check the store directly, without its file lock, since a plane may be starting."""
     if file is not None:
         return examine_store(ReadOnlyStore(file, system_clock()), system_clock())
     try:

@@ -1,7 +1,7 @@
-"""Metrics of one plane for Prometheus, read when they are asked for.
+"""Prometheus metrics for one plane and its store, collected at scrape time.
 
-Numbers of this process and of the store, never a secret and never free text: label values are names that the product or
-the registry gives.  A store that cannot be read leaves its numbers out and says so in `fleetwarden_store_up`.
+Label values are built-in or registry names, never secrets or free text. If the store is unreadable, its metrics are
+omitted and `fleetwarden_store_up` reports it.
 """
 
 from __future__ import annotations
@@ -95,7 +95,6 @@ class Metrics:
         return generate_latest(self._registry)
 
     def collect(self) -> Iterable[Metric]:
-        """Called by the client library."""
         build = GaugeMetricFamily("fleetwarden_build", "This release.", labels=["version"])
         build.add_metric([fleetwarden.__version__], 1)
         yield build
@@ -104,8 +103,8 @@ class Metrics:
         healthy = GaugeMetricFamily(
             "fleetwarden_dependency_healthy", "Whether a dependency is healthy.", labels=["dependency"]
         )
-        for name, one in evidence.dependencies.items():
-            healthy.add_metric([name], float(one.status is HealthStatus.HEALTHY))
+        for name, dependency in evidence.dependencies.items():
+            healthy.add_metric([name], float(dependency.status is HealthStatus.HEALTHY))
         yield healthy
         yield from self._of_controllers()
         yield from self._of_services()
@@ -141,9 +140,13 @@ class Metrics:
             "fleetwarden_service_replicas", "Replicas of a service, as last seen.", labels=["service", "what"]
         )
         for name in services:
-            if (one := seen.get(name)) is not None:
-                for what, number in (("ready", one.ready), ("existing", one.existing), ("wanted", one.total)):
-                    replicas.add_metric([name, what], number)
+            if (observed := seen.get(name)) is not None:
+                for label, number in (
+                    ("ready", observed.ready),
+                    ("existing", observed.existing),
+                    ("wanted", observed.total),
+                ):
+                    replicas.add_metric([name, label], number)
         yield replicas
 
     def _of_store(self) -> Iterable[Metric]:
@@ -172,7 +175,7 @@ class Metrics:
             "fleetwarden_storm_breakers_open", "Scopes in which a storm stops automatic repairs.", value=len(storms)
         )
         opened = GaugeMetricFamily("fleetwarden_actions_open", "Actions that have not ended.", labels=["state"])
-        counted = Counter(one.state for one in open_ones)
+        counted = Counter(record.state for record in open_ones)
         for state in states:
             opened.add_metric([state.value], counted[state])
         yield opened
@@ -208,15 +211,15 @@ class Metrics:
         try:
             counts, now = self._messages.counts(), self._store.read(lambda tx: tx.now())
         except FleetError:
-            return  # the store is told of by itself
+            return  # reported by fleetwarden_store_up
         kept = GaugeMetricFamily("fleetwarden_messages", "Messages of 30 days.", labels=["target", "state"])
         oldest = GaugeMetricFamily(
             "fleetwarden_messages_oldest_waiting_seconds", "Since the oldest that waits was made.", labels=["target"]
         )
-        for one in counts:
-            kept.add_metric([one.target, one.state], one.count)
-            if one.state == "waiting":
-                oldest.add_metric([one.target], (now - one.oldest_at) / SECOND)
+        for count in counts:
+            kept.add_metric([count.target, count.state], count.count)
+            if count.state == "waiting":
+                oldest.add_metric([count.target], (now - count.oldest_at) / SECOND)
         yield kept
         yield oldest
 

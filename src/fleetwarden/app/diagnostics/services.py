@@ -1,6 +1,6 @@
-"""What `doctor` says of the services: which are not up, and which cannot follow their load.
+"""`doctor` checks for services that are down or cannot autoscale.
 
-Taken from what `status` shows; nothing is probed.  These are warnings, since the plane itself is in order.
+They use the `status` data without probing, and are only warnings because the plane itself is healthy.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from fleetwarden.domain.fleet import ServiceStatus
 
 __all__ = ["examine_services"]
 
-NAMED = 5  # findings of one check; of more, how many
+NAMED = 5  # findings listed per check; the rest are counted
 _WITHOUT_A_SIGNAL = (Reason.SKIP_METRICS.code, Reason.BLOCKED_DOWN.code)
 
 
@@ -27,11 +27,11 @@ def examine_services(fleet: FleetViews, caller: Caller) -> list[Finding]:
     try:
         items = fleet.services(caller)["items"]
     except StoreUnavailable:
-        return []  # the store is named as what is wrong
+        return []  # the store check reports this
     by_check: dict[str, list[Finding]] = {}
     for item in items:
-        for one in _of_service(item):
-            by_check.setdefault(one.check, []).append(one)
+        for finding in _of_service(item):
+            by_check.setdefault(finding.check, []).append(finding)
     found = []
     for check, same in by_check.items():
         found += same[:NAMED]
@@ -45,8 +45,8 @@ def _of_service(item: serializers.Item) -> Iterator[Finding]:
     if item["status"] in (ServiceStatus.DOWN, ServiceStatus.DEGRADED):
         yield _warning("service", f"{name} is {item['status']}: {item['reason']}", f"fleetwarden explain {name}")
     if item.get("scaling_warning") and item["controller_mode"] == NATIVE:
-        told = f"{name} has a scaling block, but the autoscaler is off"
-        yield _warning("scaling", told, "set FLEET_AUTOSCALER=1 in .env and restart the plane")
+        message = f"{name} has a scaling block, but the autoscaler is off"
+        yield _warning("scaling", message, "set FLEET_AUTOSCALER=1 in .env and restart the plane")
     if scaling is not None and scaling["code"] in _WITHOUT_A_SIGNAL:
         yield _warning("scaling", f"{name} cannot follow its load: {scaling['reason']}", "fleetwarden signals check")
 

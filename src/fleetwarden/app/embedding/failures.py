@@ -1,6 +1,6 @@
-"""A failure that comes back, put before a person by whoever noticed it.
+"""Escalation of repeated failures, for embedding code that counts its own.
 
-For code of a deployment that counts failures of its own; the plane does it by itself for events.  It only proposes.
+The plane does this automatically for events. An escalation is only a proposal.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ class Parts(Protocol):
 
 
 def escalate_repeated_failure(plane: Parts, service: str, *, failures: int, reason: str, source: str) -> str | None:
-    """Ask a person, once, to find out why a service keeps failing; returns the approval's id, None below three.
+    """Request an investigation of a failing service, once. Return the approval id, or None below three failures.
 
-    `failures`: how many in a row (≥ 0).  `source`: who noticed it.  Raises NotFound (no such service), Misconfigured
-    (no reason), StoreUnavailable.
+    `failures` counts consecutive failures and `source` names the reporter. Raises NotFound (unknown service),
+    Misconfigured (no reason) or StoreUnavailable.
     """
     if failures < FAILURES_MAX:
         return None

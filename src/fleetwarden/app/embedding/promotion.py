@@ -1,7 +1,7 @@
-"""Promotions that ask first: a pipeline's own merge is made only after a claim that the plane answered with yes.
+"""Policy-gated promotions: a pipeline merges only after a successful claim.
 
-The ledger decides what is done, never this process's memory.  What could not be read, what was lost on the way, and
-what somebody else has claimed is no yes.  A merge whose end could not be told is told again, and never made again.
+The ledger is the source of truth, not process memory. A read error, a lost response or someone else's claim never
+permits a merge. If reporting a result fails, the report is retried but the merge is not.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ __all__ = ["KIND", "Actions", "GovernedAutoMerger", "MergeState", "PlaneActions"
 
 KIND = "merge_promotion"
 DETAIL_MAX = 500
-_UNTOLD = ("running", "recovery_pending")  # states of what was claimed and has no end on record
+_UNTOLD = ("running", "recovery_pending")  # claimed, with no recorded result
 
 
 class MergeState(StrEnum):
-    """What became of a promotion.  Only `merged` and `failed` say that the merge was made, or tried."""
+    """The result of a promotion. Only `merged` and `failed` confirm that the merge ran."""
 
     MERGED = "merged"
-    WAITING = "waiting"  # a person has not answered, or a freeze or another action stands before it: ask again later
-    BLOCKED = "blocked"  # denied, rejected, expired, or nobody could be asked; nothing was merged
-    FAILED = "failed"  # the merge said so
-    UNKNOWN = "unknown"  # claimed, and its end is not on record: never merged again, a person settles it
+    WAITING = "waiting"  # pending approval, or blocked by a freeze or another action; retry later
+    BLOCKED = "blocked"  # denied, rejected, expired or unreachable; nothing was merged
+    FAILED = "failed"  # the merge raised
+    UNKNOWN = "unknown"  # claimed without a recorded result; never retried, an operator settles it
 
 
 class Promotion(Record):
-    """The answer about one promotion, with the rows that say why."""
+    """A promotion's result and the ids of its ledger records."""
 
     state: MergeState
     reason: str
@@ -49,9 +49,10 @@ class Promotion(Record):
 
 
 class Actions(Protocol):
-    """Where a promotion asks: `ActionsOverHttp` for a plane elsewhere, `PlaneActions` for one in this process.
+    """Client interface: `ActionsOverHttp` for a remote plane, `PlaneActions` for an in-process one.
 
-    Every method answers with what `POST /actions` and `GET /actions/{id}` answer, and raises FleetError."""
+    Methods return the same data as `POST /actions` and `GET /actions/{id}`, and raise FleetError.
+    """
 
     def propose(
         self, *, kind: str, target: str, params: Mapping[str, JsonValue], reason: str, key: str
@@ -63,7 +64,7 @@ class Actions(Protocol):
 
 
 class PlaneActions:
-    """The outside actions of a plane in this process, as `person`, whom the ledger names."""
+    """External actions on an in-process plane, attributed to `person`."""
 
     def __init__(self, plane: Plane, person: str, *, role: Role = Role.OPERATOR) -> None:
         self._outside = plane.remedies.outside
@@ -82,10 +83,10 @@ class PlaneActions:
 
 
 class GovernedAutoMerger:
-    """Wraps `merge_promotion`, a pipeline's own function: no flip without an allow or a grant.
+    """Runs a pipeline's `merge_promotion` only when policy or an approval allows it. Thread-safe.
 
-    `merge_promotion(target, params)` makes the merge and returns words about it; whatever it raises is a failure of the
-    merge.  `actions`: where it is asked.  `kind`: what policy rules name it.  One merger may be used by many threads.
+    `merge_promotion(target, params)` merges and returns a description; any exception counts as a failed merge.
+    `actions` is the client, and `kind` is the action kind that policy rules match.
     """
 
     def __init__(
@@ -99,45 +100,46 @@ class GovernedAutoMerger:
         self._merge = merge_promotion
         self._kind = kind
         self._lock = Lock()
-        self._untold: dict[str, tuple[bool, str]] = {}  # action → how it ended, where the plane has not heard it
+        self._untold: dict[str, tuple[bool, str]] = {}  # unreported results by action id
 
     def promote(
         self, target: str, params: Mapping[str, JsonValue], *, reason: str, key: str | None = None
     ) -> Promotion:
-        """Ask, and merge if the answer is yes; call it again with the same arguments while it is `waiting`.
+        """Propose the promotion and merge if authorised. Repeat the same call while the result is `waiting`.
 
-        `key`: names this promotion, at most 200 characters; without one it is made of target and params, so that one
-        revision is promoted once.  A no, and an end, stand for their key: another key asks anew; a denial for a freeze
-        or a storm stands only while that lasts.  It raises nothing
-        that the plane or the merge raises: the answer says it.
+        `key` is an idempotency key of at most 200 characters. It defaults to a digest of target and params, so each
+        revision is promoted once. A denial or result is final for its key, except that a freeze or storm denial ends
+        with its cause. Errors from the plane or the merge are returned, not raised.
         """
         named = key or digest(["promotion", self._kind, target, dict(params)])
         try:
-            told = self._actions.propose(kind=self._kind, target=target, params=params, reason=reason, key=named)
+            proposed = self._actions.propose(kind=self._kind, target=target, params=params, reason=reason, key=named)
         except FleetError as error:
             return Promotion(state=MergeState.BLOCKED, reason=f"nobody could be asked: {error.message}")
-        action = str(told.get("action_id") or "")
-        state, approval = str(told.get("state")), str(told.get("approval_id") or "")
-        why = str(told.get("reason") or "")
+        action = str(proposed.get("action_id") or "")
+        state, approval = str(proposed.get("state")), str(proposed.get("approval_id") or "")
+        explanation = str(proposed.get("reason") or "")
         if state == "authorised" and action:
             return self._flip(action, approval, target, params)
         if state in _UNTOLD and (ended := self._ended(action)) is not None:
             return self._tell(action, approval, *ended)
-        return Promotion(state=_OF.get(state, MergeState.BLOCKED), reason=why, action_id=action, approval_id=approval)
+        return Promotion(
+            state=_OF.get(state, MergeState.BLOCKED), reason=explanation, action_id=action, approval_id=approval
+        )
 
     def _flip(self, action: str, approval: str, target: str, params: Mapping[str, JsonValue]) -> Promotion:
         try:
             claimed = self._actions.claim(action)
-        except FleetError as error:  # a lost answer may hide a claim: the next call reads what stands
+        except FleetError as error:  # the claim may have succeeded; the next call reads its state
             return Promotion(
                 state=MergeState.WAITING, reason=f"not claimed: {error.message}", action_id=action, approval_id=approval
             )
         if claimed.get("state") != "running":
-            why = f"the claim was answered with {claimed.get('state')}"
-            return Promotion(state=MergeState.BLOCKED, reason=why, action_id=action, approval_id=approval)
+            explanation = f"the claim was answered with {claimed.get('state')}"
+            return Promotion(state=MergeState.BLOCKED, reason=explanation, action_id=action, approval_id=approval)
         try:
-            said: object = self._merge(target, params)
-            ok, detail = True, "" if said is None or said is True else _words(said)
+            result: object = self._merge(target, params)
+            ok, detail = True, "" if result is None or result is True else _words(result)
         except Exception as error:  # noqa: BLE001 -- it is anybody's code, and its end has to be told all the same
             ok, detail = False, f"{type(error).__name__}: {_words(error)}"
         with self._lock:
@@ -149,19 +151,19 @@ class GovernedAutoMerger:
             return self._untold.get(action)
 
     def _tell(self, action: str, approval: str, ok: bool, detail: str) -> Promotion:
-        made = MergeState.MERGED if ok else MergeState.FAILED
+        state = MergeState.MERGED if ok else MergeState.FAILED
         try:
             self._actions.report(action, ok=ok, detail=detail, code=None if ok else "merge_failed")
         except FleetError as error:
-            told = f"{detail or 'merged'}; the plane has not heard it: {error.message}".lstrip("; ")
-            return Promotion(state=made, reason=told, action_id=action, approval_id=approval)
+            message = f"{detail or 'merged'}; the plane has not heard it: {error.message}".lstrip("; ")
+            return Promotion(state=state, reason=message, action_id=action, approval_id=approval)
         with self._lock:
             self._untold.pop(action, None)
-        return Promotion(state=made, reason=detail, action_id=action, approval_id=approval)
+        return Promotion(state=state, reason=detail, action_id=action, approval_id=approval)
 
 
 def _words(said: object) -> str:
-    """What a merge said, as words that every plane takes: whatever it is, its end has to be told."""
+    """Sanitise a merge result into text that the plane accepts, so that it can always be reported."""
     try:
         text = said if isinstance(said, str) else str(said)
     except Exception:  # noqa: BLE001 -- as above

@@ -1,7 +1,6 @@
-"""A watch that code of a deployment asks for, after a change that it made itself.
+"""Deploy watches for changes that embedding code made itself.
 
-It begins a watch as an action of the plane would; the plane's own pass carries it on, and its failure proposes through
-the same gate.  It never looks, and never changes a service.
+This module only creates the watch. The plane runs it like any other, and its failure goes through the same gate.
 """
 
 from __future__ import annotations
@@ -37,13 +36,12 @@ def watch_deploy(
     on_fail: str = "rollback",
     source: str = "api",
 ) -> DeployWatch:
-    """Watch a service from now on; returns the watch as it begins.
+    """Start a watch on a service, replacing any running one, and return it.
 
-    `version`: what was deployed, None for a watch that is of no change of version and so never proposes a rollback.
-    `window_s` (1 to 86,400) and `poll_s` (1 to 3,600): None as the service's `watch:` or else the settings say.  The
-    grace period is the service's own.  `on_fail`: `rollback` or `escalate`.
-    `source`: who asks, for the record.  A watch that runs for the service is replaced, visibly.  Raises NotFound (no
-    such service), Misconfigured, StoreUnavailable.
+    `version` is the deployed version; with None, a rollback is never proposed. `window_s` (1 to 86,400) and `poll_s` (1
+    to 3,600) default to the service's `watch:` block, then the settings. The service's grace period applies. `on_fail`
+    is `rollback` or `escalate`, and `source` records the requester. Raises NotFound (unknown service), Misconfigured or
+    StoreUnavailable.
     """
     declared = plane.configuration.current().last_good_fleet.services.get(service)
     block = WatchBlock() if declared is None or declared.watch is None else declared.watch
@@ -82,10 +80,10 @@ def watch_deploy(
 
 
 def _first(*values: float | None) -> float:
-    """The first of these that is said."""
-    return next(one for one in values if one is not None)
+    """Return the first value that is not None."""
+    return next(value for value in values if value is not None)
 
 
 def run_deploy_watch(plane: Plane) -> object:
-    """Do the steps of watches that are due, by hand, where the plane's own threads do not run."""
+    """Run due watch steps manually, for a plane whose threads are not running."""
     return plane.tick(CADENCE)

@@ -1,8 +1,7 @@
-"""The whole ledger as items for a verifier, page by page, each page one short read transaction.
+"""Paginated ledger export for the verifier, with one short read transaction per page.
 
-No snapshot is held: an export may take as long as it takes, and nothing waits for it.  It goes as far as the newest
-seal at its beginning; what was not sealed then is named as the tail.  A page says where the next one goes on, so
-whoever reads needs no memory here.  It adds nothing and leaves nothing out, whatever state the rows are in.
+It holds no snapshot, so a slow export blocks nothing. It covers the seals that existed when it began and lists the rest
+as the tail. All state is in the cursor. Rows are exported as stored, even if corrupt.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from fleetwarden.ports.stores import Store, Tx
 __all__ = ["CURSOR", "LedgerExport"]
 
 PAGE = 100  # rows
-SCAN = 5_000  # rows that one page looks through for some that were never entered
+SCAN = 5_000  # rows scanned per page for missing ledger entries
 KINDS = ("decisions", "executions", "journal", "approvals", "votes", "ledger_events")
 PHASES = ("sealed", "tail", *(f"stray-{kind}" for kind in KINDS), "state", "text", "checkpoint")
 _NUMBER = "[0-9]{1,18}"
@@ -32,7 +31,7 @@ _CURSOR = re.compile(CURSOR)
 
 
 class _Place(Record):
-    """Where an export stands: its phase, the last sealed position when it began, items so far, and the last of them."""
+    """Export cursor: the phase, the last sealed position at the start, the item count and the last item."""
 
     phase: str
     sealed_to: int
@@ -56,7 +55,7 @@ class _Page(Record):
 
 
 class LedgerExport:
-    """Pages of the export, for whoever may view."""
+    """Serves export pages to viewers."""
 
     def __init__(self, store: Store, checkpoints: CheckpointLog | None) -> None:
         self._store = store
@@ -87,24 +86,24 @@ class LedgerExport:
             return _sealed(tx, after, at.sealed_to)
         if at.phase == "tail":
             rows = tx.ledger.tail(at.sealed_to, after, PAGE)
-            told = [{"type": "tail", **_without_entry(one)} for one in rows]
-            return _Page(items=told, after=str(rows[-1]["entry"]) if rows else None)
+            items = [{"type": "tail", **_without_entry(row)} for row in rows]
+            return _Page(items=items, after=str(rows[-1]["entry"]) if rows else None)
         if at.phase == "state":
             rows = tx.ledger.states(after, PAGE)
             more = str(rows[-1]["approval"]) if len(rows) == PAGE else None
-            return _Page(items=[{"type": "state", **one} for one in rows], after=more)
+            return _Page(items=[{"type": "state", **row} for row in rows], after=more)
         if at.phase == "checkpoint":
             return self._signed(after)
         kind = at.phase.removeprefix("stray-")
         lost, following = tx.ledger.strays(kind, after, SCAN)
-        told = [{"type": "stray", "kind": kind, "ref": seq} for seq in lost]
-        return _Page(items=told, after=None if following is None else str(following))
+        items = [{"type": "stray", "kind": kind, "ref": seq} for seq in lost]
+        return _Page(items=items, after=None if following is None else str(following))
 
     def _signed(self, after: int) -> _Page:
         every = [] if self._checkpoints is None else self._checkpoints.all()
-        some = every[after : after + PAGE]
-        told = [{"type": "checkpoint", **plain(one)} for one in some]
-        return _Page(items=told, after=str(after + PAGE) if after + PAGE < len(every) else None)
+        batch = every[after : after + PAGE]
+        items = [{"type": "checkpoint", **plain(checkpoint)} for checkpoint in batch]
+        return _Page(items=items, after=str(after + PAGE) if after + PAGE < len(every) else None)
 
 
 def _begin(tx: Tx) -> dict[str, JsonValue]:
@@ -115,7 +114,7 @@ def _begin(tx: Tx) -> dict[str, JsonValue]:
 
 
 def _following(at: _Place, page: _Page) -> _Place | None:
-    """Where the export goes on; None: it is over."""
+    """Return the next cursor, or None at the end."""
     items = at.items + len(page.items)
     if page.after is not None:
         return _Place(phase=at.phase, sealed_to=at.sealed_to, items=items, after=page.after)
@@ -126,29 +125,29 @@ def _following(at: _Place, page: _Page) -> _Place | None:
 
 
 def _sealed(tx: Tx, after: int, sealed_to: int) -> _Page:
-    """Entries in order, each seal behind the last entry that it covers.  A hole in the positions is stepped over."""
+    """Return entries in order, with each seal after its last entry. Gaps in positions are skipped."""
     first = tx.ledger.next_position(after)
     upto = sealed_to if first is None or first > sealed_to else min(first + PAGE - 1, sealed_to)
     seals = list(tx.ledger.seals(after, upto))
-    told: list[LedgerItem] = []
+    items: list[LedgerItem] = []
     for entry in tx.ledger.entries(after, upto):
         while seals and seals[0].last < entry["position"]:
-            told.append({"type": "seal", **plain(seals.pop(0))})
-        told.append({"type": "entry", **_without_entry(entry)})
-    told += [{"type": "seal", **plain(one)} for one in seals]
-    return _Page(items=told, after=str(upto) if upto < sealed_to else None)
+            items.append({"type": "seal", **plain(seals.pop(0))})
+        items.append({"type": "entry", **_without_entry(entry)})
+    items += [{"type": "seal", **plain(seal)} for seal in seals]
+    return _Page(items=items, after=str(upto) if upto < sealed_to else None)
 
 
 def _texts(tx: Tx, after: str) -> _Page:
     rows = tx.texts.after(f"sha256:{after}", 1)  # one may be large
-    told = [{"type": "text", **_shown(one)} for one in rows]
-    return _Page(items=told, after=rows[-1].digest.removeprefix("sha256:") if rows else None)
+    items = [{"type": "text", **_shown(row)} for row in rows]
+    return _Page(items=items, after=rows[-1].digest.removeprefix("sha256:") if rows else None)
 
 
 def _shown(one: KeptText) -> LedgerItem:
     """A registry may hold secrets of services: an export names it by its digest and leaves the text out."""
-    told = plain(one)
-    return told if one.kind == "policy" else {**told, "body": None}
+    item = plain(one)
+    return item if one.kind == "policy" else {**item, "body": None}
 
 
 def _without_entry(item: LedgerItem) -> LedgerItem:

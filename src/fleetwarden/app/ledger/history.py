@@ -1,7 +1,7 @@
-"""History: everything that happened to one service, in one timeline, newest first.
+"""A service's timeline, newest first.
 
-Decisions, executions, approvals, and what the journal says of it: overrides, changes by somebody else, notices, who did
-what.  Works on a store alone.  A page is cut by time and by nothing else: each source goes on where it was left.
+Merges decisions, executions, approvals and journal entries (overrides, drift, notices, operator changes) by time. The
+cursor tracks each source separately. Needs only a store.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ LIMIT_MAX = 500
 
 
 class _Source(NamedTuple):
-    """One kind of row: its letter in the cursor, how it is read, when it happened, and how it is shown."""
+    """A history source: its cursor letter and its query, timestamp and serialisation functions."""
 
     letter: str
     rows: Callable[[Tx, Page], Sequence[Any]]
@@ -35,22 +35,22 @@ class _Source(NamedTuple):
 
 def _decision(one: Any) -> serializers.Item:
     shown = serializers.decision(one)
-    said = f"{shown['kind']}: {one.verdict.value}, {one.reason}"
-    return _entry("decision", shown, said, one.request.requested_by)
+    summary = f"{shown['kind']}: {one.verdict.value}, {one.reason}"
+    return _entry("decision", shown, summary, one.request.requested_by)
 
 
 def _execution(one: Any) -> serializers.Item:
     shown = serializers.execution(one)
-    said = f"{one.kind}: {one.state.value}" + (f", {one.detail}" if one.detail else "")
-    return _entry("execution", shown, said, one.source)
+    summary = f"{one.kind}: {one.state.value}" + (f", {one.detail}" if one.detail else "")
+    return _entry("execution", shown, summary, one.source)
 
 
 def _approval(one: Any) -> serializers.Item:
     shown = serializers.approval(one)
-    said = f"{shown['kind']} waits for a person: {one.reason}"
+    summary = f"{shown['kind']} waits for a person: {one.reason}"
     if shown["ended_at"] is not None:
-        said = f"{said} ({one.status.value}{': ' + one.note if one.note else ''})"
-    return _entry("approval", shown, said, one.request.requested_by)
+        summary = f"{summary} ({one.status.value}{': ' + one.note if one.note else ''})"
+    return _entry("approval", shown, summary, one.request.requested_by)
 
 
 def _journal(one: JournalEntry) -> serializers.Item:
@@ -63,10 +63,10 @@ def _entry(what: str, shown: serializers.Item, said: str, actor: str) -> seriali
 
 
 _SOURCES = (
-    _Source("D", lambda tx, page: tx.decisions.list(page), lambda one: int(one.at), _decision),
-    _Source("X", lambda tx, page: tx.executions.list(page), lambda one: int(one.at), _execution),
-    _Source("A", lambda tx, page: tx.approvals.list(page), lambda one: int(one.created_at), _approval),
-    _Source("N", lambda tx, page: tx.journal.list(page), lambda one: int(one.at), _journal),
+    _Source("D", lambda tx, page: tx.decisions.list(page), lambda row: int(row.at), _decision),
+    _Source("X", lambda tx, page: tx.executions.list(page), lambda row: int(row.at), _execution),
+    _Source("A", lambda tx, page: tx.approvals.list(page), lambda row: int(row.created_at), _approval),
+    _Source("N", lambda tx, page: tx.journal.list(page), lambda row: int(row.at), _journal),
 )
 
 
@@ -85,31 +85,32 @@ class History:
         require(caller, Role.VIEWER)
         if not 1 <= limit <= LIMIT_MAX:
             raise Misconfigured(f"limit {limit} is out of range", hint=f"1 to {LIMIT_MAX}")
-        befores = _read_cursor(cursor)
+        positions = _read_cursor(cursor)
         page = Page(target=service, since=since, limit=limit)
 
         def read(tx: Tx) -> list[Sequence[Any]]:
             return [
-                source.rows(tx, msgspec.structs.replace(page, before=befores.get(source.letter))) for source in _SOURCES
+                source.rows(tx, msgspec.structs.replace(page, before=positions.get(source.letter)))
+                for source in _SOURCES
             ]
 
         rows = self._store.read(read)
-        items, left = _merged(rows, limit, befores)
+        items, left = _merged(rows, limit, positions)
         self._store.read(lambda tx: _add_rule_texts(tx, rows[0], items))
         self._store.read(lambda tx: _name_people(tx, items))
         return {"service": service, "items": items, "next": left}
 
 
 def _add_rule_texts(tx: Tx, decisions: Sequence[Any], items: Sequence[JsonValue]) -> None:
-    """Put the text of its rule, as it was then, beside each decision."""
-    known = {one.id: one for one in decisions}
+    """Attach to each decision the text of its rule at that time."""
+    known = {decision.id: decision for decision in decisions}
     shown = [item["record"] for item in items if item["what"] == "decision"]
     for record, text in zip(shown, rule_texts(tx, [known[record["id"]] for record in shown]), strict=True):
         record["rule_text"] = text
 
 
 def _name_people(tx: Tx, items: Sequence[JsonValue]) -> None:
-    """Put the person's name, which its decision holds, where an execution only says that somebody asked."""
+    """Replace an execution's generic operator or API actor with the user named in its decision."""
     for item in items:
         if item["what"] == "execution" and item["actor"] in (Source.OPERATOR, Source.API):
             decision = tx.decisions.get(parse_id("D", item["record"]["decision_id"]))
@@ -117,7 +118,7 @@ def _name_people(tx: Tx, items: Sequence[JsonValue]) -> None:
 
 
 def _merged(rows: Sequence[Sequence[Any]], limit: int, befores: dict[str, int]) -> tuple[list[JsonValue], str | None]:
-    """The newest of all sources, and where each goes on; None where nothing is left."""
+    """Merge the sources, newest first. Also return the next cursor, or None at the end."""
     taken = [0] * len(rows)
     items: list[JsonValue] = []
     while len(items) < limit:
@@ -146,7 +147,7 @@ def _read_cursor(cursor: str) -> dict[str, int]:
             if not (character.isascii() and character.isdigit()):
                 break
             digits += character
-        if letter in found or letter not in {one.letter for one in _SOURCES} or not 1 <= len(digits) <= 18:
+        if letter in found or letter not in {source.letter for source in _SOURCES} or not 1 <= len(digits) <= 18:
             raise Misconfigured("that is no cursor of a history", hint="pass on what 'next' of the page before said")
         found[letter] = int(digits)
         rest = rest[1 + len(digits) :]

@@ -1,7 +1,7 @@
-"""The text of the rule that decided, as it was then: from the kept policy text, or from the journal for an override.
+"""Looks up a rule's text at decision time, from the policy snapshot or, for overrides, the journal.
 
-A rule's source names a file and a line; the text is what stands there and belongs to it by its indentation.  What
-cannot be found is None and never a guess: the policy's defaults and the shipped rules have no line of their own.
+The text is the indented block at the rule's source line. It is None if it cannot be found, as for defaults and built-in
+rules.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ def rule_text(tx: Tx, decision: ActionDecision) -> str | None:
 
 
 def rule_texts(tx: Tx, decisions: Sequence[ActionDecision]) -> list[str | None]:
-    """The same for several; a policy is read once, however many rest on it."""
+    """Batch form of `rule_text` that reads each policy snapshot once."""
     files: dict[str, KeptText | None] = {}
-    return [_text(tx, one, files) for one in decisions]
+    return [_text(tx, decision, files) for decision in decisions]
 
 
 def _text(tx: Tx, decision: ActionDecision, files: dict[str, KeptText | None]) -> str | None:
@@ -71,7 +71,7 @@ def _indent(line: str) -> int:
 
 
 def _override_text(tx: Tx, decision: ActionDecision) -> str | None:
-    """The rule that the override held when it decided: the newest one written before."""
+    """Return the last version of the override written before the decision."""
     name = decision.rule_source.removeprefix(OVERRIDE)
     for entry in tx.journal.list(Page(kind="override", target=name, limit=ENTRIES_MAX)):
         if entry.at <= decision.at and "rule" in entry.detail:
@@ -80,9 +80,9 @@ def _override_text(tx: Tx, decision: ActionDecision) -> str | None:
 
 
 def kept_text(store: Store, caller: Caller, digest: str) -> dict[str, JsonValue]:
-    """A kept text whole.  A registry may hold secrets of services, so it is for administrators only.
+    """Return a configuration snapshot. Registries may contain secrets and require the admin role.
 
-    Raises Forbidden, Misconfigured (no digest), NotFound.
+    Raises Forbidden, Misconfigured (invalid digest) or NotFound.
     """
     require(caller, Role.VIEWER)
     if not _DIGEST.fullmatch(digest):

@@ -1,4 +1,4 @@
-"""Messages to people as people ask about them: what was sent, what waits, and a test of one target."""
+"""Notification status and test messages."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ __all__ = ["NotificationOperations", "message_view"]
 
 
 class NotificationOperations:
-    """What can be asked about messages.  `sender`: how the plane calls itself."""
+    """Notification operations. `sender` is the plane's name in messages."""
 
     def __init__(self, store: Store, file: NotifyFile, channel: Channel, sender: str) -> None:
         self._store = store
@@ -27,35 +27,40 @@ class NotificationOperations:
         self._sender = sender
 
     def overview(self, caller: Caller) -> dict[str, JsonValue]:
-        """The targets and routes in force, what is wrong with a newer file, and how many messages stand where."""
+        """Return the active targets and routes, errors in a newer file, and message counts by state."""
         require(caller, Role.VIEWER)
         counts = self.counts()
         document = self._file.current()
         return {
             "targets": sorted(document.targets),
             "routes": [
-                {"group": one.group or None, "severity": list(one.severity), "to": list(one.to)}
-                for one in document.routes
+                {"group": route.group or None, "severity": list(route.severity), "to": list(route.to)}
+                for route in document.routes
             ],
-            "problems": [str(one) for one in self._file.problems],
+            "problems": [str(problem) for problem in self._file.problems],
             "stays": self._file.stays if self._file.problems else None,
             "messages": [
-                {"target": one.target, "state": one.state, "count": one.count, "oldest_at": rfc3339(one.oldest_at)}
-                for one in counts
+                {
+                    "target": count.target,
+                    "state": count.state,
+                    "count": count.count,
+                    "oldest_at": rfc3339(count.oldest_at),
+                }
+                for count in counts
             ],
         }
 
     def warnings(self) -> list[str]:
-        """What an operator should know about who is told what."""
-        told = [f"{NOTIFY} is rejected, {self._file.stays}: {one}" for one in self._file.problems]
-        return told + notify_warnings(self._file.current(), self._file.folder)
+        """Return warnings about the notification configuration."""
+        rejections = [f"{NOTIFY} is rejected, {self._file.stays}: {problem}" for problem in self._file.problems]
+        return rejections + notify_warnings(self._file.current(), self._file.folder)
 
     def counts(self) -> Sequence[TargetCount]:
         """By target and state.  Raises StoreUnavailable."""
         return self._store.read(lambda tx: tx.deliveries.counts())
 
     def test(self, caller: Caller, target: str) -> dict[str, JsonValue]:
-        """Send a test message to one target, now and once.  Raises NotFound; never for a delivery that failed."""
+        """Send one test message immediately. Raises NotFound; a failed delivery is returned, not raised."""
         require(caller, Role.OPERATOR)
         found = self._file.current().targets.get(target)
         if found is None:
@@ -66,13 +71,13 @@ class NotificationOperations:
             self._channel.send(found, Message(severity="info", title="[info] test message", body=text))
         except FleetError as error:
             return {"target": target, "delivered": False, "error": redact(str(error))}
-        except Exception as error:  # noqa: BLE001 - a plug-in's own; its words may hold a secret and go to a person
+        except Exception as error:  # noqa: BLE001 - a plugin's error text may contain secrets
             return {"target": target, "delivered": False, "error": redact(f"{type(error).__name__}: {error}")}
         return {"target": target, "delivered": True, "error": None}
 
 
 def message_view(one: Delivery) -> dict[str, JsonValue]:
-    """One message as lists show it."""
+    """Serialise a message for lists."""
     return {
         "id": one.id,
         "at": rfc3339(one.at),

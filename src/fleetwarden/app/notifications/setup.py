@@ -1,7 +1,6 @@
-"""Putting together who tells people: the notifier that was given, `notify.yml`'s targets, and what stays held up.
+"""Wiring for notifications: the injected notifier, `notify.yml` targets and blocked-repair alerts.
 
-Nothing is decided here.  A target that fails or hangs holds up no pass and no other target: passes only begin with
-sending, and each target is served on a thread of its own.
+Each target is served on its own thread, so one that fails or hangs blocks neither a pass nor other targets.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ EVERY_S = 5.0
 
 
 class Notifications(Component):
-    """What tells people for one plane.  Under a clock that is moved by hand everything runs on the caller's thread."""
+    """A plane's notification component. With a manual clock, everything runs on the caller's thread."""
 
     def __init__(self, parts: ComponentContext) -> None:
         self._parts = parts
@@ -59,7 +58,6 @@ class Notifications(Component):
         self.views = NotificationOperations(parts.store, self.file, self.channel, parts.settings.fleet_host)
 
     def subscriptions(self) -> Sequence[Subscription]:
-        """What runs."""
         every = [
             Subscription(name=CADENCE, interval_s=EVERY_S, run=self.messenger.run, vital=False),
             Subscription(name=MESSAGES, interval_s=1.0, run=self._messages, vital=False),
@@ -86,7 +84,7 @@ class Notifications(Component):
         return self.spreading.run(fence) + self.delivering.run(fence)
 
     def close(self, *, wait: bool) -> None:
-        """Let the messages in flight end; what waits is sent by whoever leads next."""
+        """Let in-flight messages finish. The next leader sends the queued ones."""
         if self._pool is not None:
             self._pool.shutdown(wait=wait, cancel_futures=True)
 

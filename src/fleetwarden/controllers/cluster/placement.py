@@ -1,10 +1,9 @@
-"""Which host each host-bound service belongs to, where several planes share the fleet.
+"""Placement of host-bound services when several planes share a fleet.
 
-A declared host is the person's word.  Without one a service belongs to the host of the plane that first has it started:
-that plane claims it in the transaction that authorises the first action, and it stays there until a host is declared.
-Until it is claimed every plane takes it for its own, so that whoever leads can start it; the claim lets one through.
-Where a service runs on its declared host is recorded too, so that it stays there when `host:` is taken away.
-Nothing is moved by itself, ever: a host that is silent may still run what it was given.
+A declared host always wins. Otherwise the first plane to start the service claims it, in the transaction that
+authorises the action. Until then every plane treats it as local so that the leader can start it; only one claim
+succeeds. A service running on its declared host is recorded too, so it stays there if `host:` is removed. There is no
+automatic failover, because an unresponsive host may still be running the service.
 """
 
 from __future__ import annotations
@@ -35,13 +34,15 @@ class PlacedConfiguration:
         """See ConfigurationSource.  Reads no store: placements are those that `learn` last read."""
         declared, placed, known = self._source.current(), self._placed, self._known
         if known is None or known[0] is not declared or known[1] is not placed:
-            fleet, last_good = (self._with_hosts(one, placed) for one in (declared.fleet, declared.last_good_fleet))
+            fleet, last_good = (
+                self._with_hosts(registry, placed) for registry in (declared.fleet, declared.last_good_fleet)
+            )
             resolved = msgspec.structs.replace(declared, fleet=fleet, last_good_fleet=last_good)
             known = self._known = (declared, placed, resolved)
         return known[2]
 
     def _with_hosts(self, fleet: Fleet, placed: Mapping[str, str]) -> Fleet:
-        services = {name: self._with_host(one, placed) for name, one in fleet.services.items()}
+        services = {name: self._with_host(service, placed) for name, service in fleet.services.items()}
         return msgspec.structs.replace(fleet, services=services)
 
     def _with_host(self, service: Service, placed: Mapping[str, str]) -> Service:
@@ -67,7 +68,7 @@ class PlacedConfiguration:
         return True
 
     def is_here(self, service: Service) -> bool:
-        """Whether this plane's host looks after a service, as resolved: its own processes, and what has no host."""
+        """Whether the service is placed on this host or is not host-bound."""
         return service.host in (None, "", self._host)
 
     def runs_here(self, tx: Tx, name: str) -> None:
@@ -81,7 +82,7 @@ class PlacedConfiguration:
             tx.placements.claim(name, self._host)
 
     def claim(self, tx: Tx, request: ActionRequest) -> str | None:
-        """Part of the transaction that authorises a request: make the placement it rests on last, or say why not."""
+        """Claim the request's placement in its authorising transaction. Return the reason on failure."""
         declared = self._source.current().last_good_fleet.services.get(request.target)
         host = str(request.identity.get("host", ""))
         if request.dry_run or not host or declared is None or declared.host != "":

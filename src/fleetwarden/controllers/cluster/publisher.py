@@ -1,8 +1,7 @@
-"""What a host's plane sees, published for the planes of other hosts, and what those have published, read back.
+"""Shares observations between planes on different hosts.
 
-Every plane looks at its own host, whether it leads or stands by, and dates what it publishes with the store's time at
-which the look began.  Nothing is invented: what was not seen is not published, and what was published is as old as it
-says.
+Every plane, leader or standby, observes its own host and publishes the result with the store's time at the start of the
+observation. Unobserved services are not published.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ def published_elsewhere(host: str) -> Callable[[Tx, Sequence[Service]], Mapping[
     """Observations of services on other hosts, as published by the planes of those hosts."""
 
     def read(tx: Tx, services: Sequence[Service]) -> Mapping[str, ObservedService]:
-        owners = {one.name: one.host for one in services if one.host is not None}
+        owners = {service.name: service.host for service in services if service.host is not None}
         if all(owner in ("", host) for owner in owners.values()):
             return {}
         known = tx.hosts.seen(besides=host)
@@ -38,10 +37,7 @@ def published_elsewhere(host: str) -> Callable[[Tx, Sequence[Service]], Mapping[
 
 
 class Publisher:
-    """Looks at the whole fleet as this plane can, and publishes what is on its host.
-
-    `looked` hears of each look (health rests on it).
-    """
+    """Observes the fleet and publishes this host's services. `looked` receives each observation, for health."""
 
     def __init__(
         self,
@@ -63,21 +59,25 @@ class Publisher:
         self._holder = holder
 
     def run(self) -> bool:
-        """One look; returns whether it published anything new but dates.  Raises StoreUnavailable."""
+        """Observe and publish. Return whether anything but timestamps changed. Raises StoreUnavailable."""
         self._configuration.learn()
         configuration = self._configuration.current()
         services = list(configuration.last_good_fleet.services.values())
-        look = self._sightings.look(services)
-        self._looked(services, look)
-        own = {one.name: look.seen[one.name] for one in services if one.host == self._host and one.name in look.seen}
-        changed = self._store.transact("publish", lambda tx: self._publish(tx, look, own))
+        observation = self._sightings.look(services)
+        self._looked(services, observation)
+        own = {
+            service.name: observation.seen[service.name]
+            for service in services
+            if service.host == self._host and service.name in observation.seen
+        }
+        changed = self._store.transact("publish", lambda tx: self._publish(tx, observation, own))
         if changed is None:
             log.info("a later look is published already", host=self._host)
         return bool(changed)
 
     def _publish(self, tx: Tx, look: Observation, own: Mapping[str, ObservedService]) -> bool | None:
-        for name, one in sorted(own.items()):  # in one order, as two planes of a host may lock the same rows
-            if one.existing:
+        for name, observed in sorted(own.items()):  # consistent lock order between two planes on one host
+            if observed.existing:
                 self._configuration.runs_here(tx, name)
         changed = tx.hosts.publish(self._host, self._holder, look.at, own)
         if changed:

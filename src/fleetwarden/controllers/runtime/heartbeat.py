@@ -1,8 +1,8 @@
-"""The heartbeat: leases that live as long as their holder does, whatever its intervals are.
+"""Lease heartbeat, independent of controller intervals.
 
-What is held is extended every third of its short life, for as long as the passes under it come on time; what another
-let lapse or gave up wakes the controller that waits for it.  It never runs a pass and never takes a lease over itself:
-the controller does, and gets its own new token.
+A held lease is renewed every third of its TTL while its passes run on time. When another plane's lease expires or is
+released, the waiting controller is woken. The heartbeat never runs a pass or takes over a lease; the controller does
+that and gets a new token.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ __all__ = ["Beat", "Heartbeat", "LeaseRequest"]
 
 log = structlog.get_logger(__name__)
 BEATS_PER_LIFE = 3
-PAUSE_MIN_S = 0.1  # between looks at a lease that lapses right now
+PAUSE_MIN_S = 0.1  # minimum poll interval for a lease about to expire
 
 
 class LeaseRequest(Record):
-    """A lease that a controller of this plane runs under: its name, its shard, and the fence if it holds it."""
+    """A lease that a local controller needs, with its fence if it is held."""
 
     name: str
     shard: str
@@ -34,7 +34,7 @@ class LeaseRequest(Record):
 
 
 class Beat(Record):
-    """What one beat found: fences that were extended, names whose lease is gone, seconds until the next beat."""
+    """Result of a heartbeat: renewed fences, names of lost leases, and seconds until the next."""
 
     extended: tuple[LeaseFence, ...] = ()
     lost: tuple[str, ...] = ()
@@ -42,7 +42,7 @@ class Beat(Record):
 
 
 class Heartbeat:
-    """Beats for one plane.  `ttl_s`: how long a lease lives without a beat."""
+    """Renews one plane's leases for `ttl_s` at a time."""
 
     def __init__(self, store: Store, wakes: Wakeups, *, holder: str, ttl_s: float) -> None:
         self._store = store
@@ -51,19 +51,19 @@ class Heartbeat:
         self._ttl_s = ttl_s
 
     def beat(self, wanted: Sequence[LeaseRequest]) -> Beat:
-        """One beat.  Never raises for a store that cannot be reached: then nothing is extended, and leases lapse."""
+        """Renew the leases once. An unreachable store does not raise; the leases are left to expire."""
         pause = self._ttl_s / BEATS_PER_LIFE
         try:
             extended, lost, others, now = self._store.transact("heartbeat", lambda tx: self._run(tx, wanted))
         except FleetError as error:
             log.warning("no heartbeat", error=str(error))
             return Beat(next_s=pause / 2)
-        for one in wanted:
-            if one.fence is not None and one.name not in lost:
+        for request in wanted:
+            if request.fence is not None and request.name not in lost:
                 continue
-            ends = others.get((one.name, one.shard))
+            ends = others.get((request.name, request.shard))
             if ends is None or ends <= now:
-                self._wakes.wake(one.name)
+                self._wakes.wake(request.name)
                 pause = min(pause, self._ttl_s / (2 * BEATS_PER_LIFE))
             else:
                 pause = min(pause, max(PAUSE_MIN_S, seconds(ends - now)))
@@ -73,15 +73,15 @@ class Heartbeat:
         self, tx: Tx, wanted: Sequence[LeaseRequest]
     ) -> tuple[list[LeaseFence], list[str], Mapping[tuple[str, str], Micros], Micros]:
         extended, lost = [], []
-        for one in sorted(wanted, key=lambda each: (each.name, each.shard)):  # in one order, as everybody locks them
-            if one.fence is None:
+        for request in sorted(wanted, key=lambda item: (item.name, item.shard)):  # consistent lock order
+            if request.fence is None:
                 continue
-            held = tx.leases.acquire(one.name, one.shard, self._holder, int(self._ttl_s * SECOND))
-            if held == one.fence:
-                extended.append(held)
+            fence = tx.leases.acquire(request.name, request.shard, self._holder, int(self._ttl_s * SECOND))
+            if fence == request.fence:
+                extended.append(fence)
             else:
-                lost.append(one.name)
-                if held is not None:  # it had lapsed, and nobody took it: the controller takes it under its new token
-                    tx.leases.release(held)
-        ends = {(each.fence.cadence, each.fence.shard): each.expires_at for each in tx.leases.list()}
+                lost.append(request.name)
+                if fence is not None:  # expired but not taken over: the controller reacquires it with a new token
+                    tx.leases.release(fence)
+        ends = {(lease.fence.cadence, lease.fence.shard): lease.expires_at for lease in tx.leases.list()}
         return extended, lost, ends, tx.now()

@@ -1,7 +1,6 @@
-"""Rehearsals: a transaction's function run for its answer alone, and everything that it wrote taken back.
+"""Previews: run a transaction function for its result, then roll back.
 
-The same code that acts says what it would do, so that the two can never differ.  Nothing of it is kept, and nothing
-that it registered for after the commit ever runs.
+A preview runs the same code as the real operation, so they cannot diverge. After-commit callbacks never run.
 """
 
 from __future__ import annotations
@@ -17,19 +16,19 @@ T = TypeVar("T")
 
 
 class _RolledBack(Exception):
-    """Ends a rehearsal."""
+    """Raised to roll back a preview."""
 
 
 def preview_transaction(store: Store, fn: Callable[[Tx], T]) -> T:
-    """What `fn` returns in a transaction of which nothing is kept.  Raises as `store.transact`."""
-    answers: list[T] = []
+    """Run `fn` in a transaction that is rolled back, and return its result. Raises like `store.transact`."""
+    results: list[T] = []
 
     def run(tx: Tx) -> None:
-        answers.append(fn(tx))
+        results.append(fn(tx))
         raise _RolledBack
 
     try:
         store.transact("rehearsal", run)
     except _RolledBack:
-        return answers[-1]
+        return results[-1]
     raise AssertionError("a rehearsal was kept")

@@ -1,8 +1,7 @@
-"""May anything be acted upon now?  The one question that every acting controller asks, in the scope of one service.
+"""Per-service readiness check that every controller makes before acting.
 
-Only healthy evidence lets a service be converged, a grant be drained or a call be begun; what does not concern the
-service does not hold it.  What is held here is never ended for that: an authorisation waits (and lapses on its own), a
-step of work comes again.
+Converging a service, executing a grant or starting a call requires its dependencies to be healthy; unrelated ones are
+ignored. Blocked work is deferred, not cancelled: an authorisation waits until it expires, and a work item is retried.
 """
 
 from __future__ import annotations
@@ -21,22 +20,22 @@ RETRY_S = 5.0
 
 
 class Readiness:
-    """Asks supervision, for services by their substrate."""
+    """Checks dependency health for a service's substrate."""
 
     def __init__(self, supervision: DependencyHealthMonitor, configuration: ConfigurationSource) -> None:
         self._supervision = supervision
         self._configuration = configuration
 
     def why_not(self, substrate: str) -> str | None:
-        """Why nothing may be done on that substrate now, or None."""
+        """Return why actions on this substrate are blocked, or None."""
         return trouble(self._supervision.envelopes().of(substrate)) or None
 
     def of(self, target: str) -> str | None:
-        """Why nothing may be done with that service now, or None; an unknown one rests on the whole fleet's health."""
+        """Return why actions on this service are blocked, or None. An unknown service uses fleet-wide health."""
         return self.for_all()(target)
 
     def for_all(self) -> Callable[[str], str | None]:
-        """The same question for many services, answered from one moment."""
+        """Return a function like `of` that checks many services against one health snapshot."""
         envelopes = self._supervision.envelopes()
         services = self._configuration.current().last_good_fleet.services
 
@@ -47,10 +46,10 @@ class Readiness:
         return answer
 
     def gated(self, handler: Handler) -> Handler:
-        """The same step, put off while its target's scope is not healthy."""
+        """Wrap a handler to defer items while their target's dependencies are unhealthy."""
 
         def run(item: WorkItem) -> Step:
-            why = self.of(item.target)
-            return handler(item) if why is None else Step.later(RETRY_S, why)
+            reason = self.of(item.target)
+            return handler(item) if reason is None else Step.later(RETRY_S, reason)
 
         return run

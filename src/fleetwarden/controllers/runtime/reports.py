@@ -1,7 +1,4 @@
-"""Keeping the report of a pass or a tick, in several rows where it names more services than fit into one.
-
-Nothing is cut, and a pass must not fail for having done much.
-"""
+"""Stores pass reports, splitting large ones across rows so that they are neither truncated nor refused."""
 
 from __future__ import annotations
 
@@ -17,7 +14,7 @@ LISTED_MAX = 200  # entries of one list in one row, which leaves over a kilobyte
 
 
 def keep_report(tx: Tx, kind: str, report: Record) -> None:
-    """Write one row; or, numbered by `part` of `parts`, several that share out its lists and repeat its counts."""
+    """Store a report. A large one is split into numbered parts that divide its lists and repeat its counts."""
     body = plain(report)
     lists = {name: value for name, value in body.items() if isinstance(value, list | tuple)}
     parts = ceil(max(map(len, lists.values()), default=0) / LISTED_MAX)

@@ -1,8 +1,7 @@
-"""The loop: everything that runs, each on a thread of its own, under a lease where only one may run.
+"""Controller scheduler: one thread per subscription, with optional leader election by lease.
 
-A subscription is a name, an interval and a call.  Its thread waits for a wake-up or the interval (with jitter), takes
-its lease, and runs one pass; whatever a pass raises is logged and counted, and the thread goes on.  Stopping drains:
-no pass is cut off, and leases are given back.
+Each thread waits for a wake-up or its jittered interval, acquires its lease and runs one pass. Exceptions are logged
+and counted without stopping the thread. Shutdown lets passes finish and releases the leases.
 """
 
 from __future__ import annotations
@@ -32,8 +31,11 @@ LATE_FACTOR = 3.0  # a pass this many intervals late counts as overdue
 
 
 class Subscription(msgspec.Struct, frozen=True, kw_only=True):
-    """One thing that runs.  `leased`: only under the lease (name, shard), whose fence the call gets.  `vital`: the
-    plane's health depends on it; one that is late and not vital is only named."""
+    """A periodic task.
+
+    If `leased`, it runs only under the lease (name, shard) and receives the fence. If `vital`, being overdue affects
+    the plane's health; otherwise that is only reported.
+    """
 
     name: str
     interval_s: float
@@ -44,14 +46,14 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TickState(msgspec.Struct, kw_only=True):
-    """What one subscription did last, for status and health.  Times are on the clock's monotonic scale."""
+    """A subscription's last run, for status and health. Times are monotonic."""
 
     last_begun: float | None = None
     last_ended: float | None = None
     took_s: float = 0.0
     runs: int = 0
     failures: int = 0
-    restarts: int = 0  # of its thread, which should never be needed
+    restarts: int = 0  # thread restarts; normally 0
     error: str = ""
     late: str = ""
     slow: str = ""
@@ -74,14 +76,17 @@ class Loop:
         lease_ttl_s: float,
         heartbeat: Heartbeat | None = None,
     ) -> None:
-        """`heartbeat`: where other planes may lead, leases live for `lease_ttl_s` and beats extend them; without it
-        they are extended by their passes, and live for two intervals at least."""
+        """Set up the scheduler.
+
+        With a `heartbeat` (several planes), it renews leases for `lease_ttl_s`. Without one, passes renew their own
+        leases, which last at least two intervals.
+        """
         self._clock = clock
         self._ids = ids
         self._store = store
         self._wakes = wakes
         self._supervision = supervision
-        self._subscriptions = {one.name: one for one in subscriptions}
+        self._subscriptions = {subscription.name: subscription for subscription in subscriptions}
         self._holder = holder
         self._ttl = lease_ttl_s
         self._heartbeat = heartbeat
@@ -89,11 +94,11 @@ class Loop:
         self._lock = Lock()
         self._threads: dict[str, Thread] = {}
         self._fences: dict[str, tuple[LeaseFence, float]] = {}
-        self.states = {one.name: TickState() for one in subscriptions}
-        self.leased = tuple(one.name for one in subscriptions if one.leased)
+        self.states = {subscription.name: TickState() for subscription in subscriptions}
+        self.leased = tuple(subscription.name for subscription in subscriptions if subscription.leased)
 
     def start(self) -> None:
-        """Start one thread per subscription, and one that watches over them."""
+        """Start one thread per subscription, and a watchdog."""
         for name in self._subscriptions:
             self._spawn(name)
         if self._heartbeat is not None:
@@ -110,13 +115,15 @@ class Loop:
                 pause = self._beat(heartbeat)
 
     def _beat(self, heartbeat: Heartbeat) -> float:
-        """Extend what is held and in use.  A pass that hangs is given up for: its lease lapses, another takes over."""
-        held = dict(self._fences)
+        """Renew the leases in use. A hung pass's lease is left to expire so that another plane can take over."""
+        fences = dict(self._fences)
         wanted = []
-        for name, one in self._subscriptions.items():
-            fence = held.get(name)
-            if one.leased and not (fence is not None and self._late(name, one)):
-                wanted.append(LeaseRequest(name=name, shard=one.shard, fence=None if fence is None else fence[0]))
+        for name, subscription in self._subscriptions.items():
+            fence = fences.get(name)
+            if subscription.leased and not (fence is not None and self._late(name, subscription)):
+                wanted.append(
+                    LeaseRequest(name=name, shard=subscription.shard, fence=None if fence is None else fence[0])
+                )
         began = self._clock.monotonic()
         beat = heartbeat.beat(wanted)
         for extended in beat.extended:
@@ -129,7 +136,7 @@ class Loop:
 
     def _spawn(self, name: str) -> None:
         thread = Thread(target=self._serve, args=(self._subscriptions[name],), name=name, daemon=True)
-        with self._lock:  # whoever watches must not see it before it lives, and take it for dead
+        with self._lock:  # the watchdog would take an unstarted thread for dead
             thread.start()
             self._threads[name] = thread
 
@@ -143,18 +150,20 @@ class Loop:
                 self._clock.wait(event, one.interval_s * jitter)
 
     def tick(self, name: str) -> object:
-        """One pass of one subscription, by hand or by its thread; returns what the pass returned, None if it failed
-        or another plane holds the lease.  Raises NotFound."""
+        """Run one pass of a subscription. Raises NotFound.
+
+        Returns the pass's result, or None if it failed or another plane holds the lease.
+        """
         if name not in self._subscriptions:
             raise NotFound(
                 f"this plane runs no pass {name!r}", hint=f"it runs {', '.join(sorted(self._subscriptions))}"
             )
-        one, state = self._subscriptions[name], self.states[name]
+        subscription, state = self._subscriptions[name], self.states[name]
         state.last_begun = self._clock.monotonic()
         try:
-            fence = self._acquire(one) if one.leased else None
-            state.leader = fence is not None or not one.leased
-            result = one.run(fence) if state.leader else None
+            fence = self._acquire(subscription) if subscription.leased else None
+            state.leader = fence is not None or not subscription.leased
+            result = subscription.run(fence) if state.leader else None
             state.error = ""
             return result
         except Fenced as error:
@@ -174,9 +183,9 @@ class Loop:
         return None
 
     def _acquire(self, one: Subscription) -> LeaseFence | None:
-        """The subscription's lease, extended only when a third of it has passed: an idle pass writes nothing.
+        """Acquire the lease, renewing only after a third of its TTL so that idle passes write nothing.
 
-        A kept fence may be stale by now; every write under it is checked by the store.
+        A cached fence may be stale, but the store checks it on every write.
         """
         ttl = self._ttl if self._heartbeat is not None else max(self._ttl, 2 * one.interval_s)
         now = self._clock.monotonic()
@@ -193,31 +202,33 @@ class Loop:
         return fence
 
     def watch_over(self) -> list[str]:
-        """Restart threads that died, and tell supervision which are late; returns the names that were restarted.
+        """Restart dead threads, report overdue passes to the health monitor, and return the restarted names.
 
-        A pass that was slow and has ended is only named: what it rested on has ages and deadlines of its own.
+        A slow pass that has finished is only reported, since its inputs have their own age limits and deadlines.
         """
         restarted = []
-        for name, one in self._subscriptions.items():
+        for name, subscription in self._subscriptions.items():
             thread = self._threads.get(name)
             if thread is not None and not thread.is_alive() and not self._stop.is_set():
                 self.states[name].restarts += 1
                 log.error("controller thread died", tick=name)
                 self._spawn(name)
                 restarted.append(name)
-            late = self._late(name, one)
+            late = self._late(name, subscription)
             self.states[name].late = late
-            self.states[name].slow = "" if late else self._slow(name, one)
-            self._supervision.overdue(name, late if one.vital else "")
+            self.states[name].slow = "" if late else self._slow(name, subscription)
+            self._supervision.overdue(name, late if subscription.vital else "")
         return restarted
 
     def lease(self, name: str) -> LeaseFence | None:
-        """The lease of a subscription, for a pass that belongs to it and runs on another thread; None if another
-        plane holds it.  Raises StoreUnavailable."""
+        """Acquire a subscription's lease for another thread.
+
+        Returns None if another plane holds it. Raises StoreUnavailable.
+        """
         return self._acquire(self._subscriptions[name])
 
     def _slow(self, name: str, one: Subscription) -> str:
-        """Whether its last whole pass took longer than the time between two of them."""
+        """Describe the last completed pass if it overran its interval, else return ""."""
         state = self.states[name]
         bound = max(one.interval_s, SLOW_MIN_S)
         return f"its last pass took {state.took_s:.0f} s, more than {bound:.0f} s" if state.took_s > bound else ""
@@ -254,4 +265,4 @@ class Loop:
 
     def _give_back(self, fence: LeaseFence, tx: Tx) -> None:
         tx.leases.release(fence)
-        tx.after_commit(self._wakes.waker(fence.cadence))  # whoever stands by need not wait for the end of a lease
+        tx.after_commit(self._wakes.waker(fence.cadence))  # let a standby take over immediately

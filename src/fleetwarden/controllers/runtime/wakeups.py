@@ -1,8 +1,7 @@
-"""Wake-ups between controllers: a name, never a message.
+"""Best-effort wake-ups between controllers, by name and without payload.
 
-A wake-up says that there may be something to do; the pass that follows reads everything again.  Losing one costs time
-up to the next interval and nothing else, so nothing here is durable.  Where several planes share a store, what a commit
-wakes is rung in the others too; what was heard from another is never rung again.
+The woken pass re-reads its state, so a lost wake-up only delays it until the next interval. After-commit wake-ups are
+broadcast to other planes on the same store; received ones are not rebroadcast.
 """
 
 from __future__ import annotations
@@ -26,9 +25,9 @@ class Wakeups:
     def connect(
         self, ring: Callable[[str], None] | None, along: Mapping[str, Sequence[str]], hears: Collection[str]
     ) -> None:
-        """Ring what is woken everywhere in the other planes too.
+        """Connect to other planes, broadcasting through `ring`.
 
-        `along`: who is woken with whom, in this plane; `hears`: the controllers that others may wake.
+        `along` maps a controller to the local ones woken with it. `hears` lists those that other planes may wake.
         """
         self._ring, self._along, self._hears = ring, along, frozenset(hears)
 
@@ -36,21 +35,21 @@ class Wakeups:
         return self._events.setdefault(name, Event())
 
     def wake(self, name: str) -> None:
-        """Wake it in this plane."""
+        """Wake a controller in this plane."""
         self.event(name).set()
         for other in self._along.get(name, ()):
             self.event(other).set()
 
     def everywhere(self, name: str) -> None:
-        """Wake it in every plane."""
+        """Wake a controller in every plane."""
         self.wake(name)
         if self._ring is not None:
             self._ring(name)
 
     def heard(self, name: str) -> None:
-        """Another plane rang; "" if something may have been missed, so that everybody looks."""
-        for one in {name} & self._hears if name else self._hears:
-            self.event(one).set()
+        """Handle a remote wake-up. "" means that some may have been missed, and wakes all listeners."""
+        for controller in {name} & self._hears if name else self._hears:
+            self.event(controller).set()
 
     def waker(self, name: str) -> Callable[[], None]:
         """A call to hand to `tx.after_commit`."""

@@ -1,8 +1,7 @@
-"""The worker: durable steps, each leased with a fencing token, retried with backoff, and buried when hopeless.
+"""Work queue consumer with fenced leases, retry backoff and dead-lettering.
 
-A step is a row, not a sleeping thread.  A handler does one step and says what follows: done, again after a while, or
-it raises.  The worker never loses a step: what it could not finish is claimed again when its lease lapses, and what
-failed too often stays visible as dead.
+A handler runs one step and either completes the item, reschedules it or raises; it never sleeps. Unfinished items are
+reclaimed when their lease expires, and items that fail too often remain visible as dead.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ BACKOFF_MAX_S = 300.0
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):
-    """What follows a step.  `after_s` None: the work is done; else it comes again after that many seconds."""
+    """A handler's result: done if `after_s` is None, else requeue after that many seconds."""
 
     after_s: float | None
     note: str
@@ -44,7 +43,7 @@ Handler = Callable[[WorkItem], Step]
 
 
 def require_claim(tx: Tx, item: WorkItem) -> None:
-    """Raises Fenced if the step was claimed again meanwhile: then its new holder carries it out."""
+    """Raise Fenced if another worker has since claimed the item."""
     if item.lease_until is not None:
         tx.work.extend(item.seq, item.token, item.lease_until - item.updated_at)
 
@@ -59,10 +58,7 @@ class Worker:
         self._lease_us = int(lease_s * SECOND)
 
     def run(self) -> int:
-        """Claim what is due, at most one batch, and do it; returns how many steps were done.
-
-        With nothing due it only reads: an idle plane writes nothing.
-        """
+        """Claim and run one batch of due items and return the count. Writes nothing if none is due."""
         due, now = self._store.read(lambda tx: (tx.work.next_due(sorted(self._handlers)), tx.now()))
         if due is None or due > now:
             return 0
@@ -74,14 +70,14 @@ class Worker:
         return len(items)
 
     def _one(self, item: WorkItem) -> None:
-        if item.attempts > item.max_attempts:  # its earlier holders died with it: it must not take us down for ever
+        if item.attempts > item.max_attempts:  # poison item: earlier holders crashed on it
             self._failed(item, "whoever carried it out never came back")
             return
         try:
             step = self._handlers[item.kind](item)
         except StoreUnavailable as error:
             log.warning("work waits for the store", work=item.seq, error=str(error))
-            return  # its lease lapses and it is claimed again
+            return  # it is reclaimed when its lease expires
         except FleetError as error:
             self._failed(item, str(error))
         except Exception as error:  # a broken handler must not stop the others
@@ -106,13 +102,15 @@ class Worker:
             self._store.transact("settle_work", run)
         except (Fenced, Conflict) as error:
             log.warning("work was taken over", work=item.seq, error=str(error))
-        except FleetError as error:  # one that cannot be settled must not keep the rest of the batch from its turn
+        except FleetError as error:  # must not block the rest of the batch
             log.warning("work waits", work=item.seq, error=str(error))
 
 
 def retry_later(tx: Tx, item: WorkItem, error: str) -> bool:
-    """Try a failed step again after a while, or give it up, visibly, where it has failed too often; whether it comes
-    again.  Part of the caller's transaction.  Raises Fenced, Conflict."""
+    """Requeue a failed item with backoff, or dead-letter it at the attempt limit. Return whether it will retry.
+
+    Runs in the caller's transaction. Raises Fenced or Conflict.
+    """
     if item.attempts >= item.max_attempts:
         tx.work.bury(item.seq, item.token, error)
         tx.journal.write(

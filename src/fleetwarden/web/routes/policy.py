@@ -50,7 +50,7 @@ class OverrideOrder(ClosedBody):
         """Return the rule. Raises Malformed if it is given in more than one form."""
         flat = {name: getattr(self, name) for name in sorted(self.model_fields_set - _ABOUT)}
         places: list[dict[str, Any] | str] = [flat] if flat else []
-        places += [one for one in (self.rule, self.rule_json) if one is not None]
+        places += [form for form in (self.rule, self.rule_json) if form is not None]
         if len(places) > 1:
             raise Malformed("the rule stands in two places", hint="send it under rule, under rule_json, or flat")
         if not places:

@@ -1,8 +1,7 @@
-"""Refusals that arrive: what is left of a body is taken off the wire before a connection is closed.
+"""Lingering close: drain an unread request body before closing the connection.
 
-A request may be refused before its body was read.  Where its connection ends with the answer, closing it while the
-sender still sends resets it, and the sender sees a broken connection instead of the reason.  So the answer is sent, the
-rest of the body is thrown away, within bounds, and then the connection ends.
+Closing while the client is still sending resets the connection, so it would never see an early error response. The
+response is sent first, and then a bounded amount of the remaining body is discarded.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ REST_S: Final = 10.0
 
 
 class TakesTheRest:
-    """ASGI middleware on a real server.  `most`: bytes that are thrown away; `wait_s`: how long that may take."""
+    """ASGI middleware that discards up to `most` bytes of unread body, for at most `wait_s` seconds."""
 
     def __init__(self, app: ASGIApp, *, most: int = REST_MAX, wait_s: float = REST_S) -> None:
         self._app = app
@@ -29,7 +28,6 @@ class TakesTheRest:
         self._wait_s = wait_s
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve one request."""
         if scope["type"] != "http" or not _ends_with_its_answer(scope):
             await self._app(scope, receive, send)
             return
@@ -64,7 +62,7 @@ class TakesTheRest:
 
 
 def _ends_with_its_answer(scope: Scope) -> bool:
-    """Whether the connection is closed after the answer, by a sender that does not wait for leave to send its body."""
+    """Whether the connection closes after this response and the client sent no `Expect` header."""
     headers = Headers(scope=scope)
     closes = scope.get("http_version") == "1.0" or "close" in headers.get("connection", "").lower()
     return closes and "expect" not in headers

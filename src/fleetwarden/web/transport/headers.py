@@ -1,7 +1,6 @@
-"""The outermost layer: what holds for every answer, whatever route made it, and for every fault.
+"""Outermost middleware: security headers, HEAD support and last-resort error handling.
 
-Answers are never stored by anybody on the way, never sniffed, never framed, and run no script.  HEAD is GET without
-the body.  Nothing that breaks inside gets out as a trace.
+The headers forbid caching, MIME sniffing, framing and scripts. Tracebacks never reach the client.
 """
 
 from __future__ import annotations
@@ -29,28 +28,27 @@ _HEADERS = [(name.lower().encode(), value.encode()) for name, value in HEADERS.i
 
 
 class Guard:
-    """ASGI middleware around everything."""
+    """The outermost ASGI middleware."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve one request."""
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
-        answer = _Answering(send, bare=scope["method"] == "HEAD")
-        inner: MutableMapping[str, Any] = {**scope, "method": "GET"} if answer.bare else scope
+        responder = _Answering(send, bare=scope["method"] == "HEAD")
+        inner: MutableMapping[str, Any] = {**scope, "method": "GET"} if responder.bare else scope
         try:
-            await self._app(inner, receive, answer)
+            await self._app(inner, receive, responder)
         except Exception as error:
-            if answer.begun:
+            if responder.begun:
                 raise
-            await answer_to_unexpected(scope["method"], scope["path"], error)(scope, receive, answer)
+            await answer_to_unexpected(scope["method"], scope["path"], error)(scope, receive, responder)
 
 
 class _Answering:
-    """Passes an answer on with the headers that every answer has, and without its body where none is wanted."""
+    """Wraps `send` to add the standard headers and drop the body for HEAD."""
 
     def __init__(self, send: Send, *, bare: bool) -> None:
         self._send = send
@@ -61,7 +59,7 @@ class _Answering:
         if message["type"] == "http.response.start":
             self.begun = True
             there = {name for name, _ in message["headers"]}
-            message["headers"] = [*message["headers"], *(one for one in _HEADERS if one[0] not in there)]
+            message["headers"] = [*message["headers"], *(header for header in _HEADERS if header[0] not in there)]
         elif self.bare and message["type"] == "http.response.body":
             message = {**message, "body": b""}
         await self._send(message)

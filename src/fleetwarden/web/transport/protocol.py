@@ -1,12 +1,11 @@
-"""HTTP on the wire: the fast parser, with the bounds that it lacks.
+"""uvicorn's httptools protocol, with size limits, Host validation and write coalescing.
 
-The parser keeps what it has not understood yet for as long as a sender goes on, and takes a request that names no host
-or two.  Here a head has a largest size, whatever arrives without an end (a head, the extension of a chunk, what follows
-a body) has the same, and a request of HTTP/1.1 names one host.  What does not hold to it gets a 400 and the end of its
-connection.
+httptools buffers unparsed input without limit and accepts missing or duplicate Host headers. This protocol limits the
+request head, chunk extensions and trailers, and requires exactly one Host in HTTP/1.1. A violation gets a 400 and the
+connection is closed.
 
-The server writes the head of an answer and its body one after the other, and each would be a call of the system, which
-gives every other thread its turn.  What is written in one turn of the loop goes out together.
+uvicorn writes a response's head and body separately, and each system call yields to other threads, so writes in the
+same loop iteration are combined.
 """
 
 from __future__ import annotations
@@ -25,11 +24,11 @@ HOST: Final = b"host"
 
 
 class _Unbounded(ValueError):
-    """A head that is too large, or names no host or two."""
+    """The request head is too large, or has a missing or duplicate Host header."""
 
 
 class Joined:
-    """A transport that keeps what is written until the next write, and no longer than to the loop's next turn."""
+    """A transport that buffers a write until the next write or loop iteration."""
 
     def __init__(self, transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
         self._transport = transport
@@ -40,7 +39,7 @@ class Joined:
         return getattr(self._transport, name)
 
     def write(self, data: bytes) -> None:
-        """Write it, or keep it for the next."""
+        """Buffer `data`, or send it together with the buffered write."""
         if self._kept is None:
             self._kept = data
             self._loop.call_soon(self.flush)
@@ -49,33 +48,32 @@ class Joined:
         self._transport.write(kept + data)
 
     def flush(self) -> None:
-        """Write what is kept."""
+        """Send the buffered write."""
         if self._kept is not None:
             kept, self._kept = self._kept, None
             self._transport.write(kept)
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
-        """Another protocol goes on here; it comes after what was written."""
+        """Flush, then switch protocols."""
         self.flush()
         self._transport.set_protocol(protocol)
 
     def close(self) -> None:
-        """Close it behind what was written."""
+        """Flush, then close."""
         self.flush()
         self._transport.close()
 
 
 class Wire(HttpToolsProtocol):
-    """One connection."""
+    """The HTTP protocol for one connection."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self._head_bytes = 0
-        self._kept_bytes = 0  # that arrived since the parser last understood something
+        self._kept_bytes = 0  # received since the last parser callback
         self._head_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # as uvicorn has it
-        """A connection."""
         super().connection_made(Joined(transport, self.loop))  # type: ignore[arg-type]  # it answers for all the rest
         self._await_head()
 
@@ -100,19 +98,17 @@ class Wire(HttpToolsProtocol):
             self.transport.close()
 
     def data_received(self, data: bytes) -> None:
-        """What arrived."""
         self._kept_bytes += len(data)
         super().data_received(data)
         if self._kept_bytes > HEAD_BYTES_MAX and not self.transport.is_closing():
             self.send_400_response("Invalid HTTP request received.")
 
     def on_message_begin(self) -> None:
-        """A request begins."""
         self._head_bytes = self._kept_bytes = 0
         super().on_message_begin()
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """One header, or one line after a body in chunks.  What is raised here makes the parser refuse the request."""
+        """Count a header or trailer against the limit. Raising here makes the parser reject the request."""
         self._kept_bytes = 0
         self._head_bytes += len(name) + len(value) + AROUND_A_HEADER
         if self._head_bytes > HEAD_BYTES_MAX:
@@ -120,18 +116,16 @@ class Wire(HttpToolsProtocol):
         super().on_header(name, value)
 
     def on_headers_complete(self) -> None:
-        """The head is there.  Raises as `on_header` does."""
+        """Require exactly one Host header in HTTP/1.1."""
         self._kept_bytes = 0
         if self.parser.get_http_version() == "1.1" and sum(name == HOST for name, _ in self.headers) != 1:
             raise _Unbounded
         super().on_headers_complete()
 
     def on_body(self, body: bytes) -> None:
-        """A part of the body."""
         self._kept_bytes = 0
         super().on_body(body)
 
     def on_message_complete(self) -> None:
-        """The request is whole."""
         self._kept_bytes = 0
         super().on_message_complete()

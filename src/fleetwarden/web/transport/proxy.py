@@ -1,7 +1,6 @@
-"""Who may talk to a plane that listens beyond its own machine without TLS: its declared proxy, and nobody else.
+"""Restricts a non-loopback listener without TLS to its trusted reverse proxy.
 
-The proxy ends TLS and says over which scheme a request came.  Nobody else is believed, and nobody else is answered:
-past the proxy a token would travel in clear text.
+The proxy terminates TLS and forwards the scheme. Other peers are rejected because their tokens would be unencrypted.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 class BehindProxy:
-    """ASGI middleware.  `networks`: the addresses that the proxy may have; this machine itself always may."""
+    """ASGI middleware that accepts only the proxy's `networks` and this machine."""
 
     def __init__(self, app: ASGIApp, networks: Sequence[Network]) -> None:
         self._app = app
@@ -31,8 +30,8 @@ class BehindProxy:
             await self._app(scope, receive, send)
             return
         if not self._allowed(scope):
-            told = "this plane answers through its proxy only\n"
-            await PlainTextResponse(told, 403, headers={"Cache-Control": "no-store"})(scope, receive, send)
+            message = "this plane answers through its proxy only\n"
+            await PlainTextResponse(message, 403, headers={"Cache-Control": "no-store"})(scope, receive, send)
             return
         told_schemes = [value for name, value in scope["headers"] if name == b"x-forwarded-proto"]
         if told_schemes == [b"https"]:
