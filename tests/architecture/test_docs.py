@@ -157,13 +157,21 @@ def test_every_metric_is_documented() -> None:
     assert [name for name in metrics() if not is_documented(name)] == []
 
 
-def test_links_between_pages_lead_somewhere() -> None:
+def anchors(page: Path) -> set[str]:
+    """The link fragments that GitHub derives from a page's headings."""
+    headings = re.findall(r"^#+ (.*)$", page.read_text(encoding="utf-8"), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings}
+
+
+def test_links_and_their_anchors_resolve() -> None:
     broken = []
-    for page in PAGES:
+    for page in [*PAGES, ROOT / "CHANGELOG.md", *ROOT.glob("examples/*/README.md")]:
         for target in re.findall(r"\]\(([^)\s]+)\)", page.read_text(encoding="utf-8")):
-            if re.match(r"[a-z]+:", target) or target.startswith("#"):
+            if re.match(r"[a-z]+:", target):
                 continue
-            if not (page.parent / target.partition("#")[0]).exists():
+            path, _, anchor = target.partition("#")
+            linked = page.parent / path if path else page
+            if not linked.exists() or (anchor and anchor not in anchors(linked)):
                 broken.append(f"{page.relative_to(ROOT)} -> {target}")
     assert broken == []
 

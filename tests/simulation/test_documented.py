@@ -41,7 +41,7 @@ PAGE = Path(__file__).resolve().parents[2] / "docs" / "explanation" / "simulatio
 
 
 def test_the_page_names_every_planted_fault_and_no_other() -> None:
-    table = PAGE.read_text(encoding="utf-8").partition("## Would it notice?")[2].partition(PROTOCOL)[0]
+    table = PAGE.read_text(encoding="utf-8").partition("## Planted faults")[2].partition(PROTOCOL)[0]
     named = re.findall(r"`(\w+)`", table)
     assert sorted(named) == sorted(fault.__name__ for fault in ALL)
 
