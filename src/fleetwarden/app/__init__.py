@@ -1,5 +1,5 @@
-"""Putting it together: the composition root, and one function per thing that a person or an agent can ask.
+"""The application layer: the composition root, and the operations that users and agents can call.
 
-Only this layer knows concrete classes.  Web and CLI translate to and from it, so that roles and attribution
-are checked once, here.
+Only this layer knows concrete classes. The web layer and CLI both go through it, so roles and attribution are checked
+in one place.
 """

@@ -1,7 +1,6 @@
-"""What a plane has only because others may share its store: hosts, placements, heartbeats, wake-ups.
+"""Wiring for several planes on one store: hosts, placements, heartbeats and wake-ups.
 
-On SQLite none of it exists: that file belongs to one process.  Nothing here decides anything; it says what is put
-together, which host this plane answers for, and what people should know of the others.
+Not used on SQLite, where one process owns the file.
 """
 
 from __future__ import annotations
@@ -31,11 +30,11 @@ from fleetwarden.store.factory import open_wakeup_channel
 __all__ = ["LOOK_EVERY_S", "ClusterPeers", "cluster_peers_of", "folder_id"]
 
 FOLDER_FILE = "host.id"
-LOOK_EVERY_S = 10.0  # a host is looked at as often as the reconciler does, and at least this often
+LOOK_EVERY_S = 10.0  # maximum interval between host observations
 
 
 class ClusterPeers:
-    """A plane's side of a shared store.  `host`, `holder`: this plane's; `by_hand`: no threads of its own."""
+    """A plane's cluster membership. `host` and `holder` identify this plane; `by_hand` disables its threads."""
 
     def __init__(
         self,
@@ -60,13 +59,13 @@ class ClusterPeers:
         self._bell: Bell | None = None if by_hand else open_wakeup_channel(settings.store_address, clock, plane=holder)
 
     def register(self, fresh_id: str) -> None:
-        """Answer for this host from this data folder.  Raises Misconfigured if another folder does.
+        """Register this host with this data folder. Raises Misconfigured if it is registered with another.
 
-        Two planes of one host that keep its processes in different folders would each start what the other runs.
+        Two planes on one host with different data folders would start duplicate processes.
         """
-        mine = folder_id(self._settings.fleet_data_dir, fresh_id)
-        known = self._store.transact("host", lambda tx: tx.hosts.register(self.host, mine, self._holder))
-        if known.folder != mine:
+        own_folder = folder_id(self._settings.fleet_data_dir, fresh_id)
+        known = self._store.transact("host", lambda tx: tx.hosts.register(self.host, own_folder, self._holder))
+        if known.folder != own_folder:
             raise Misconfigured(
                 f"host {self.host} is looked after from another data folder than {self._settings.fleet_data_dir}: "
                 "two planes with a folder each would start everything twice",
@@ -77,14 +76,14 @@ class ClusterPeers:
     def publisher(
         self, sightings: ObservationCollector, looked: Callable[[Sequence[Service], Observation], None]
     ) -> Publisher:
-        """What looks at this host and publishes it."""
+        """Build the publisher of this host's observations."""
         return Publisher(
             self._store, self.configuration, sightings, self._wakes, looked, host=self.host, holder=self._holder
         )
 
     def start(self, controllers: Sequence[str]) -> None:
-        """Ring and listen for these controllers."""
-        along = {RECONCILER: (HOST_OBSERVER,)}  # who judges after an action needs a look that began after it
+        """Start sending and receiving wake-ups for these controllers."""
+        along = {RECONCILER: (HOST_OBSERVER,)}  # reconciling after an action needs a newer observation
         self._wakes.connect(None if self._bell is None else self._bell.ring, along, [*controllers, NEWS])
         if self._bell is not None:
             self._bell.start(self._wakes.heard)
@@ -94,21 +93,21 @@ class ClusterPeers:
             self._bell.close()
 
     def warnings(self) -> list[str]:
-        """Hosts with services whose planes have not been heard of lately.  Raises StoreUnavailable."""
-        now, hosts = self._store.read(lambda tx: (tx.now(), {one.host: one for one in tx.hosts.all()}))
+        """Warn about hosts that have services but have not reported recently. Raises StoreUnavailable."""
+        now, hosts = self._store.read(lambda tx: (tx.now(), {row.host: row for row in tx.hosts.all()}))
         services = self.configuration.current().last_good_fleet.services.values()
-        used = {one.host for one in services if one.host is not None} - {"", self.host}
-        told = []
+        used = {service.host for service in services if service.host is not None} - {"", self.host}
+        warnings = []
         for host in sorted(used):
             looked_at = None if host not in hosts else hosts[host].looked_at
             if looked_at is None:
-                told.append(f"no plane of host {host} was ever heard of: its services are unobserved")
+                warnings.append(f"no plane of host {host} was ever heard of: its services are unobserved")
             elif now - looked_at > int(evidence_age_s(self._settings) * SECOND):
-                told.append(
+                warnings.append(
                     f"host {host} has not been heard of since {rfc3339(looked_at)}: its services are unobserved and "
                     "nothing is done about them"
                 )
-        return told
+        return warnings
 
 
 def cluster_peers_of(
@@ -121,20 +120,20 @@ def cluster_peers_of(
     holder: str,
     by_hand: bool,
 ) -> ClusterPeers | None:
-    """The neighbours' side of this store, or None where one process owns it."""
+    """Return the cluster membership for a shared store, or None for SQLite."""
     if store.health().dialect != "postgresql":
         return None
     return ClusterPeers(settings, clock, store, configuration, wakes, holder=holder, by_hand=by_hand)
 
 
 def folder_id(folder: Path, fresh: str) -> str:
-    """The id that lies in a data folder; `fresh` is laid there if none does.  Raises Misconfigured."""
+    """Return the data folder's id, initialising it to `fresh` if it has none. Raises Misconfigured."""
     file = folder / FOLDER_FILE
     own = file.with_name(f"{file.name}.{fresh}.new")
     try:
         own.write_text(f"{fresh}\n", encoding="ascii")
         try:
-            os.link(own, file)  # whole or not at all, and only if there is none
+            os.link(own, file)  # atomic, and fails if the file exists
         except FileExistsError:
             pass
         finally:

@@ -1,7 +1,7 @@
-"""What people type: one module per group of commands, each turning a request into a call and an answer into words.
+"""The command line, with one module per command group.
 
-Nothing is decided here, and no rule is known here: commands ask a running plane over HTTP, or `app` where none runs.  A
-command imports what it needs when it runs, so that `--help` and a quick question stay quick.
+Commands contain no rules: they call a running plane over HTTP, or `app` if none is running, and render the result.
+Imports are deferred to keep startup and `--help` fast.
 """
 
 from fleetwarden.cli.application import app

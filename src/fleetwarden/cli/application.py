@@ -1,4 +1,4 @@
-"""The command line as a list: every command and group, and the options that may stand before them."""
+"""Registers all commands, groups and global options."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ SUMMARY_MAX = 300  # characters
 
 
 class _WholeSentences(TyperGroup):
-    """Lists of commands wrap a summary, where they would cut it off in mid-sentence."""
+    """A command group that wraps summaries instead of truncating them."""
 
     def __init__(self, **given: Any) -> None:
         super().__init__(**given)
@@ -55,7 +55,7 @@ app = typer.Typer(
     cls=_WholeSentences,
     no_args_is_help=True,
     add_completion=False,
-    rich_markup_mode=None,  # plain help: quick, and a bracket in it is a bracket
+    rich_markup_mode=None,  # plain help is faster and keeps brackets literal
     pretty_exceptions_enable=False,
     context_settings={"help_option_names": ["--help", "-h"], "max_content_width": 120},
 )

@@ -1,7 +1,7 @@
-"""What lists, freezes, recovery and tokens are asked of: a running plane, or the store itself while none runs.
+"""Backends for lists, freezes, recovery and tokens: a running plane, or the store itself when none runs.
 
-Both answer with the same JSON, so a command does not know which one it talks to.  The store is opened only by whoever
-may read the data folder, which is the proof that replaces a token; it is never opened while a plane holds it.
+Both return the same JSON. Direct store access is authorised by access to the data folder instead of a token, and is
+never used while a plane holds the store.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ Item = dict[str, Any]
 
 
 class Backend(Protocol):
-    """One call per question.  All raise the domain's errors."""
+    """Operations available on both backends. They raise domain errors."""
 
     def now(self) -> datetime | None:
-        """The authority's own time at its last answer, or None."""
+        """Return the backend's time at its last response, or None."""
 
     def page(self, topic: str, filters: Mapping[str, object]) -> Item:
         """`{items, next}`; filters: target, kind, state, since (RFC 3339), limit, cursor."""
@@ -34,7 +34,7 @@ class Backend(Protocol):
         """`{items, next}` of the sealed ledger's export; no cursor: from the beginning."""
 
     def ledger_text(self, digest: str) -> Item:
-        """A kept text of the configuration."""
+        """Return a configuration snapshot."""
 
     def freeze_status(self) -> Item: ...
 
@@ -42,7 +42,7 @@ class Backend(Protocol):
         """`scope` is all, group, kind or service; `value` names which ("" for all)."""
 
     def thaw(self, *, reason: str, scope: str, value: str) -> Item:
-        """`scope` "": every freeze that a command made; `all`: that of the whole fleet."""
+        """Lift freezes. `scope` "" lifts all that commands created; `all` lifts the fleet-wide one."""
 
     def unknown(self) -> Item:
         """Actions whose outcome is unknown, as a list."""
@@ -61,7 +61,7 @@ class Backend(Protocol):
 
 
 class RemoteBackend:
-    """Over HTTP."""
+    """A backend that calls a running plane over HTTP."""
 
     def __init__(self, client: PlaneClient) -> None:
         self._client = client
@@ -71,14 +71,14 @@ class RemoteBackend:
         return self._now
 
     def _get(self, path: str, query: Mapping[str, object] | None = None) -> Item:
-        answer = self._client.ask("GET", path, query=query)
-        self._now = answer.at
-        return dict(answer.body)
+        response = self._client.ask("GET", path, query=query)
+        self._now = response.at
+        return dict(response.body)
 
     def _post(self, path: str, body: Mapping[str, object]) -> Item:
-        answer = self._client.ask("POST", path, body=body)
-        self._now = answer.at
-        return dict(answer.body)
+        response = self._client.ask("POST", path, body=body)
+        self._now = response.at
+        return dict(response.body)
 
     def page(self, topic: str, filters: Mapping[str, object]) -> Item:
         return self._get(f"/{topic}", filters)
@@ -126,7 +126,7 @@ class RemoteBackend:
 
 
 class LocalBackend:
-    """The store itself, as its owner.  `offline`: an `app.bootstrap.Offline`."""
+    """A backend that opens the store directly. `offline` is an `app.bootstrap.Offline`."""
 
     def __init__(self, offline: Any) -> None:
         from fleetwarden.app.auth.identity import local_admin
@@ -187,14 +187,14 @@ class LocalBackend:
     def create_token(
         self, *, name: str, roles: tuple[str, ...], person: str, for_s: float | None, teams: tuple[str, ...]
     ) -> Item:
-        made = self._administration.create_token(
+        token = self._administration.create_token(
             self._caller, name=name, roles=roles, person=person, for_s=for_s, teams=teams
         )
-        return dict(made)
+        return dict(token)
 
     def rotate_token(self, name: str, *, overlap_s: float, for_s: float | None) -> Item:
-        made = self._administration.rotate_token(self._caller, name, overlap_s=overlap_s, for_s=for_s)
-        return dict(made)
+        token = self._administration.rotate_token(self._caller, name, overlap_s=overlap_s, for_s=for_s)
+        return dict(token)
 
     def revoke_token(self, name: str) -> Item:
         return dict(self._administration.revoke_token(self._caller, name))
@@ -209,10 +209,7 @@ def _named(scope: str, value: str) -> Item:
 
 @contextmanager
 def opened(settings: Any) -> Iterator[LocalBackend]:
-    """The store of a plane that does not run, for as long as the block lasts.
-
-    Raises Misconfigured if a plane holds it after all.
-    """
+    """Open a stopped plane's store for the duration of the block. Raises Misconfigured if a plane holds it."""
     from fleetwarden.app.bootstrap import Offline
 
     offline = Offline(settings)

@@ -1,8 +1,8 @@
-"""The HTTP side of a running plane: one request, one answer, and refusals as errors that a person can read.
+"""HTTP client for a running plane, which converts error responses to domain errors.
 
-Standard library only, so that a command answers quickly, and without proxies from the environment, which would carry a
-token for a loopback address elsewhere.  A request is never repeated by itself: a lost answer to a change is reported as
-such.  The token goes into one header and nowhere else.
+It uses only the standard library, for fast startup, and ignores proxy variables, which could leak a loopback token.
+Requests are never retried; a lost response to a write is reported as an unknown outcome. The token is sent only in the
+Authorization header.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ ANSWER_MAX = 64 * 1024 * 1024  # bytes; a page of 500 items is far below
 
 
 class Unreachable(Retryable):
-    """Nobody answers at that address."""
+    """The plane could not be reached."""
 
     code = "unreachable"
 
 
 class Answered(NamedTuple):
-    """An answer: its status, its JSON, and the moment (UTC) that the plane put on it, if it did."""
+    """A response: its status, JSON body and the plane's timestamp (UTC), if any."""
 
     status: int
     body: Any
@@ -71,11 +71,11 @@ class PlaneClient:
         self._timeout_s = timeout_s
 
     def get(self, path: str, query: Mapping[str, object] | None = None) -> Any:
-        """The JSON of a reading route below the prefix.  Raises what `as_error` makes of a refusal, and Unreachable."""
+        """GET a path below the API prefix and return its JSON. Raises Unreachable or the error from `as_error`."""
         return self.ask("GET", path, query=query).body
 
     def post(self, path: str, body: Mapping[str, object] | bytes) -> Any:
-        """Send a change.  Raises as `get`; OutcomeUnknown if the answer was lost on the way."""
+        """POST a change. Raises like `get`, and OutcomeUnknown if the response is lost."""
         return self.ask("POST", path, body=body).body
 
     def delete(self, path: str) -> Any:
@@ -90,7 +90,7 @@ class PlaneClient:
         body: Mapping[str, object] | bytes | None = None,
         accept: tuple[int, ...] = (),
     ) -> Answered:
-        """One request.  Statuses in `accept` are answers, not refusals."""
+        """Send one request. Statuses in `accept` are returned instead of raised."""
         wanted = {name: value for name, value in (query or {}).items() if value is not None}
         target = f"{self._path}{PREFIX}{path}" + (f"?{urlencode(wanted)}" if wanted else "")
         headers = {"Accept": "application/json"}
@@ -100,12 +100,12 @@ class PlaneClient:
         if sent is not None:
             headers["Content-Type"] = "application/json"
         status, content, date = self._exchange(method, target, sent, headers)
-        told = _decoded(content)
+        payload = _decoded(content)
         if status >= 400 and status not in accept:
-            raise as_error(status, told, self.url)
-        if told is None and status != 204:
+            raise as_error(status, payload, self.url)
+        if payload is None and status != 204:
             raise FleetError(f"what answers at {self.url} is no fleetwarden plane (status {status}, not JSON)")
-        return Answered(status, told, date)
+        return Answered(status, payload, date)
 
     def _exchange(
         self, method: str, target: str, sent: bytes | None, headers: dict[str, str]
@@ -113,25 +113,25 @@ class PlaneClient:
         from http.client import HTTPException
 
         connection = self._connection()
-        begun = False
+        connected = False
         try:
             connection.connect()
-            begun = True
+            connected = True
             connection.request(method, target, body=sent, headers=headers)
-            answer = connection.getresponse()
-            content = answer.read(ANSWER_MAX + 1)
+            response = connection.getresponse()
+            content = response.read(ANSWER_MAX + 1)
             if len(content) > ANSWER_MAX:
                 raise FleetError(f"the answer of {self.url} is over {ANSWER_MAX // 2**20} MiB", hint="ask for less")
-            return answer.status, content, _date(answer.getheader("Date"))
+            return response.status, content, _date(response.getheader("Date"))
         except TimeoutError as error:
-            raise self._lost(method, begun, f"no answer within {self._timeout_s:.0f} s") from error
+            raise self._lost(method, connected, f"no answer within {self._timeout_s:.0f} s") from error
         except (OSError, HTTPException) as error:
-            raise self._lost(method, begun, _why(error)) from error
+            raise self._lost(method, connected, _why(error)) from error
         finally:
             connection.close()
 
     def _connection(self) -> HTTPConnection:
-        from http.client import HTTPConnection, HTTPSConnection  # with ssl and email: only a call pays for them
+        from http.client import HTTPConnection, HTTPSConnection  # deferred: it imports ssl and email
 
         if self._secure:
             return HTTPSConnection(self._host, self._port, timeout=self._timeout_s)
@@ -168,11 +168,11 @@ def _decoded(content: bytes) -> Any:
 
 
 def as_error(status: int, body: Any, url: str) -> FleetError:
-    """A refusal (problem+json or not) as the error that the same refusal would have been in this process."""
-    told = body if isinstance(body, Mapping) else {}
-    detail = str(told.get("detail") or told.get("title") or _refused(told) or f"refused with status {status}")
-    hint = str(told.get("hint") or "")
-    code = str(told.get("code") or "") or None
+    """Convert an error response to the exception that an in-process call would have raised."""
+    payload = body if isinstance(body, Mapping) else {}
+    detail = str(payload.get("detail") or payload.get("title") or _refused(payload) or f"refused with status {status}")
+    hint = str(payload.get("hint") or "")
+    code = str(payload.get("code") or "") or None
     if status == 401:
         return Refused(f"{url} does not know this token: {detail}", code=code, hint=hint or _LOCKED_OUT)
     if status == 403:
@@ -182,26 +182,27 @@ def as_error(status: int, body: Any, url: str) -> FleetError:
     if status == 409:
         return Conflict(detail, code=code, hint=hint)
     if status in (400, 413, 422):
-        return Misconfigured(detail, _findings(told), hint=hint)
+        return Misconfigured(detail, _findings(payload), hint=hint)
     if status == 503:
         return StoreUnavailable(detail, code=code, hint=hint or "nothing was changed; ask again")
     return FleetError(f"the plane failed: {detail}" if status >= 500 else detail, code=code, hint=hint)
 
 
 def _refused(told: Mapping[str, Any]) -> str:
-    """What was wrong with each part of a batch, where the answer is a list of that."""
+    """Summarise the per-item errors of a rejected batch."""
     errors = told.get("errors")
-    listed = [one for one in errors if isinstance(one, dict)] if isinstance(errors, list) else []
+    listed = [entry for entry in errors if isinstance(entry, dict)] if isinstance(errors, list) else []
     several = len(listed) > 1
     return "; ".join(
-        f"{one.get('reason')} ({one.get('code')})" + (f" at {one.get('index')}" if several else "") for one in listed
+        f"{entry.get('reason')} ({entry.get('code')})" + (f" at {entry.get('index')}" if several else "")
+        for entry in listed
     )
 
 
 def _findings(told: Mapping[str, Any]) -> list[Problem]:
     errors = told.get("errors")
-    listed = [one for one in errors if isinstance(one, dict)] if isinstance(errors, list) else []
-    return [Problem(str(one.get("where", "")), 0, str(one.get("reason", ""))) for one in listed]
+    listed = [entry for entry in errors if isinstance(entry, dict)] if isinstance(errors, list) else []
+    return [Problem(str(entry.get("where", "")), 0, str(entry.get("reason", ""))) for entry in listed]
 
 
 _LOCKED_OUT = "give --token or FLEET_TOKEN; on the plane's machine: fleetwarden token create --local"

@@ -1,8 +1,8 @@
-"""One call of one command: which plane or folder it is about, with which token, and where its answer goes.
+"""Per-invocation context: the target plane or folder, the token and the output format.
 
-Every command takes `--config`, `--url`, `--token` and `--json`, before or after its name; `connected` adds them, so
-that no command can forget one.  Settings, the client and the store are made only when a command asks for them.  The
-admin token of a data folder is sent to the plane that holds that folder and to nobody else.
+`connected` adds `--config`, `--url`, `--token` and `--json` to a command, accepted before or after its name. Settings,
+the client and the store are created lazily. A data folder's admin token is sent only to the plane that holds that
+folder.
 """
 
 from __future__ import annotations
@@ -57,14 +57,14 @@ class NoPlane(Retryable):
 
 
 class Common:
-    """What was given before the command's name."""
+    """Global options given before the command name."""
 
     def __init__(self, config: Path | None = None, url: str | None = None, token: str | None = None) -> None:
         self.config, self.url, self.token = config, url, token
 
 
 class Call:
-    """The surroundings of one command."""
+    """The context of one command invocation."""
 
     def __init__(
         self,
@@ -89,20 +89,22 @@ class Call:
 
     @cached_property
     def prefix(self) -> str:
-        """What a hint begins with, so that it works when it is pasted."""
+        """The program and global options that suggested commands must start with."""
         return invocation.prefix(config=self.config, url=self._url)
 
     def command(self, rest: str) -> str:
-        """A command as it has to be typed here."""
+        """Format a suggested command so that it can be pasted."""
         return f"{self.prefix} {rest}"
 
     def words(self, text: object) -> str:
-        """A sentence of the plane with the commands in it made pasteable."""
+        """Rewrite the commands in a server message so that they can be pasted."""
         return invocation.pasteable(str(text or ""), self.prefix)
 
     def running(self) -> RunningPlane | None:
-        """Who holds this data folder now, or None.  Raises Misconfigured where a folder was named and the plane that
-        is found runs another one."""
+        """Return the plane that holds this data folder, or None.
+
+        Raises Misconfigured if it runs a different configuration folder than the one requested.
+        """
         from fleetwarden.app.storage.data_dir import refuse_another_folder, running_plane
 
         found = running_plane(self.settings)
@@ -130,7 +132,7 @@ class Call:
 
     @property
     def names_a_plane(self) -> bool:
-        """Whether an address was given, so that it is not this folder's own plane that is meant."""
+        """Whether a URL was given, as opposed to using the local plane."""
         return self._url is not None or bool(os.environ.get("FLEET_URL") or self._setting("fleet_url"))
 
     def remote_if_ready(self) -> PlaneClient | None:
@@ -153,7 +155,7 @@ class Call:
         return None if value is None else str(getattr(value, "get_secret_value", lambda: value)())
 
     def _token_for(self, url: str) -> str:
-        """The token to send to that address: a given one, else the local one if the local plane answers there."""
+        """Return the explicit token, or else the local admin token if `url` is the local plane."""
         given = self._token or os.environ.get("FLEET_TOKEN")
         if given:
             return given
@@ -163,7 +165,7 @@ class Call:
                 return configured
             running = self.running()
         except Misconfigured:
-            return ""  # this folder says nothing; the plane that was named will say that a token is needed
+            return ""  # no local token; the remote plane will report that one is required
         if running is None or _place(running.url) != _place(url):
             return ""
         from fleetwarden.app.storage.data_dir import kept_token
@@ -172,9 +174,9 @@ class Call:
 
     @contextmanager
     def authority(self, *, makes: bool = False) -> Iterator[Backend]:
-        """The plane, or its store while no plane runs.  `makes`: there need not be a store yet.
+        """Yield a backend: the running plane, or else its store.
 
-        Raises NotFound if nothing has run here yet.
+        Raises NotFound if there is no store yet, unless `makes` allows creating one.
         """
         client = self.remote()
         if client is not None:
@@ -185,7 +187,7 @@ class Call:
             yield local
 
     def prepare_store(self, *, makes: bool) -> None:
-        """Look that there is a store to open, or a folder to make one in.  Raises NotFound, Misconfigured."""
+        """Check that a store exists, or with `makes` prepare its folder. Raises NotFound or Misconfigured."""
         from fleetwarden.app.storage.data_dir import prepare_data_folder
 
         if makes:
@@ -204,20 +206,20 @@ class Call:
         return file is None or file.exists()
 
     def progress(self, text: str, *, tone: str = "") -> None:
-        """A line about work that goes on; nothing where the answer is JSON."""
+        """Print a progress line, unless the output is JSON."""
         if not self.as_json:
             self.screen.line(text, indent=2, tone=tone)
             self.screen.flush()
 
     def answer(self, body: Any, words: str) -> None:
-        """The end of a command: its JSON, or one sentence."""
+        """Print the result as JSON or as one sentence."""
         if self.as_json:
             self.show_json(body)
         else:
             self.screen.line(words, indent=2)
 
     def show_json(self, body: Any) -> None:
-        """The answer as it is, indented, keys as they came."""
+        """Print indented JSON, preserving key order."""
         self.screen.raw(json.dumps(body, indent=2, ensure_ascii=False))
 
 
@@ -235,7 +237,7 @@ def connected(command: Callable[Concatenate[Call, P], None]) -> Callable[..., No
 
 
 def unconnected(command: Callable[Concatenate[Call, P], None]) -> Callable[..., None]:
-    """The same for a command that never talks to a plane: without the options that name one."""
+    """Like `connected`, without the connection options, for commands that never call a plane."""
     return _made(command, _shared_by_all)
 
 
@@ -254,9 +256,9 @@ def _made(command: Callable[Concatenate[Call, P], None], options: Callable[..., 
     run.__name__ = getattr(command, "__name__", "command")
     run.__doc__ = command.__doc__
     run.__signature__ = inspect.Signature(  # type: ignore[attr-defined]
-        [one.replace(kind=inspect.Parameter.KEYWORD_ONLY) for one in parameters]
+        [parameter.replace(kind=inspect.Parameter.KEYWORD_ONLY) for parameter in parameters]
     )
-    run.__annotations__ = {one.name: one.annotation for one in parameters}
+    run.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
     return run
 
 

@@ -17,11 +17,11 @@ _EXPECTED = "write a number and a unit, such as 90s, 10m, 2h or 7d"
 
 
 def span_s(text: str) -> float:
-    """Seconds of a duration, more than 0.  Raises ValueError with what is wrong and what is expected."""
-    said = text.strip()
-    found = _FORM.fullmatch(said)
+    """Parse a positive duration into seconds. Raises ValueError with the expected format."""
+    stripped = text.strip()
+    found = _FORM.fullmatch(stripped)
     if found is None:
-        if re.fullmatch(r"\d+(?:\.\d+)?", said, re.ASCII):
+        if re.fullmatch(r"\d+(?:\.\d+)?", stripped, re.ASCII):
             raise ValueError(f"{text!r} has no unit: {_EXPECTED}")
         raise ValueError(f"{text!r} is no duration: {_EXPECTED}")
     seconds = float(found["number"]) * _UNITS[found["unit"]]
@@ -31,19 +31,19 @@ def span_s(text: str) -> float:
 
 
 def since_of(text: object, now_micros: int) -> str | None:
-    """A moment that somebody typed as the API wants it: `2h` (that long ago), or RFC 3339 with a zone.
+    """Convert `2h` (ago) or an RFC 3339 time with a zone to an API timestamp.
 
-    None stays None.  Raises Misconfigured.
+    None passes through. Raises Misconfigured.
     """
     if text is None:
         return None
-    said = str(text).strip()
-    when = parsed(said.replace("z", "Z"))
+    stripped = str(text).strip()
+    when = parsed(stripped.replace("z", "Z"))
     if when is not None:
         return when.astimezone(UTC).isoformat().replace("+00:00", "Z")
     try:
-        return rfc3339(now_micros - int(span_s(said) * SECOND))
+        return rfc3339(now_micros - int(span_s(stripped) * SECOND))
     except ValueError as error:
         raise Misconfigured(
-            f"--since {said!r} is no time", hint="a span such as 2h, or a time with its zone: 2027-01-31T12:00:00Z"
+            f"--since {stripped!r} is no time", hint="a span such as 2h, or a time with its zone: 2027-01-31T12:00:00Z"
         ) from error

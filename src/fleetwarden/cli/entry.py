@@ -1,7 +1,7 @@
-"""The way in and the way out: every failure of a command becomes one plain message and an exit code.
+"""CLI entry point, which turns every failure into one message and an exit code.
 
-0 ok; 1 a negative answer or a failed action; 2 a usage or configuration error.  Nobody sees a stack trace unless
-FLEETWARDEN_DEBUG=1 asks for it.
+Exit codes: 0 success, 1 a negative result or failed action, 2 a usage or configuration error. Tracebacks are shown only
+with FLEETWARDEN_DEBUG=1.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from fleetwarden.domain.errors import FleetError, Misconfigured
 __all__ = ["DEBUG", "INTERRUPTED", "exit_code", "explain_failure", "main"]
 
 DEBUG = "FLEETWARDEN_DEBUG"
-INTERRUPTED = 130  # as a shell says of a command that Ctrl-C ended
+INTERRUPTED = 130  # shell convention for Ctrl-C
 
 
 def main() -> None:
     """Run the command line and exit."""
-    atexit.register(gc.freeze)  # the last collection of garbage is a tenth of a short command
+    atexit.register(gc.freeze)  # the final garbage collection takes a tenth of a short command
     sys.exit(_run())
 
 
@@ -33,7 +33,7 @@ def _run() -> int:
         reconfigure = getattr(stream, "reconfigure", None)
         if reconfigure is not None:
             reconfigure(errors="replace")  # a terminal that lacks a character still gets the rest of the line
-    # What only a log would tell is none of a command's answer; `up` adds the handlers that it writes to.
+    # Keep log records out of command output. `up` installs its own handlers.
     logging.getLogger("fleetwarden").addHandler(logging.NullHandler())
     from fleetwarden.cli.application import app
 
@@ -44,7 +44,7 @@ def _run() -> int:
     except KeyboardInterrupt:
         return INTERRUPTED
     except BrokenPipeError:
-        # The reader of a pipe has enough.  Python would complain again when it flushes at exit.
+        # The pipe's reader has closed it. Redirect so that the flush at exit does not fail again.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
     except Exception as error:  # noqa: BLE001  an entry point catches everything
@@ -60,10 +60,10 @@ def exit_code(error: BaseException) -> int:
 
 
 def explain_failure(error: BaseException, screen: Screen) -> None:
-    """What went wrong, where, and what would satisfy it."""
+    """Print an error with its locations and hint."""
     if not isinstance(error, FleetError):
-        told = clean(error) or "no message"
-        screen.line(f"fleetwarden failed unexpectedly: {type(error).__name__}: {told}", tone="bad")
+        message = clean(error) or "no message"
+        screen.line(f"fleetwarden failed unexpectedly: {type(error).__name__}: {message}", tone="bad")
         screen.line(f"{DEBUG}=1 shows where; please report it")
         return
     screen.line(error.message, tone="bad")

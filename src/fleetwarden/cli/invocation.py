@@ -1,7 +1,4 @@
-"""How to type a command again so that it works as printed: the program as it was called, and the same folder or plane.
-
-A hint that does not work when it is pasted is worse than none.  Tokens are never part of it.
-"""
+"""Builds suggested commands that work when pasted: same program, folder and plane. Tokens are never included."""
 
 from __future__ import annotations
 
@@ -22,10 +19,9 @@ _MENTIONED = re.compile(
 
 
 def program() -> str:
-    """The words that start this program: `fleetwarden` where it is on the PATH, else a path or `python -m`.
+    """Return how to invoke this program: `fleetwarden` if it is on the PATH, else a path or `python -m`.
 
-    Who called it by a relative path (as `make up` does, with a PATH of its own) has it on no PATH that other terminals
-    share, and is given that path.
+    A relative invocation (as in `make up`, which sets its own PATH) is kept, since other terminals lack that PATH.
     """
     called = Path(sys.argv[0])
     if called.name == "__main__.py":
@@ -53,15 +49,15 @@ def from_here(path: Path) -> str:
 
 
 def prefix(*, config: Path | None, url: str | None) -> str:
-    """The program with what names the same plane again; each is None where the default leads there, too."""
-    words = [program()]
+    """Return the program and the options that select the same plane. Pass None for defaults."""
+    parts = [program()]
     if config is not None:
-        words += ["--config", shlex.quote(str(config))]
+        parts += ["--config", shlex.quote(str(config))]
     if url is not None:
-        words += ["--url", shlex.quote(url)]
-    return " ".join(words)
+        parts += ["--url", shlex.quote(url)]
+    return " ".join(parts)
 
 
 def pasteable(text: str, words: str) -> str:
-    """A sentence in which the plane names commands, with each of them as it has to be typed here."""
+    """Replace the program name in each command that `text` mentions with the prefix `words`."""
     return _MENTIONED.sub(lambda _: f"{words} ", text)

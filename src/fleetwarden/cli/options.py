@@ -22,7 +22,7 @@ def group(name: str, default: str, about: str) -> typer.Typer:
         """Puts the default command in front of arguments that name none."""
 
         def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
-            named = any(one in self.commands for one in args)
+            named = any(arg in self.commands for arg in args)
             if not named and not {"--help", "-h"} & set(args) and (not args or args[0].startswith("-")):
                 args = [default, *args]
             return super().parse_args(ctx, args)

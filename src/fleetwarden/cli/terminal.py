@@ -1,8 +1,7 @@
-"""What a terminal gets: plain lines, aligned columns, and colour that only repeats a word.
+"""Terminal output: lines, aligned tables and colour, which never carries information on its own.
 
-Text of services and people passes through `clean`, so that an escape sequence in a log line cannot drive the terminal;
-square brackets mean nothing here.  A pipe gets whole lines without colour and is never cut to a width; a terminal gets
-its last column folded, not truncated.
+External text passes through `clean`, so escape sequences in logs cannot control the terminal. There is no markup. Piped
+output is uncoloured and unwrapped; on a terminal the last column wraps instead of being truncated.
 """
 
 from __future__ import annotations
@@ -17,17 +16,17 @@ from typing import TextIO
 
 __all__ = ["Screen", "clean", "width_of"]
 
-_NARROWEST = 24  # a last column gets at least this much before folding is given up
+_NARROWEST = 24  # minimum width for wrapping the last column
 _CODES = {"good": "32", "warn": "33", "bad": "31", "quiet": "2"}
 
 
 def clean(text: object) -> str:
     """One line of printable text: line ends become blanks, other control characters show as their escapes."""
-    said = str(text)
-    if said.isprintable():
-        return said
-    joined = " ".join(part.strip() for part in said.splitlines()) if "\n" in said or "\r" in said else said
-    return "".join(one if one.isprintable() else " " if one == "\t" else _escaped(one) for one in joined)
+    raw = str(text)
+    if raw.isprintable():
+        return raw
+    joined = " ".join(part.strip() for part in raw.splitlines()) if "\n" in raw or "\r" in raw else raw
+    return "".join(char if char.isprintable() else " " if char == "\t" else _escaped(char) for char in joined)
 
 
 def _escaped(one: str) -> str:
@@ -39,14 +38,14 @@ def width_of(text: str) -> int:
     if text.isascii():
         return len(text)
     return sum(
-        0 if unicodedata.combining(one) else 2 if unicodedata.east_asian_width(one) in "WF" else 1 for one in text
+        0 if unicodedata.combining(char) else 2 if unicodedata.east_asian_width(char) in "WF" else 1 for char in text
     )
 
 
 class Screen:
-    """Writes lines.  `width`: columns to fold at, None for never; `colour`: whether tones are shown.
+    """Writes lines, wrapped at `width` (None to disable) and optionally in `colour`.
 
-    `may_go`: the terminal may go away without that being a failure, as it may for a plane that runs on.
+    With `may_go`, losing the terminal is not an error, for a plane that keeps running.
     """
 
     def __init__(self, out: TextIO, *, width: int | None = None, colour: bool = False) -> None:
@@ -70,7 +69,7 @@ class Screen:
         return f"\x1b[{code}m{text}\x1b[0m" if code and text.strip() else text
 
     def line(self, text: str = "", *, indent: int = 0, tone: str = "") -> None:
-        """One cleaned line, folded to the width with `indent` blanks before every further line."""
+        """Print a sanitised line, wrapped with a hanging `indent`."""
         for part in self._folded(clean(text), indent):
             self._write(self.tone(part, tone))
 
@@ -96,7 +95,7 @@ class Screen:
                 raise
 
     def continued(self, head: str, text: str, *, indent: int) -> None:
-        """A head that is laid out already (it may hold tones), and text behind it that folds at `indent`."""
+        """Print a preformatted, possibly coloured prefix, followed by text that wraps at `indent`."""
         first, *rest = self._last_column(clean(text), indent)
         self._write(head + first)
         for more in rest:
@@ -121,10 +120,7 @@ class Screen:
         tones: Mapping[str, str] | None = None,
         indent: int = 0,
     ) -> None:
-        """Rows in columns under their heads; a cell whose whole text is in `tones` takes that tone.
-
-        The last column is folded under itself on a terminal.
-        """
+        """Print a table. Cells whose text is a key of `tones` are coloured, and the last column wraps on a terminal."""
         cells = [[clean(cell) for cell in row] for row in rows]
         shown = [list(head), *cells] if any(head) else cells
         if not shown:

@@ -1,8 +1,7 @@
 """Observe-only mode: with the reconciler off, observe services and execute approved actions.
 
-For people to see, and so that health is known; what a playbook has put before a person is done once it is granted.
-Nothing is proposed here.  Where several planes share the fleet each looks at its own host anyway, and one of them,
-which holds the lease, makes grants into work; a grant is work once, whoever else does the same.
+Observations feed status and health, and playbook requests run once approved. Nothing is proposed here. With several
+planes, each already observes its own host and the lease holder turns grants into work, exactly once per grant.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ GRANTS_EVERY_S = 1.0
 
 
 class ObserveOnlyMode:
-    """`looked` hears of every look; `pausing`: whether nothing may begin now."""
+    """Runs observe-only mode. `looked` receives each observation; `pausing` says whether new actions must wait."""
 
     def __init__(
         self,
@@ -42,7 +41,7 @@ class ObserveOnlyMode:
         self._pausing = pausing
 
     def subscriptions(self, look_every_s: float | None) -> Sequence[Subscription]:
-        """What runs.  `look_every_s`: how often it looks; None where something else does."""
+        """Return the periodic passes. `look_every_s` is the observation interval, or None if another pass observes."""
         grants = Subscription(name=GRANTS, interval_s=GRANTS_EVERY_S, run=self._drain, vital=False)
         if look_every_s is None:
             return [grants]
@@ -50,9 +49,9 @@ class ObserveOnlyMode:
 
     def _observe(self, _: LeaseFence | None) -> int:
         services = list(self._configuration.current().last_good_fleet.services.values())
-        look = self._sightings.look(services)
-        self._looked(services, look)
-        return len(look.seen)
+        observation = self._sightings.look(services)
+        self._looked(services, observation)
+        return len(observation.seen)
 
     def _drain(self, fence: LeaseFence | None) -> int:
         assert fence is not None

@@ -1,7 +1,4 @@
-"""Scale intents in words and values for people and programs, and the whole chain behind one.
-
-Reads only.  The chain is told as it stands in the store: what a step has not led to yet is null, never left out.
-"""
+"""Read-only views of scale intents and their lineage. Stages not yet reached are null, never omitted."""
 
 from __future__ import annotations
 
@@ -52,32 +49,32 @@ _FAILURES = {"not_called": "not_called", "exception": "exception", "timed_out": 
 
 
 def intent_view(row: IntentRow) -> serializers.Item:
-    """One revision."""
-    one = row.intent
+    """Serialise one revision."""
+    intent = row.intent
     return {
         "id": row.id,
-        "at": rfc3339(one.created_at),
-        "target": one.service,
-        "kind": one.operation.value,
-        "service": one.service,
-        "unit": one.unit,
-        "revision": one.revision,
-        "expected_revision": one.expected_revision,
+        "at": rfc3339(intent.created_at),
+        "target": intent.service,
+        "kind": intent.operation.value,
+        "service": intent.service,
+        "unit": intent.unit,
+        "revision": intent.revision,
+        "expected_revision": intent.expected_revision,
         "state": row.state.value,
-        "controller_mode": one.controller_mode,
-        "desired": one.desired_replicas,
-        "observed": one.observed_replicas,
-        "operation": one.operation.value,
-        "intent_id": one.intent_id,
-        "decision_id": one.decision_id or None,
+        "controller_mode": intent.controller_mode,
+        "desired": intent.desired_replicas,
+        "observed": intent.observed_replicas,
+        "operation": intent.operation.value,
+        "intent_id": intent.intent_id,
+        "decision_id": intent.decision_id or None,
         "approval_id": None if row.approval_seq is None else show_id("A", row.approval_seq),
         "action_id": None if row.action_seq is None else show_id("X", row.action_seq),
-        "fence": plain(one.fence),
+        "fence": plain(intent.fence),
         "signal": {
-            "digest": one.signal.digest,
-            "signals": one.signal.signals,
-            "window_start": rfc3339(one.signal.window_start),
-            "window_end": rfc3339(one.signal.window_end),
+            "digest": intent.signal.digest,
+            "signals": intent.signal.signals,
+            "window_start": rfc3339(intent.signal.window_start),
+            "window_end": rfc3339(intent.signal.window_end),
         },
         "accepted_at": rfc3339(row.accepted_at),
         "moved_at": rfc3339(row.moved_at),
@@ -117,7 +114,7 @@ class Lineages:
             "decision": None if decision is None else serializers.decision(decision),
             "approval": None if approval is None else serializers.approval(approval),
             "outbox": None if record is None else serializers.record(record),
-            "executions": [serializers.execution(one) for one in executions],
+            "executions": [serializers.execution(execution) for execution in executions],
             "observations": _observations(row),
             "outcome": _outcome(row),
             "watch": watch,
@@ -127,11 +124,11 @@ class Lineages:
 
 
 def _observations(row: IntentRow) -> dict[str, JsonValue]:
-    """What observers, and before them ticks, have said of it, with times as people read them."""
-    told = {name: _time(value) for name, value in plain(row.convergence).items()}
+    """Serialise the convergence data, with RFC 3339 timestamps."""
+    view = {name: _time(value) for name, value in plain(row.convergence).items()}
     if row.convergence.want is not None:
-        told["want"] = {name: _time(value) for name, value in plain(row.convergence.want).items()}
-    return told | {"overtaken_by": _overtaken_by(row)}
+        view["want"] = {name: _time(value) for name, value in plain(row.convergence.want).items()}
+    return view | {"overtaken_by": _overtaken_by(row)}
 
 
 def _time(value: JsonValue) -> JsonValue:
@@ -139,13 +136,13 @@ def _time(value: JsonValue) -> JsonValue:
 
 
 def _overtaken_by(row: IntentRow) -> str | None:
-    """The revision that was carried out before this one was seen to hold: then it has ended, and nothing has failed."""
+    """Return the newer revision that was executed before this one was verified, if any. That is not a failure."""
     newer = row.convergence.overtaken_by
     return None if newer is None else show_id("I", newer)
 
 
 def _status(row: IntentRow) -> OutcomeStatus | None:
-    """What observers say, in the contract's words.  Of what was overtaken they can say nothing any more: `pending`."""
+    """Map the intent's state to the contract's outcome status. An overtaken intent stays `pending`."""
     return OutcomeStatus.PENDING if row.convergence.overtaken_by is not None else _OUTCOMES.get(row.state)
 
 
@@ -161,22 +158,22 @@ def _outcome(row: IntentRow) -> JsonValue:
 def _watch(tx: Tx, action: str, service: str) -> JsonValue:
     key = f"deploy_watch:{action}"
     page = Page(target=service, kind="deploy_watch", limit=LIMIT)
-    return next((serializers.work(one) for one in _all(tx.work.list, page) if one.key == key), None)
+    return next((serializers.work(item) for item in _all(tx.work.list, page) if item.key == key), None)
 
 
 def _notices(tx: Tx, row: IntentRow, action: str) -> list[JsonValue]:
-    """Those that name it, its decision or its action, newest first."""
+    """Return the notices that mention the intent, its decision or its action, newest first."""
     page = Page(target=row.intent.service, kind="notice", since=row.intent.created_at, limit=LIMIT)
     named = {row.id, action, row.intent.decision_id} - {""}
     return [
-        serializers.journal(one)
-        for one in _all(tx.journal.list, page)
-        if named & {str(value) for value in one.detail.values() if isinstance(value, str)}
+        serializers.journal(entry)
+        for entry in _all(tx.journal.list, page)
+        if named & {str(value) for value in entry.detail.values() if isinstance(value, str)}
     ]
 
 
 def _all(ask: Callable[[Page], Sequence[T]], page: Page) -> Iterator[T]:
-    """Page after page, so that a long history hides nothing."""
+    """Iterate over all pages."""
     while found := ask(page):
         yield from found
         if len(found) < page.limit:
@@ -185,55 +182,55 @@ def _all(ask: Callable[[Page], Sequence[T]], page: Page) -> Iterator[T]:
 
 
 def _contract(tx: Tx, row: IntentRow) -> dict[str, JsonValue]:
-    """The same chain as records of the scaling contract, under the fence of the put."""
-    one = row.intent
-    told: dict[str, JsonValue] = {"intent": plain(one), "decision": None, "execution": None, "outcome": None}
+    """Return the lineage as scaling contract records, with the intent's original fence."""
+    intent = row.intent
+    view: dict[str, JsonValue] = {"intent": plain(intent), "decision": None, "execution": None, "outcome": None}
     if row.decision_seq is not None:
         decision = tx.decisions.get(row.decision_seq)
-        told["decision"] = plain(
+        view["decision"] = plain(
             ScaleDecision(
-                intent_id=one.intent_id,
-                revision=one.revision,
+                intent_id=intent.intent_id,
+                revision=intent.revision,
                 verdict=decision.verdict,
                 decision_id=decision.id,
-                fence=one.fence,
+                fence=intent.fence,
             )
         )
     record = None if row.action_seq is None else tx.outbox.get(row.action_seq)
     if record is None or record.state not in _PHASES:
-        return told
+        return view
     phase = _PHASES[record.state]
     ended = phase in (ExecutionPhase.SUCCEEDED, ExecutionPhase.FAILED)
     code = "" if record.outcome is None else record.outcome.code
-    rolls_back = one.operation is IntentOperation.ROLLBACK
+    rolls_back = intent.operation is IntentOperation.ROLLBACK
     failed = phase in (ExecutionPhase.FAILED, ExecutionPhase.RECOVERY_PENDING)
-    told["execution"] = plain(
+    view["execution"] = plain(
         ScaleExecution(
-            intent_id=one.intent_id,
-            revision=one.revision,
+            intent_id=intent.intent_id,
+            revision=intent.revision,
             phase=phase,
             outbox_key=record.key,
-            fence=one.fence,
-            operation=one.operation,
-            target_replicas=one.desired_replicas if rolls_back else None,
+            fence=intent.fence,
+            operation=intent.operation,
+            target_replicas=intent.desired_replicas if rolls_back else None,
             completed_at=record.finished_at if ended else None,
             failure_code=_failure(phase, code) if failed else "",
         )
     )
     if (status := _status(row)) is not None:
-        told["outcome"] = plain(
+        view["outcome"] = plain(
             ObservedOutcome(
-                intent_id=one.intent_id,
-                revision=one.revision,
+                intent_id=intent.intent_id,
+                revision=intent.revision,
                 status=status,
-                fence=one.fence,
+                fence=intent.fence,
                 evidence=_looks(row),
-                rollback=RollbackEvidence(from_replicas=one.observed_replicas, to_replicas=one.desired_replicas)
+                rollback=RollbackEvidence(from_replicas=intent.observed_replicas, to_replicas=intent.desired_replicas)
                 if rolls_back
                 else None,
             )
         )
-    return told
+    return view
 
 
 def _failure(phase: ExecutionPhase, code: str) -> str:

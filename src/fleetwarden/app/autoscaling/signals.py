@@ -1,6 +1,6 @@
-"""Signals for people and programs: taking pushed samples, and showing what each declared signal answers now.
+"""Signal operations: ingesting pushed samples and reading current values.
 
-Whoever pushes needs the role `ingest`.  A batch is taken whole or refused whole, with a reason for each sample.
+Pushing requires the `ingest` role. A batch is accepted or rejected as a whole, with a reason per invalid sample.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ __all__ = ["SAMPLES_MAX", "Signals", "pairs_of", "readings_of"]
 
 SAMPLES_MAX = GLOBAL_CAPS.page_size
 PAGE_DEFAULT = 500
-_LIST = digest("readings of signals")  # what the cursors of this list are bound to, beside its snapshot
+_LIST = digest("readings of signals")  # query digest that this list's cursors are bound to
 
 
 class Signals:
-    """What a running plane offers."""
+    """The signal operations of a running plane."""
 
     def __init__(
         self,
@@ -45,18 +45,18 @@ class Signals:
         self._provider = provider
 
     def readings(self, caller: Caller, *, limit: int | None = None, cursor: str = "") -> dict[str, JsonValue]:
-        """One page of what every signal answers now: `{items, next, snapshot}`, in the order of `pairs_of`.
+        """Return a page of current readings as `{items, next, snapshot}`, in the order of `pairs_of`.
 
-        `limit`: 1 to the cap of a page (`caps.page_size`); None: the smaller of that and 500.  `cursor`: `next` of the
-        page before.  Raises Forbidden, Misconfigured (limit), Refused (`malformed_cursor`, `query_digest`,
-        `snapshot_changed`), StoreUnavailable.
+        `limit` is 1 to `caps.page_size` and defaults to the smaller of that and 500. `cursor` is the previous page's
+        `next`. Raises Forbidden, Misconfigured (limit), Refused (`malformed_cursor`, `query_digest`,
+        `snapshot_changed`) or StoreUnavailable.
         """
         require(caller, Role.VIEWER)
         document = self._document()
-        most = document.caps.page_size
-        limit = min(most, PAGE_DEFAULT) if limit is None else limit
-        if not 1 <= limit <= most:
-            raise Misconfigured(f"limit {limit} is out of range", hint=f"1 to {most}")
+        page_max = document.caps.page_size
+        limit = min(page_max, PAGE_DEFAULT) if limit is None else limit
+        if not 1 <= limit <= page_max:
+            raise Misconfigured(f"limit {limit} is out of range", hint=f"1 to {page_max}")
         pairs = pairs_of(self._configuration.current(), document)
         snapshot = digest([document.digest, pairs])
         place = Position(query_digest=_LIST, snapshot=snapshot, after="", number=0, items=0)
@@ -72,13 +72,13 @@ class Signals:
         after = Position(query_digest=_LIST, snapshot=snapshot, after=str(end), number=place.number + 1, items=end)
         items = readings_of(pairs[place.items : end], document, self._provider, self._store)
         return {
-            "items": [_with_target(one, self._configuration.current()) for one in items],
+            "items": [_with_target(item, self._configuration.current()) for item in items],
             "next": cursor_of(after) if end < len(pairs) else None,
             "snapshot": snapshot,
         }
 
     def push(self, caller: Caller, samples: Sequence[SentSample]) -> list[Rejected]:
-        """Take a batch; what was wrong with it, or nothing.  Raises Forbidden, StoreUnavailable."""
+        """Ingest a batch and return its rejections, if any. Raises Forbidden or StoreUnavailable."""
         require(caller, Role.INGEST)
         return self._intake.take(samples)
 
@@ -88,13 +88,13 @@ class Signals:
 
 
 def _with_target(item: dict[str, JsonValue], configuration: Configuration) -> dict[str, JsonValue]:
-    """An answer beside what its service scales on: a target that does not go with the unit is a fault."""
+    """Mark a reading as faulty if its service's target does not fit the signal's unit."""
     service = configuration.last_good_fleet.services.get(str(item["service"]))
     block = None if service is None else service.scaling
-    for one in () if block is None or service is None else block.signals:
-        wrong = declared_problem(str(item["unit"] or ""), one.target) if one.signal == item["signal"] else ""
-        if wrong and service is not None:
-            return {**item, "fault": SampleFault.MISMATCH.value, "reason": f"{service.source}: {wrong}"}
+    for target in () if block is None or service is None else block.signals:
+        problem = declared_problem(str(item["unit"] or ""), target.target) if target.signal == item["signal"] else ""
+        if problem and service is not None:
+            return {**item, "fault": SampleFault.MISMATCH.value, "reason": f"{service.source}: {problem}"}
     return item
 
 
@@ -103,26 +103,26 @@ def pairs_of(configuration: Configuration, document: SignalsDocument) -> list[Pa
     services = configuration.last_good_fleet.services
     pairs = [
         Pair(service=name, signal=target.signal)
-        for name, one in sorted(services.items())
-        if one.scaling is not None
-        for target in one.scaling.signals
+        for name, service in sorted(services.items())
+        if service.scaling is not None
+        for target in service.scaling.signals
     ]
-    asked = {(pair.signal, pair.service) for pair in pairs}
+    seen = {(pair.signal, pair.service) for pair in pairs}
     for signal, definition in sorted(document.definitions.items()):
-        pairs += [Pair(service=name, signal=signal) for name in definition.services if (signal, name) not in asked]
+        pairs += [Pair(service=name, signal=signal) for name in definition.services if (signal, name) not in seen]
     return pairs
 
 
 def readings_of(
     pairs: Sequence[Pair], document: SignalsDocument, provider: ScalingSignalProvider, store: Store
 ) -> list[dict[str, JsonValue]]:
-    """These signals, as their sources answer now."""
+    """Query the current values of these signals."""
     now = store.read(lambda tx: tx.now())
     try:
-        answers = provider.signal_values(pairs, now) if pairs else {}
+        readings = provider.signal_values(pairs, now) if pairs else {}
     except Retryable as error:
         return [_told(pair, _failed(pair, str(error)), document, now) for pair in pairs]
-    return [_told(pair, answers.get(pair), document, now) for pair in pairs]
+    return [_told(pair, readings.get(pair), document, now) for pair in pairs]
 
 
 def _failed(pair: Pair, why: str) -> Reading:
@@ -139,10 +139,10 @@ def _told(pair: Pair, reading: Reading | None, document: SignalsDocument, now: M
         "aggregation": None if definition is None else definition.aggregation.value,
         "max_age_s": None if definition is None else definition.max_age_s,
     }
-    judged = check(pair, reading, definition, now, 0)  # as the autoscaler judges it, but for what it used before
+    judged = check(pair, reading, definition, now, 0)  # the autoscaler's check, without sample reuse
     if isinstance(judged, NoSample):
-        told: dict[str, JsonValue] = {"fault": judged.fault.value, "reason": judged.reason}
-        return {**base, "value": None, "age_s": judged.age_s, "observed_at": None, **told}
+        view: dict[str, JsonValue] = {"fault": judged.fault.value, "reason": judged.reason}
+        return {**base, "value": None, "age_s": judged.age_s, "observed_at": None, **view}
     return {
         **base,
         "value": judged.value,

@@ -1,6 +1,6 @@
-"""What people read of scaling: where a service stands, which controller consumes its block, and what is amiss.
+"""Views of autoscaler status and warnings.
 
-The plane that ticks answers from its live columns; every other one reads the stored rows.  Nothing here evaluates.
+The plane that runs the autoscaler uses its live state; the others read the stored rows.
 """
 
 from __future__ import annotations
@@ -25,16 +25,19 @@ from fleetwarden.ports.intents import IntentRow
 
 __all__ = ["ScalingViews", "evaluation_view"]
 
-SOURCES_TOLD = 5  # by name; of more, how many
+SOURCES_TOLD = 5  # sources listed by name; the rest are counted
 _AT_REST = frozenset({"follows_load", "count_not_ours", "as_declared", "intent_waits", "scaled_to_zero"})
-_CHANGES_NOTHING = frozenset({Reason.NO_NEWS.code, "intent_stands"})  # of a question that waits
+_CHANGES_NOTHING = frozenset({Reason.NO_NEWS.code, "intent_stands"})  # these leave a pending approval unchanged
 _ON_ITS_WAY = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED, IntentState.RECOVERY_PENDING, IntentState.EXECUTED)
 
 
 class ScalingViews:
-    """`live`: this plane's own evaluation of a service, if it ticks; `problems`: of signals.yml; `stays`: what is in
-    force in spite of them, in words; `declared`: what a signal of a service is declared as; `rejections`: pushed
-    samples that were refused, by source and code."""
+    """Builds the autoscaling part of service views.
+
+    `live` returns this plane's evaluation of a service, if any. `problems` lists errors in signals.yml and `stays`
+    describes what applies instead. `declared` looks up a signal's definition. `rejections` counts rejected pushed
+    samples by source and code.
+    """
 
     def __init__(
         self,
@@ -54,16 +57,16 @@ class ScalingViews:
         self._stays = stays
 
     def of(self, name: str, stored: Mapping[str, AutoscaleRow]) -> serializers.Item | None:
-        """Where that service stands; None if nobody evaluated it."""
+        """Return the service's latest evaluation, or None."""
         live, row = self._live(name), stored.get(name)
         if live is not None and (row is None or row.at <= live.at):
-            return evaluation_view(live)  # a newer row is another plane's, which ticks by now
+            return evaluation_view(live)  # a newer row would mean that another plane has taken over
         return None if row is None else _row_view(row)
 
     def add(
         self, item: serializers.Item, service: Service, stored: Mapping[str, AutoscaleRow], intent: IntentRow | None
     ) -> None:
-        """Put what there is to say of a service's scaling into its view."""
+        """Add the autoscaling fields to a service view."""
         item["intent"] = None if intent is None else intent_view(intent)
         item["scaling"] = None
         block = service.scaling
@@ -74,35 +77,37 @@ class ScalingViews:
             warning = "no controller consumes the scaling block: the autoscaler is off (FLEET_AUTOSCALER=1)"
             item["scaling_warning"] = f"{service.source}: {warning}{owner}"
             return
-        told = item["scaling"] = self.of(service.name, stored)
-        if told is None:
+        scaling = item["scaling"] = self.of(service.name, stored)
+        if scaling is None:
             return
-        told["observe_only"] = block.controller_mode != NATIVE or service.mode is Mode.OBSERVE
+        scaling["observe_only"] = block.controller_mode != NATIVE or service.mode is Mode.OBSERVE
         if item["reason_code"] in _AT_REST:
-            item["reason"], item["reason_code"] = told["reason"], told["code"]
-            item["retry_at"] = told["until"]
-            if told["code"] in _CHANGES_NOTHING and (asked := _asked(item)):
-                item["reason"], item["reason_code"] = asked, "waiting_for_approval"
+            item["reason"], item["reason_code"] = scaling["reason"], scaling["code"]
+            item["retry_at"] = scaling["until"]
+            if scaling["code"] in _CHANGES_NOTHING and (pending := _asked(item)):
+                item["reason"], item["reason_code"] = pending, "waiting_for_approval"
 
     def warnings(self, fleet: Fleet, *, reconciler_on: bool) -> list[str]:
-        """What an operator should know before trusting that counts follow load."""
-        told = [f"signals.yml is rejected, {self._stays()}: {one}" for one in self._problems()]
-        told += self._units(fleet)
-        told += self._unattested()
-        native = any(one.scaling is not None for one in fleet.services.values())
+        """Return warnings about conditions that prevent autoscaling."""
+        warnings = [f"signals.yml is rejected, {self._stays()}: {problem}" for problem in self._problems()]
+        warnings += self._units(fleet)
+        warnings += self._unattested()
+        native = any(service.scaling is not None for service in fleet.services.values())
         if self.on and native and not reconciler_on:
-            told.append("the autoscaler is on and the reconciler is off: accepted intents wait (FLEET_RECONCILER=1)")
-        return told
+            warnings.append(
+                "the autoscaler is on and the reconciler is off: accepted intents wait (FLEET_RECONCILER=1)"
+            )
+        return warnings
 
     def _units(self, fleet: Fleet) -> list[str]:
-        """Targets that do not go with the unit that their signal is declared in."""
+        """Warn about targets that do not fit their signal's unit."""
         return [
-            f"{one.source}: scaling: signal {target.signal}: {wrong}: its count is held"
-            for one in fleet.services.values()
-            if one.scaling is not None
-            for target in one.scaling.signals
-            if (declared := self._declared(one.name, target.signal)) is not None
-            and (wrong := declared_problem(declared.unit, target.target))
+            f"{service.source}: scaling: signal {target.signal}: {problem}: its count is held"
+            for service in fleet.services.values()
+            if service.scaling is not None
+            for target in service.scaling.signals
+            if (declared := self._declared(service.name, target.signal)) is not None
+            and (problem := declared_problem(declared.unit, target.target))
         ]
 
     def _unattested(self) -> list[str]:
@@ -111,16 +116,16 @@ class ScalingViews:
         for (source, code), number in self._rejections().items():
             if code in (Rejection.ATTESTATION, Rejection.UNATTESTED):
                 failed[source] += number
-        told = [
+        warnings = [
             f"{number} pushed sample{'' if number == 1 else 's'} of source {source} had no attestation that holds"
             for source, number in failed.most_common(SOURCES_TOLD)
         ]
-        more = len(failed) - len(told)
-        return [*told, f"pushed samples of {more} more sources had none either"] if more else told
+        more = len(failed) - len(warnings)
+        return [*warnings, f"pushed samples of {more} more sources had none either"] if more else warnings
 
 
 def _asked(item: serializers.Item) -> str:
-    """The count that the autoscaler has asked a person about, in words; "" if there is none."""
+    """Describe the replica count that is pending approval, or return ""."""
     waiting, intent = item["approval"], item["intent"]
     if waiting is None or intent is None or waiting["status"] != "pending":
         return ""
@@ -130,7 +135,7 @@ def _asked(item: serializers.Item) -> str:
 
 
 def evaluation_view(one: ServiceEvaluation) -> serializers.Item:
-    """An evaluation of this plane."""
+    """Serialise a live evaluation."""
     return {
         "at": rfc3339(one.at),
         "code": one.code,

@@ -1,7 +1,6 @@
-"""A policy file asked without a plane: explained for one request, or held against a file of cases.
+"""Offline policy evaluation: explain one request, or run a file of test cases.
 
-Reads files and nothing else; no store is opened, so budgets are those that the caller brings.  It decides by the very
-function of a live plane and reads the files as a plane reads them.
+It uses the same parser and decision function as a live plane. No store is opened, so the caller supplies budget usage.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ Fleet = Mapping[str, Mapping[str, JsonValue]]
 
 
 class Tried(Record):
-    """What became of a cases file.  `failed` names each case that the policy answers otherwise, with file and line."""
+    """Results of a cases file. `failed` lists each mismatch with file and line."""
 
     file: str
     policy: str
@@ -42,7 +41,7 @@ class Tried(Record):
 
 
 def policy_of(path: Path | None) -> Policy:
-    """The policy in the file at `path` (None: the one that ships).  Raises Misconfigured with every problem."""
+    """Load the policy at `path`, or the built-in one for None. Raises Misconfigured with every problem."""
     if path is None:
         return SHIPPED
     document = read_document(path, str(path))
@@ -58,8 +57,8 @@ def known_services(folder: Path) -> dict[str, dict[str, JsonValue]]:
         return {}
     fleet = parser.read_fleet(declared, layer, str(folder.absolute()), "", parsers=providers())
     return {
-        one.name: {"group": one.group, "substrate": one.substrate, "replicas": one.replicas}
-        for one in fleet.services.values()
+        service.name: {"group": service.group, "substrate": service.substrate, "replicas": service.replicas}
+        for service in fleet.services.values()
     }
 
 
@@ -71,11 +70,10 @@ def explain(
     overrides: Sequence[Mapping[str, Any]] = (),
     at: str = "",
 ) -> tuple[Explained, dict[str, JsonValue]]:
-    """What the policy says to `asked` with no budget used, and the request as it was asked.
+    """Explain the verdict on `asked` with unused budgets, and also return the completed request.
 
-    `at` is the moment of the request, as RFC 3339 (empty: now).  What `asked` leaves out of group and substrate is
-    taken from `fleet`; params that a kind cannot do without are stood in for.  Raises Misconfigured if the request, the
-    moment or an override cannot be read.
+    `at` is an RFC 3339 time, or empty for now. Group and substrate default to those in `fleet`, and required params get
+    placeholders. Raises Misconfigured for an invalid request, time or override.
     """
     known = fleet.get(str(asked["target"]), {})
     request = {name: value for name, value in asked.items() if value}
@@ -87,16 +85,16 @@ def explain(
     request["params"] = {**stand_in, **params} if isinstance(params, dict) else dict(stand_in)
     if (problem := request_problem(request)) is not None:
         raise Misconfigured(f"the request cannot be read: {problem}")
-    rules = [rule for one in overrides if (rule := override_of(one)) is not None]
-    said = explaining.explain(policy, rules, request_of(request, {}), Rows(()), Situation(), _moment(at))
-    return said, request
+    rules = [rule for override in overrides if (rule := override_of(override)) is not None]
+    explained = explaining.explain(policy, rules, request_of(request, {}), Rows(()), Situation(), _moment(at))
+    return explained, request
 
 
 def doubts(kind: str, target: str, fleet: Fleet) -> list[str]:
-    """Why an answer may be about something else than was meant."""
+    """Warn about a mistyped kind or unknown target."""
     unknown = fleet and target not in fleet
-    told = f"{target!r} is not in {REGISTRY}: its group and substrate are only what --group and --substrate say"
-    return [one for one in (lint.mistyped_kind(kind), told if unknown else "") if one]
+    message = f"{target!r} is not in {REGISTRY}: its group and substrate are only what --group and --substrate say"
+    return [warning for warning in (lint.mistyped_kind(kind), message if unknown else "") if warning]
 
 
 def _moment(at: str) -> Micros:
@@ -107,10 +105,10 @@ def _moment(at: str) -> Micros:
 
 
 def try_cases(path: Path, *, policy: Path | None, folder: Path) -> Tried:
-    """Hold a policy against the cases in `path`.
+    """Test a policy against the cases in `path`.
 
-    The policy is `policy` if given, else the one that the cases file names, else the folder's `policy.yml`.  Raises
-    Misconfigured if the cases or the policy cannot be used.
+    Uses `policy` if given, else the one that the cases file names, else the folder's `policy.yml`. Raises Misconfigured
+    if the cases or the policy are invalid.
     """
     read = cases.read_cases(read_tree(path, str(path)), known_services(folder))
     if policy is None and read.policy:

@@ -1,7 +1,4 @@
-"""Approvals as people see them: what is asked, by whom, until when, why, and what exactly would change.
-
-Pure: items as HTTP answers them in, lines out.
-"""
+"""Render approvals from API responses: the request, requester, expiry, reason and effect."""
 
 from __future__ import annotations
 
@@ -18,21 +15,21 @@ Item = Mapping[str, Any]
 
 
 def show_approvals(screen: Screen, items: Sequence[Item], now: Any, *, every_state: bool) -> None:
-    """Two lines each: the first to choose by, the second to decide by."""
+    """Print two lines per approval: a summary and its details."""
     if not items:
         screen.line("no approvals" if every_state else "nothing waits for approval")
         return
-    width = max(len(str(one["short_id"])) for one in items)
-    for one in items:
-        head = f"{str(one['short_id']).ljust(width)}  {'  '.join(_head(one, now))}"
+    width = max(len(str(approval["short_id"])) for approval in items)
+    for approval in items:
+        head = f"{str(approval['short_id']).ljust(width)}  {'  '.join(_head(approval, now))}"
         screen.line(head, indent=width + 2)
-        screen.line(" " * (width + 2) + _because(one, now), indent=width + 2)
+        screen.line(" " * (width + 2) + _because(approval, now), indent=width + 2)
 
 
 def _head(one: Item, now: Any) -> list[str]:
     parts = [str(one["kind"]), str(one["target"])]
-    asked = f"asked by {one['requested_by']} {ago(one['at'], now)}"
-    parts.append(asked + (" (dry run)" if one.get("dry_run") else ""))
+    requester = f"asked by {one['requested_by']} {ago(one['at'], now)}"
+    parts.append(requester + (" (dry run)" if one.get("dry_run") else ""))
     if one["status"] == "pending":
         parts += [f"expires {shown(one['expires_at'], now, seconds=False)}", _needs(one)]
     else:
@@ -47,8 +44,8 @@ def _needs(one: Item) -> str:
     if needed.get("nobody"):
         return "nobody can grant it: the policy names no team"
     given = sum(1 for vote in one.get("votes") or () if vote["decision"] == "approved")
-    said = f"needs {count}" + (f" of team {' or '.join(teams)}" if teams else f" approver{'s' if count > 1 else ''}")
-    return said + (f", has {given}" if given else "")
+    text = f"needs {count}" + (f" of team {' or '.join(teams)}" if teams else f" approver{'s' if count > 1 else ''}")
+    return text + (f", has {given}" if given else "")
 
 
 def _because(one: Item, now: Any) -> str:
@@ -62,25 +59,31 @@ def _because(one: Item, now: Any) -> str:
 
 
 def changes(one: Item) -> str:
-    """What would be done to what exists, with pids and ports as they were when it was asked."""
+    """Describe the action's effect, with pids and ports as of the request."""
     kind, params, evidence = one["kind"], one.get("params") or {}, one.get("evidence") or {}
-    instances = [each for each in evidence.get("instances") or () if isinstance(each, Mapping)]
-    living = [each for each in instances if each.get("pid") or each.get("status") in ("up", "starting")]
+    instances = [instance for instance in evidence.get("instances") or () if isinstance(instance, Mapping)]
+    running = [
+        instance for instance in instances if instance.get("pid") or instance.get("status") in ("up", "starting")
+    ]
     if kind == "start_service":
         return f"start {counted(int(params.get('replicas', 1)), 'replica')}"
     if kind == "stop_service":
-        return f"stop {_named(living)}"
+        return f"stop {_named(running)}"
     if kind == "scale_service":
         return f"from {evidence.get('total', '?')} to {counted(int(params.get('replicas', 0)), 'replica')}"
     if kind == "restart_service":
         replica = params.get("replica")
-        chosen = instances if replica is None else [each for each in instances if str(each.get("id")) == str(replica)]
+        chosen = (
+            instances
+            if replica is None
+            else [instance for instance in instances if str(instance.get("id")) == str(replica)]
+        )
         which = counted(len(chosen), "replica") if replica is None else f"{one['target']}#{replica}"
         return f"restart {which}{_places(chosen)}"
     if kind in ("deploy_service", "rollback_service") and "version" in params:
         return f"version {params['version']}" + (f" replaces {_named(instances)}" if instances else "")
-    said = ", ".join(f"{name} {value}" for name, value in params.items())
-    return f"{kind} {one['target']}" + (f" ({said})" if said else "")
+    text = ", ".join(f"{name} {value}" for name, value in params.items())
+    return f"{kind} {one['target']}" + (f" ({text})" if text else "")
 
 
 def _named(instances: Sequence[Item]) -> str:
@@ -88,16 +91,16 @@ def _named(instances: Sequence[Item]) -> str:
 
 
 def _places(instances: Sequence[Item]) -> str:
-    told = ""
+    text = ""
     for key in ("pid", "port"):
-        values = [str(one[key]) for one in instances if one.get(key)]
+        values = [str(instance[key]) for instance in instances if instance.get(key)]
         if values:
-            told += f", {key}{'s' if len(values) > 1 else ''} {' '.join(values)}"
-    return told
+            text += f", {key}{'s' if len(values) > 1 else ''} {' '.join(values)}"
+    return text
 
 
 def show_approval(screen: Screen, one: Item, now: Any, *, grant: str, reject: str) -> None:
-    """One approval, with its votes and, while it waits, the commands that answer it."""
+    """Print an approval, its votes and, if it is pending, the commands to approve or reject it."""
     show_approvals(screen, [one], now, every_state=True)
     rows = [
         ("status", status_word(one["status"])),
@@ -108,8 +111,8 @@ def show_approval(screen: Screen, one: Item, now: Any, *, grant: str, reject: st
     if one.get("superseded_by"):
         rows.append(("instead", str(one["superseded_by"])))
     for vote in one.get("votes") or ():
-        said = f"{vote['by']} {vote['decision']} {ago(vote['at'], now)}"
-        rows.append(("vote", f"{said}: {vote['reason']}" if vote["reason"] else said))
+        text = f"{vote['by']} {vote['decision']} {ago(vote['at'], now)}"
+        rows.append(("vote", f"{text}: {vote['reason']}" if vote["reason"] else text))
     screen.table(("", ""), rows, indent=2)
     if one["status"] == "pending":
         screen.line(f"grant it:   {grant}")

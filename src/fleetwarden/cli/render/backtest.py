@@ -1,7 +1,4 @@
-"""A backtest as a screen: the blocks side by side, how the counts went, and what changed them.
-
-Pure: a comparison in, lines out.
-"""
+"""Render a backtest comparison: summary table, replica counts over time and scaling actions."""
 
 from __future__ import annotations
 
@@ -22,7 +19,7 @@ ACTIONS_SHOWN = 12
 
 
 def show(screen: Screen, found: Comparison) -> None:
-    """All of it."""
+    """Print the whole comparison."""
     ticks = found.load.ticks
     began, ended = _at(int(ticks.times[0])), _at(int(ticks.times[-1]))
     empty = f"{found.empty_ticks:,} without a sample" if found.empty_ticks else "a sample at each"
@@ -44,7 +41,7 @@ def _at(micros: int) -> str:
 
 
 def _bars(screen: Screen, found: Comparison) -> None:
-    """Need and counts over time, each bar the highest of its stretch; a blank: no sample."""
+    """Print sparklines of needed and actual replicas. Each bar is its interval's maximum, blank without samples."""
     top = max(1, int(found.load.needed.max()), *(run.highest for _, run in found.runs))
     rows = [("needed", found.load.needed), *((name, run.replicas) for name, run in found.runs)]
     width = max(len(name) for name, _ in rows)
@@ -62,7 +59,7 @@ def _changes(screen: Screen, name: str, run: Backtest) -> None:
     reasons = ", ".join(f"{code} {number:,}" for code, number in run.reasons.items())
     screen.line(f"{name}: {len(run.actions):,} changes; ticks by reason: {reasons}")
     shown_now = run.actions if len(run.actions) <= ACTIONS_SHOWN else run.actions[: ACTIONS_SHOWN - 2]
-    for one in shown_now:
-        screen.line(f"    {_at(one.at)}  {one.before} → {one.after}")
+    for action in shown_now:
+        screen.line(f"    {_at(action.at)}  {action.before} → {action.after}")
     if len(shown_now) < len(run.actions):
         screen.line(f"    and {len(run.actions) - len(shown_now):,} more: --json has all of them")

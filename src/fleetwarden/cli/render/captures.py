@@ -1,7 +1,4 @@
-"""What was seen before an action, and the versions of a service, as people see them.
-
-Pure: what HTTP answers in, lines out.  Output of a service is shown line by line, as it was kept.
-"""
+"""Render captured evidence, replica logs and version history from API responses."""
 
 from __future__ import annotations
 
@@ -23,7 +20,7 @@ def show_captured(screen: Screen, captured: Item, now: Any) -> None:
 
 
 def show_output(screen: Screen, body: Item, now: Any) -> None:
-    """What each replica of a service wrote last."""
+    """Print each replica's log tail."""
     if not body["instances"]:
         screen.line(f"nothing of {body['service']} is there")
     _show_replicas(screen, body, now)
@@ -32,21 +29,21 @@ def show_output(screen: Screen, body: Item, now: Any) -> None:
 def _show_replicas(screen: Screen, captured: Item, now: Any) -> None:
     if captured.get("problem"):
         screen.line(str(captured["problem"]), indent=2)
-    for one in captured.get("instances") or ():
-        screen.line(f"  #{one['id']}: {', '.join(_about(one, now))}", indent=4)
-        if one.get("cut"):
+    for instance in captured.get("instances") or ():
+        screen.line(f"  #{instance['id']}: {', '.join(_about(instance, now))}", indent=4)
+        if instance.get("cut"):
             screen.line("    … (earlier lines are not shown)")
-        for line in one.get("lines") or ():
+        for line in instance.get("lines") or ():
             screen.line(f"    {line}", indent=6)
 
 
 def _about(one: Item, now: Any) -> list[str]:
-    told = [str(one["status"])]
-    told += [f"pid {one['pid']}"] if one.get("pid") else []
-    told += [f"version {one['version']}"] if one.get("version") else []
-    told += [f"started {shown(one['started_at'], now)}"] if one.get("started_at") else []
-    told += [str(one["ended"])] if one.get("ended") else []
-    return told if one.get("lines") else [*told, "no output"]
+    parts = [str(one["status"])]
+    parts += [f"pid {one['pid']}"] if one.get("pid") else []
+    parts += [f"version {one['version']}"] if one.get("version") else []
+    parts += [f"started {shown(one['started_at'], now)}"] if one.get("started_at") else []
+    parts += [str(one["ended"])] if one.get("ended") else []
+    return parts if one.get("lines") else [*parts, "no output"]
 
 
 def show_versions(screen: Screen, body: Item, now: Any) -> None:
@@ -55,17 +52,19 @@ def show_versions(screen: Screen, body: Item, now: Any) -> None:
     screen.line(f"{body['service']}: version {declared} is declared, running: {running}")
     if body.get("note"):
         screen.line(localised(str(body["note"]), now), indent=2)
-    known = [f"{one['version']}{' (irreversible)' if one['irreversible'] else ''}" for one in body.get("known") or ()]
+    known = [
+        f"{entry['version']}{' (irreversible)' if entry['irreversible'] else ''}" for entry in body.get("known") or ()
+    ]
     screen.line(f"known: {', '.join(known) or 'none'}")
     rows = [
         (
-            shown(one["at"], now),
-            one["version"] if one["complete"] else f"{one['version']} (in part)",
-            one.get("before") or "–",
-            str(one["kind"]).partition("_")[0],
-            one["action_id"],
+            shown(entry["at"], now),
+            entry["version"] if entry["complete"] else f"{entry['version']} (in part)",
+            entry.get("before") or "–",
+            str(entry["kind"]).partition("_")[0],
+            entry["action_id"],
         )
-        for one in body.get("history") or ()
+        for entry in body.get("history") or ()
     ]
     if rows:
         screen.table(("SINCE", "VERSION", "BEFORE", "BY", "ACTION"), rows)

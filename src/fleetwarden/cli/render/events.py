@@ -1,7 +1,4 @@
-"""What became of an event, step by step: one row a step, what it came to, and the ids that can be given back.
-
-Pure: the log as HTTP answers it in, lines out.  Nothing is left out that a step says.
-"""
+"""Render an event's remediation log: one row per step, with its full result and related ids."""
 
 from __future__ import annotations
 
@@ -21,11 +18,12 @@ _GONE: tuple[object, ...] = (None, "", [], {})
 
 
 def show_log(screen: Screen, entries: Sequence[Item], now: Any) -> None:
-    """The steps, under the name of the playbook that answers."""
-    names = [str(one["answered_by"]) for one in entries if one.get("answered_by")]
+    """Print the steps under the playbook's name."""
+    names = [str(entry["answered_by"]) for entry in entries if entry.get("answered_by")]
     screen.line(f"what was done about it, by the playbook {names[0]}" if names else "what was done about it")
     rows = [
-        (shown(one.get("at"), now), str(one.get("kind", "")), _word(one), localised(_told(one), now)) for one in entries
+        (shown(entry.get("at"), now), str(entry.get("kind", "")), _word(entry), localised(_told(entry), now))
+        for entry in entries
     ]
     screen.table(("TIME", "STEP", "CAME TO", "SAID"), rows, tones=TONES, indent=2)
 
@@ -36,7 +34,7 @@ def _word(entry: Item) -> str:
 
 def _told(entry: Item) -> str:
     steps = entry.get("steps") or ()
-    parts = [" → ".join(_step(one) for one in steps)] if steps else []
+    parts = [" → ".join(_step(step) for step in steps)] if steps else []
     ids = ", ".join(str(entry[name]) for name in _IDS if entry.get(name))
     reason = str(entry.get("reason") or "")
     parts += [f"{ids}: {reason}" if ids and reason else ids or reason]

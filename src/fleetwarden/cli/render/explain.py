@@ -19,24 +19,26 @@ _WITHOUT_A_COUNT = frozenset({"skip_metrics", "skip_unobserved", "skip_unknown",
 
 
 def show_scaling(screen: Screen, body: Item, now: Any) -> None:
-    """Nothing for a service that does not follow load."""
-    told, intent = body.get("scaling"), body.get("intent")
-    if told:
-        for one in told["signals"]:
-            screen.line(f"Load: {_signal(one)}", indent=6)
-        screen.line(f"  {_outcome(told)}", indent=8)
-        if told.get("streak") and told.get("needed"):
-            screen.line(f"  {_in_a_row(told)}", indent=8)
+    """Print the autoscaling section, if the service is autoscaled."""
+    scaling, intent = body.get("scaling"), body.get("intent")
+    if scaling:
+        for signal in scaling["signals"]:
+            screen.line(f"Load: {_signal(signal)}", indent=6)
+        screen.line(f"  {_outcome(scaling)}", indent=8)
+        if scaling.get("streak") and scaling.get("needed"):
+            screen.line(f"  {_in_a_row(scaling)}", indent=8)
     if intent:
-        what = f"{intent['observed']} → {intent['desired']} replicas"
+        change = f"{intent['observed']} → {intent['desired']} replicas"
         note = localised(str(intent.get("note") or ""), now)
         state = "a person's override" if intent["operation"] == "override" else status_word(intent["state"])
-        line = f"Intent {intent['id']} (revision {intent['revision']}): {what}, {state} {ago(intent['moved_at'], now)}"
+        line = (
+            f"Intent {intent['id']} (revision {intent['revision']}): {change}, {state} {ago(intent['moved_at'], now)}"
+        )
         screen.line(line + (f": {note}" if note else ""), indent=2)
 
 
 def _outcome(told: Item) -> str:
-    """What the load makes, or that it makes nothing: a missing sample is never shown as a count."""
+    """Describe the recommendation. A missing sample is never shown as a count."""
     limits = told.get("limits") or {}
     bounds = f"; at least {limits['min']}, at most {limits['max']}" if limits else ""
     there = f"{told['current']} {'is' if told['current'] == 1 else 'are'} there{bounds}"
@@ -66,11 +68,11 @@ def _signal(one: Item) -> str:
 Words = Callable[[str], str]
 _GATES = ("freeze", "storm", "min_healthy", "blast", "window")
 _PASSED = {"freeze": "not frozen", "storm": "no storm of failures", "window": "no maintenance window"}
-_TIMES_MAX = 5  # of a budget: the newest say when it opens, and a line stays a line
+_TIMES_MAX = 5  # budget uses shown, newest first, to fit one line
 
 
 def show_explanation(screen: Screen, body: Item, words: Words) -> None:
-    """`words` makes the commands in a sentence pasteable; "fleetwarden …" in it stands for a command."""
+    """Print an explanation. `words` rewrites the "fleetwarden …" commands in a message so that they can be pasted."""
     now = parsed(body.get("at"))
     _situation(screen, body, now)
     show_scaling(screen, body, now)
@@ -100,8 +102,8 @@ def _situation(screen: Screen, body: Item, now: Any) -> None:
         detail = localised(str(observed.get("detail") or ""), now)
         detail = "" if detail == state_of(body) else detail
         began = f" since {shown(observed.get('since'), now)}" if since is not None else ""
-        told = f"({detail}; {seen})" if detail else f"({seen})"
-        screen.line(f"{name} is {state_of(body)}{began} {told}", indent=2)
+        text = f"({detail}; {seen})" if detail else f"({seen})"
+        screen.line(f"{name} is {state_of(body)}{began} {text}", indent=2)
     count = counted(int(desired["replicas"]), "replica") if desired["state"] == "running" else "none"
     version = f", version {desired['version']}" if desired.get("version") else ""
     existing = f" Existing: {observed['existing']}, ready: {observed['ready']}." if observed else ""
@@ -110,10 +112,10 @@ def _situation(screen: Screen, body: Item, now: Any) -> None:
 
 def _proposal(screen: Screen, body: Item, now: Any) -> None:
     proposed, decision, ruling = body["proposed"], body.get("decision"), body.get("now") or {}
-    asked = asked_for({**proposed, "target": body["service"]})
+    action = asked_for({**proposed, "target": body["service"]})
     verdict = verdict_word(body.get("verdict"))
     reason = proposed.get("reason")
-    screen.line(f"Proposed: {asked}" + (f", because {localised(str(reason), now)}" if reason else "") + ".", indent=2)
+    screen.line(f"Proposed: {action}" + (f", because {localised(str(reason), now)}" if reason else "") + ".", indent=2)
     said = localised(str(body.get("reason") or ""), now)
     screen.line(f"Policy now: {said if said.startswith(verdict) else f'{verdict}: {said}'}.", indent=2)
     _rule(screen, ruling.get("rule_source"), ruling.get("rule"))
@@ -127,8 +129,8 @@ def _proposal(screen: Screen, body: Item, now: Any) -> None:
 def _past(screen: Screen, body: Item, now: Any) -> None:
     """The last decision, where nothing is proposed now."""
     decision = body["decision"]
-    asked = asked_for({**decision, "target": body["service"]})
-    screen.line(f"Last decision {_stamp(decision, now)}, {asked}: {verdict_word(decision['verdict'])}.", indent=2)
+    action = asked_for({**decision, "target": body["service"]})
+    screen.line(f"Last decision {_stamp(decision, now)}, {action}: {verdict_word(decision['verdict'])}.", indent=2)
     _rule(screen, decision.get("source"), decision.get("rule"))
     for line in str(decision.get("rule_text") or "").splitlines():
         screen.line(f"  {'':<9} {line}", indent=14)
@@ -145,42 +147,42 @@ def _stamp(decision: Item, now: Any) -> str:
 
 def _rule(screen: Screen, where: object, rule: object) -> None:
     if rule:
-        told = str(rule) if where == rule else f"{where}  {rule}"  # a freeze or a breaker is no rule of a file
-        screen.line(f"  {'rule':<9} {told}", indent=12)
+        text = str(rule) if where == rule else f"{where}  {rule}"  # freezes and breakers have no file location
+        screen.line(f"  {'rule':<9} {text}", indent=12)
 
 
 def _evidence(screen: Screen, body: Item, now: Any) -> None:
-    for one in body.get("evidence") or ():
-        if not str(one.get("what", "")).startswith("evidence of"):
+    for entry in body.get("evidence") or ():
+        if not str(entry.get("what", "")).startswith("evidence of"):
             continue
-        told = [str(one.get("reason") or "")]
-        if one.get("seen_by"):
-            told.append(f"seen by: {one['seen_by']}")
-        if one.get("observed_at"):
-            told.append(f"at {shown(one['observed_at'], now)}")
-        if one.get("existing") is not None:
-            told.append(f"{one.get('ready')} ready, {one['existing']} existing, {one.get('total')} wanted then")
-        text = localised("; ".join(part for part in told if part), now)
+        parts = [str(entry.get("reason") or "")]
+        if entry.get("seen_by"):
+            parts.append(f"seen by: {entry['seen_by']}")
+        if entry.get("observed_at"):
+            parts.append(f"at {shown(entry['observed_at'], now)}")
+        if entry.get("existing") is not None:
+            parts.append(f"{entry.get('ready')} ready, {entry['existing']} existing, {entry.get('total')} wanted then")
+        text = localised("; ".join(part for part in parts if part), now)
         screen.line(f"  {'evidence':<9} {text}", indent=12)
 
 
 def limit_rows(numbers: Item, code: str, now: Any, *, past: bool = False) -> list[tuple[str, str]]:
-    """Budgets and gates of a ruling as rows: a word and a sentence.  `past`: of a decision that was taken."""
+    """Format a ruling's budgets and gates as (label, text) rows. `past` words them for a recorded decision."""
     rows = []
     rate, blast, window = numbers.get("rate"), numbers.get("blast"), numbers.get("window")
     if isinstance(rate, Mapping):
         rows.append(("budget", _rate_words(rate, now, past=past)))
     if isinstance(blast, Mapping):
         others = ", ".join(map(str, blast.get("other_targets") or ()))
-        said = f"{blast.get('targets')} of at most {blast.get('max')} targets within {blast.get('window_s')} s"
-        rows.append(("blast", said + (f": this one and {others}" if others else "") + _place(blast)))
+        text = f"{blast.get('targets')} of at most {blast.get('max')} targets within {blast.get('window_s')} s"
+        rows.append(("blast", text + (f": this one and {others}" if others else "") + _place(blast)))
     if isinstance(window, Mapping):
         state = "open" if window.get("open") else f"closed; opens {shown(window.get('opens_at'), now) or 'never again'}"
         rows.append(("window", f"{window.get('hours')} {window.get('zone')}: {state}{_place(window)}"))
     frozen = numbers.get("freeze")
     if isinstance(frozen, list):
         rows.append(("freeze", localised("; ".join(map(str, frozen)), now)))
-    rows += [("final", str(one)) for one in numbers.get("final") or ()]
+    rows += [("final", str(rule)) for rule in numbers.get("final") or ()]
     shown_already = {"window"} if isinstance(window, Mapping) else set()
     passed = [gate for gate in ("freeze", "storm", "window") if gate != code and gate not in shown_already]
     if code not in ("structure", "freeze", "error") and isinstance(rate, Mapping) and passed:
@@ -190,19 +192,19 @@ def limit_rows(numbers: Item, code: str, now: Any, *, past: bool = False) -> lis
 
 def _rate_words(rate: Item, now: Any, *, past: bool) -> str:
     limit, used = rate.get("max"), rate.get("used")
-    said = f"{used} of {limit} used{' before it' if past else ''} in {rate.get('window_s')} s"
+    text = f"{used} of {limit} used{' before it' if past else ''} in {rate.get('window_s')} s"
     if not past and isinstance(limit, int) and isinstance(used, int) and used < limit:
-        said += f", {limit - used} left"
+        text += f", {limit - used} left"
     known = list(reversed(rate.get("used_at") or ()))
     more = int(rate.get("used_at_omitted") or 0) + max(0, len(known) - _TIMES_MAX)
     times = [shown(at, now, seconds=False) for at in known[-_TIMES_MAX:]]
     if times:
-        said += f": {', '.join(times)}"
+        text += f": {', '.join(times)}"
     if more:
-        said += f" and {more} earlier"
+        text += f" and {more} earlier"
     if rate.get("next_slot_at"):
-        said += f"; the next slot opens {shown(rate['next_slot_at'], now)}"
-    return said + _place(rate)
+        text += f"; the next slot opens {shown(rate['next_slot_at'], now)}"
+    return text + _place(rate)
 
 
 def _place(block: Item) -> str:
@@ -210,23 +212,23 @@ def _place(block: Item) -> str:
 
 
 def _conditions(screen: Screen, body: Item, words: Words, now: Any) -> None:
-    conditions = [words(localised(str(one), now)) for one in body.get("would_change_if") or ()]
+    conditions = [words(localised(str(condition), now)) for condition in body.get("would_change_if") or ()]
     if conditions:
         when = "It would be allowed if" if body.get("proposed") else "It would change if"
         screen.line(f"{when}: {'; or '.join(conditions)}.", indent=2)
 
 
 def _follow(screen: Screen, body: Item, words: Words, now: Any) -> None:
-    """Where to look further."""
+    """Suggest follow-up commands."""
     waiting, opened, done = body.get("approval"), body.get("open_action"), body.get("last_action")
     if waiting:
         state = status_word(waiting["status"])
-        look = words(f"fleetwarden approvals show {waiting['short_id']}")
-        screen.line(f"Approval {waiting['short_id']} ({state}):  {look}", indent=2)
+        command = words(f"fleetwarden approvals show {waiting['short_id']}")
+        screen.line(f"Approval {waiting['short_id']} ({state}):  {command}", indent=2)
     if opened:
-        look = words(f"fleetwarden actions show {opened['id']}")
-        said = f"{asked_for(opened)}: {status_word(opened['state'])}"
-        screen.line(f"Open action {opened['id']}, {said}:  {look}", indent=2)
+        command = words(f"fleetwarden actions show {opened['id']}")
+        text = f"{asked_for(opened)}: {status_word(opened['state'])}"
+        screen.line(f"Open action {opened['id']}, {text}:  {command}", indent=2)
     if done:
-        look = words(f"fleetwarden executions show {done['id']}")
-        screen.line(f"Last action {done['id']}, {done_words(done)} {ago(done['at'], now)}:  {look}", indent=2)
+        command = words(f"fleetwarden executions show {done['id']}")
+        screen.line(f"Last action {done['id']}, {done_words(done)} {ago(done['at'], now)}:  {command}", indent=2)

@@ -1,4 +1,4 @@
-"""`policy explain` and `policy test` as people see them, and the same facts as JSON.  Decides nothing."""
+"""Render `policy explain` and `policy test` as text or JSON."""
 
 from __future__ import annotations
 
@@ -31,20 +31,22 @@ def show_explained(call: Call, said: Explained, body: dict[str, Any]) -> None:
                 "source": ruling.rule_source,
                 "policy_digest": ruling.policy_digest,
                 "numbers": dict(ruling.numbers),
-                "considered": [plain(one) for one in said.considered],
+                "considered": [plain(candidate) for candidate in said.considered],
             }
         )
         return
     request, screen = body["request"], call.screen
-    about = [f"{name} {request[name]}" for name in ("group", "substrate", "source", "direction") if request.get(name)]
-    about += [f"{name}={value}" for name, value in request.get("params", {}).items()]
-    screen.line(f"{request['kind']} {request['target']} ({', '.join(about)})", indent=2)
+    selectors = [
+        f"{name} {request[name]}" for name in ("group", "substrate", "source", "direction") if request.get(name)
+    ]
+    selectors += [f"{name}={value}" for name, value in request.get("params", {}).items()]
+    screen.line(f"{request['kind']} {request['target']} ({', '.join(selectors)})", indent=2)
     screen.line(f"{verdict_word(ruling.verdict.value)}: {ruling.reason}", indent=2)
     for warning in body["warnings"]:
         screen.line(f"! {warning}", indent=2, tone="warn")
     screen.line()
-    for place, one in enumerate(said.considered, 1):
-        _show_rule(call, place, one)
+    for place, candidate in enumerate(said.considered, 1):
+        _show_rule(call, place, candidate)
     if not body["overrides_of_a_plane"]:
         screen.line()
         screen.line("Files only: no override of a running plane was looked at, and no budget counts as used.", indent=2)
@@ -57,23 +59,24 @@ def _show_rule(call: Call, place: int, one: Considered) -> None:
     for name, limit in one.limits.items():
         screen.line(f"   {name} {_value(limit)}", indent=5)
     if one.role != "decides":
-        told = _COMPARED[one.compared]
+        comparison = _COMPARED[one.compared]
         screen.line(
-            f"   {told} {one.verdict.value}, {one.reason}" if one.compared != "same" else f"   {told}", indent=5
+            f"   {comparison} {one.verdict.value}, {one.reason}" if one.compared != "same" else f"   {comparison}",
+            indent=5,
         )
 
 
 def _value(limit: Any) -> str:
     value, source = limit["value"], limit["source"]
-    words = ", ".join(f"{name} {part}" for name, part in value.items()) if isinstance(value, dict) else str(value)
-    return f"{words} ({source})"
+    text = ", ".join(f"{name} {part}" for name, part in value.items()) if isinstance(value, dict) else str(value)
+    return f"{text} ({source})"
 
 
 def show_tried(call: Call, tried: Tried) -> None:
     """Each case that failed as FILE:LINE, then how many there were."""
     count = len(tried.passed) + len(tried.failed)
     if call.as_json:
-        failed = [{"file": one.file, "line": one.line, "reason": one.reason} for one in tried.failed]
+        failed = [{"file": failure.file, "line": failure.line, "reason": failure.reason} for failure in tried.failed]
         call.show_json({"file": tried.file, "policy": tried.policy, "passed": list(tried.passed), "failed": failed})
         return
     for problem in tried.failed:

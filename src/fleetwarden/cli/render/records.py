@@ -1,7 +1,4 @@
-"""Lists and single records as people see them: one row an item, plain words, ids that can be given back.
-
-Pure: items as HTTP answers them in, lines out.  A single record is shown whole, as words and values, with nothing cut.
-"""
+"""Render lists as tables, and single records in full, from API responses."""
 
 from __future__ import annotations
 
@@ -19,11 +16,11 @@ __all__ = ["LAYOUTS", "Layout", "show_list", "show_record"]
 Item = Mapping[str, Any]
 Row = Callable[[Item, Any], Sequence[object]]
 _STATE_KEYS = frozenset({"state", "status", "verdict"})
-_ITEM_MAX = 160  # characters of an item of a list that stays one line
+_ITEM_MAX = 160  # longer list items are expanded over several lines
 
 
 class Layout(NamedTuple):
-    """How a list is shown: heads, one row an item, and what to say when it is empty."""
+    """A table layout: headings, a row formatter and the message for an empty list."""
 
     head: Sequence[str]
     row: Row
@@ -31,7 +28,7 @@ class Layout(NamedTuple):
 
 
 def _decision(item: Item, now: Any) -> Sequence[object]:
-    told = localised(str(item.get("reason") or ""), now)
+    reason = localised(str(item.get("reason") or ""), now)
     return (
         item["id"],
         shown(item["at"], now),
@@ -39,40 +36,40 @@ def _decision(item: Item, now: Any) -> Sequence[object]:
         status_word(item["verdict"]),
         item.get("requested_by") or item.get("source"),
         item.get("action_id") or item.get("approval_id") or "–",
-        told,
+        reason,
     )
 
 
 def _execution(item: Item, now: Any) -> Sequence[object]:
     state = "done" if item.get("ok") and not item.get("dry_run") else status_word(item["state"])
-    what = f"{item['target']}: {done_words(item)}"
-    return item["id"], shown(item["at"], now), what, state, item["decision_id"], localised(str(item["detail"]), now)
+    subject = f"{item['target']}: {done_words(item)}"
+    return item["id"], shown(item["at"], now), subject, state, item["decision_id"], localised(str(item["detail"]), now)
 
 
 def _action(item: Item, now: Any) -> Sequence[object]:
-    told = item.get("note") or item.get("detail") or ""
+    detail = item.get("note") or item.get("detail") or ""
     state = status_word(item["state"])
-    return item["id"], shown(item["at"], now), asked_for(item), state, item["decision_id"], localised(str(told), now)
+    return item["id"], shown(item["at"], now), asked_for(item), state, item["decision_id"], localised(str(detail), now)
 
 
 def _work(item: Item, now: Any) -> Sequence[object]:
-    told = item.get("error") or (item.get("result") or {}).get("detail") or ""
+    detail = item.get("error") or (item.get("result") or {}).get("detail") or ""
     if item["state"] == "ready":
-        told = f"next {ago(item['not_before'], now)}" + (f": {told}" if told else "")
+        detail = f"next {ago(item['not_before'], now)}" + (f": {detail}" if detail else "")
     tries = f"{item['attempts']} of {item['attempts_max']}"
-    about = f"{work_kind(item['kind'])}" + (f": {item['target']}" if item.get("target") else "")
-    return item["id"], shown(item["at"], now), about, status_word(item["state"]), tries, localised(str(told), now)
+    subject = f"{work_kind(item['kind'])}" + (f": {item['target']}" if item.get("target") else "")
+    return item["id"], shown(item["at"], now), subject, status_word(item["state"]), tries, localised(str(detail), now)
 
 
 def _message(item: Item, now: Any) -> Sequence[object]:
     lines = item.get("lines") or [{"summary": ""}]
-    told = f"{lines[0]['summary']}" + (f" (and {item['notices'] - 1} more)" if item["notices"] > 1 else "")
+    detail = f"{lines[0]['summary']}" + (f" (and {item['notices'] - 1} more)" if item["notices"] > 1 else "")
     if item.get("error"):
-        told = f"{item['error']}: {told}"
+        detail = f"{item['error']}: {detail}"
     state = item["state"]
     if state == "waiting" and item["attempts"]:
         state = f"failed, next {ago(item['next_at'], now)}"
-    return item["id"], shown(item["at"], now), item["target"], state, item["attempts"], localised(told, now)
+    return item["id"], shown(item["at"], now), item["target"], state, item["attempts"], localised(detail, now)
 
 
 def _report(item: Item, now: Any) -> Sequence[object]:
@@ -82,8 +79,8 @@ def _report(item: Item, now: Any) -> Sequence[object]:
         listed = item.get(name) or ()
         if listed:
             parts.append(f"{name}: {', '.join(map(str, listed))}")
-    told = localised("; ".join(parts), now)
-    return item["id"], shown(item["at"], now), item["kind"], status_word(item.get("status", "")), told or "–"
+    detail = localised("; ".join(parts), now)
+    return item["id"], shown(item["at"], now), item["kind"], status_word(item.get("status", "")), detail or "–"
 
 
 def _journal(item: Item, now: Any) -> Sequence[object]:
@@ -92,41 +89,41 @@ def _journal(item: Item, now: Any) -> Sequence[object]:
 
 
 def _foreign_change(item: Item, now: Any) -> Sequence[object]:
-    what = f"{item['target']}: {item['field']} {item['before']} → {item['after']}"
+    change = f"{item['target']}: {item['field']} {item['before']} → {item['after']}"
     until = f" until {shown(item['hold_until'], now)}" if item["state"] == "held" and item.get("hold_until") else ""
-    told = localised(str(item.get("note") or ""), now)
-    return item["id"], shown(item["at"], now), what, f"{item['state']}{until}", item.get("writer") or "–", told
+    detail = localised(str(item.get("note") or ""), now)
+    return item["id"], shown(item["at"], now), change, f"{item['state']}{until}", item.get("writer") or "–", detail
 
 
 def _intent(item: Item, now: Any) -> Sequence[object]:
-    what = f"{item['service']} {item['observed']} → {item['desired']}"
-    who = "a person" if item["operation"] == "override" else item["decision_id"]
-    told = localised(str(item.get("note") or ""), now)
+    change = f"{item['service']} {item['observed']} → {item['desired']}"
+    actor = "a person" if item["operation"] == "override" else item["decision_id"]
+    detail = localised(str(item.get("note") or ""), now)
     state = "held by an override" if item["operation"] == "override" else status_word(item["state"])
     state = "done, overtaken" if item.get("overtaken_by") else state
-    return item["id"], shown(item["at"], now), f"{what} (revision {item['revision']})", state, who, told
+    return item["id"], shown(item["at"], now), f"{change} (revision {item['revision']})", state, actor, detail
 
 
 def _event(item: Item, now: Any) -> Sequence[object]:
-    about = item.get("service") or f"{item['subject']} (no service)"
-    told = f"{item['status']}, {item['class']}" if item["class"] != "none" else item["status"]
+    subject = item.get("service") or f"{item['subject']} (no service)"
+    detail = f"{item['status']}, {item['class']}" if item["class"] != "none" else item["status"]
     then = item.get("remediation_status") or "–"
-    return item["id"], shown(item["at"], now), item["severity"], about, told, item["source"], then, item["summary"]
+    return item["id"], shown(item["at"], now), item["severity"], subject, detail, item["source"], then, item["summary"]
 
 
 def _watch(item: Item, now: Any) -> Sequence[object]:
     version = f" {item['version']}" if item.get("version") else ""
     after = f"{item['action_id']} ({item['kind']})" if item.get("action_id") else str(item["kind"])
-    told = item.get("follow_up") or item.get("reason") or f"until {shown(item['deadline'], now)}"
-    looks = f"{item['healthy']} of {item['looks']} well"
-    what = f"{item['service']}{version}"
-    return item["id"], shown(item["at"], now), what, after, item["status"], looks, localised(str(told), now)
+    detail = item.get("follow_up") or item.get("reason") or f"until {shown(item['deadline'], now)}"
+    checks = f"{item['healthy']} of {item['looks']} well"
+    subject = f"{item['service']}{version}"
+    return item["id"], shown(item["at"], now), subject, after, item["status"], checks, localised(str(detail), now)
 
 
 def _quarantine(item: Item, now: Any) -> Sequence[object]:
     until = "stands" if item["stands"] else f"cleared by {item['cleared_by']}: {item['note']}"
-    what = f"{item['service']} {item['version']}"
-    return item["id"], shown(item["at"], now), what, until, item["watch_id"], localised(str(item["reason"]), now)
+    subject = f"{item['service']} {item['version']}"
+    return item["id"], shown(item["at"], now), subject, until, item["watch_id"], localised(str(item["reason"]), now)
 
 
 LAYOUTS: Mapping[str, Layout] = {
@@ -156,17 +153,16 @@ def show_list(screen: Screen, topic: str, body: Item, now: Any, *, more: Callabl
     if not items:
         screen.line(layout.empty)
         return
-    screen.table(layout.head, [layout.row(one, now) for one in items], tones=TONES)
+    screen.table(layout.head, [layout.row(item, now) for item in items], tones=TONES)
     if body.get("next") is not None:
         screen.line(f"older ones:  {more(body['next'])}")
 
 
 def show_record(screen: Screen, item: Item, now: Any) -> None:
-    """One record, whole: a line a value, nested values under their name; what was captured before it, or what was done
-    about it, at the end."""
+    """Print all fields of a record, followed by its captured evidence or remediation log."""
     own = {key: value for key, value in item.items() if key not in ("captured", "remediation_log", "history")}
     history = item.get("history")
-    _values(screen, own if history == [own] else {**own, "history": history}, now, 0)  # not the same twice
+    _values(screen, own if history == [own] else {**own, "history": history}, now, 0)  # no duplicate
     if item.get("remediation_log"):
         show_log(screen, item["remediation_log"], now)
     if item.get("captured"):
@@ -174,20 +170,20 @@ def show_record(screen: Screen, item: Item, now: Any) -> None:
 
 
 def _values(screen: Screen, item: Item, now: Any, depth: int) -> None:
-    told = {key: value for key, value in item.items() if value is not None and value not in ("", [], {})}
-    width = max((len(_label(key)) for key in told), default=0)
-    for key, value in told.items():
+    fields = {key: value for key, value in item.items() if value is not None and value not in ("", [], {})}
+    width = max((len(_label(key)) for key in fields), default=0)
+    for key, value in fields.items():
         label = " " * (2 * depth) + _label(key).ljust(width)
         below = 2 * depth + width + 2
         if isinstance(value, Mapping):
             screen.line(label)
             _values(screen, value, now, depth + 1)
-        elif isinstance(value, list) and any(isinstance(one, Mapping) for one in value):
+        elif isinstance(value, list) and any(isinstance(element, Mapping) for element in value):
             screen.line(label)
-            for one in value:
-                _listed(screen, one, now, depth + 1)
+            for element in value:
+                _listed(screen, element, now, depth + 1)
         elif isinstance(value, list):
-            screen.line(f"{label}  {', '.join(_told(key, one, now) for one in value)}", indent=below)
+            screen.line(f"{label}  {', '.join(_told(key, element, now) for element in value)}", indent=below)
         elif isinstance(value, str) and "\n" in value:
             screen.line(label)
             for line in value.splitlines():
@@ -197,7 +193,7 @@ def _values(screen: Screen, item: Item, now: Any, depth: int) -> None:
 
 
 def _listed(screen: Screen, one: Any, now: Any, depth: int) -> None:
-    """An item of a list of records: on one line, or a line a value where that would be too much for one."""
+    """Print a nested list item on one line, or one line per field if it is too long."""
     if not isinstance(one, Mapping):
         screen.line(" " * (2 * depth) + f"- {one}", indent=2 * depth + 2)
         return
@@ -220,10 +216,10 @@ def _told(key: str, value: Any, now: Any) -> str:
     if key in _STATE_KEYS:
         return status_word(value)
     if isinstance(value, Mapping):
-        kept = [(name, one) for name, one in value.items() if one not in (None, "", [], {})]
-        return "(" + ", ".join(f"{_label(name)} {_told(name, one, now)}" for name, one in kept) + ")"
+        kept = [(name, element) for name, element in value.items() if element not in (None, "", [], {})]
+        return "(" + ", ".join(f"{_label(name)} {_told(name, element, now)}" for name, element in kept) + ")"
     if isinstance(value, list):
-        return ", ".join(_told(key, one, now) for one in value)
+        return ", ".join(_told(key, element, now) for element in value)
     if isinstance(value, str) and parsed(value) is not None:
         return shown(value, now)
     return localised(str(value), now)

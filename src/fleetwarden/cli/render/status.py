@@ -1,7 +1,6 @@
-"""`status` as people see it: one line that says what is on, off, frozen and dry run; one row a service; the warnings.
+"""Render `status`: a summary line, one row per service, and warnings.
 
-Pure: an answer of the plane in, lines out.  It leaves nothing out that would change what a person does next, and it
-never turns a dry run or an unknown outcome into something done.
+Everything actionable is shown. A dry run or unknown outcome is never presented as done.
 """
 
 from __future__ import annotations
@@ -27,19 +26,19 @@ __all__ = ["first_line", "last_action", "pid_of", "show_one", "show_status", "wh
 Item = Mapping[str, Any]
 HEAD = ("SERVICE", "STATE", "READY", "VERSION", "WRITER", "LAST ACTION", "WHY NOTHING NOW")
 _STATES = ("up", "degraded", "down", "unknown", "stopped")
-_ASKED = ("queued", "waiting")  # a person was asked for just what is needed now
+_ASKED = ("queued", "waiting")  # the needed action is pending approval
 
 
 def show_status(screen: Screen, body: Item) -> None:
-    """The whole fleet."""
+    """Print the fleet's status."""
     now = parsed(body.get("at"))
     screen.line(first_line(body), indent=2)
-    for one in body.get("freezes") or ():
-        screen.line(f"  {freeze_words(one, shown(one.get('until'), now))}", indent=4, tone="warn")
+    for freeze in body.get("freezes") or ():
+        screen.line(f"  {freeze_words(freeze, shown(freeze.get('until'), now))}", indent=4, tone="warn")
     if body.get("freeze_file"):
         screen.line(f"  frozen by the file {body['freeze_file']}, until it is removed", indent=4, tone="warn")
     services = body.get("services") or []
-    screen.table(HEAD, [_row(one, now) for one in services], tones=TONES)
+    screen.table(HEAD, [_row(service, now) for service in services], tones=TONES)
     if not services:
         screen.line("no services are declared")
     for warning in _warnings(body):
@@ -47,7 +46,7 @@ def show_status(screen: Screen, body: Item) -> None:
 
 
 def first_line(body: Item) -> str:
-    """What is on, off, frozen and dry run, and what waits."""
+    """Summarise enabled controllers, freezes, dry-run mode and pending approvals."""
     counts = state_counts(body)
     parts = [counted(int(body.get("services_total", 0)), "service")]
     parts += [f"{counts[state]} {state}" for state in _STATES if counts.get(state)]
@@ -71,11 +70,11 @@ def first_line(body: Item) -> str:
 
 
 def _frozen(body: Item) -> str:
-    """Nothing acts only while the whole fleet is frozen; the lines below name the parts."""
+    """Summarise freezes, distinguishing a fleet-wide freeze from scoped ones."""
     freezes = body.get("freezes") or ()
-    if body.get("freeze_file") or any(one.get("scope") == "all" for one in freezes):
+    if body.get("freeze_file") or any(freeze.get("scope") == "all" for freeze in freezes):
         return "FROZEN: nothing acts"
-    parts = [f"{one.get('scope')} {one.get('value')}" for one in freezes]
+    parts = [f"{freeze.get('scope')} {freeze.get('value')}" for freeze in freezes]
     return f"FROZEN in part: {', '.join(parts)}" if parts else "nothing frozen"
 
 
@@ -113,20 +112,22 @@ def last_action(item: Item, now: Any) -> str:
 
 
 def why(item: Item, now: Any) -> str:
-    """Why nothing happens with it now."""
+    """Explain why no action is being taken on the service."""
     reason = localised(str(item.get("reason") or ""), now)
     waiting = item.get("approval")
     if waiting and waiting["short_id"] not in reason:
         if item.get("reason_code") in _ASKED:
             return f"waiting for approval {waiting['short_id']}: {reason}"
-        return f"{reason} · {waiting['short_id']} waits for approval: {asked_for(waiting)}"  # of something else
+        return f"{reason} · {waiting['short_id']} waits for approval: {asked_for(waiting)}"  # a different action
     return reason
 
 
 def _warnings(body: Item) -> list[str]:
-    told = [str(one) for one in body.get("warnings") or ()]
-    told += [str(note) for one in body.get("services") or () for note in one.get("notes") or ()]
-    return told + [str(one["scaling_warning"]) for one in body.get("services") or () if one.get("scaling_warning")]
+    warnings = [str(warning) for warning in body.get("warnings") or ()]
+    warnings += [str(note) for service in body.get("services") or () for note in service.get("notes") or ()]
+    return warnings + [
+        str(service["scaling_warning"]) for service in body.get("services") or () if service.get("scaling_warning")
+    ]
 
 
 def show_one(screen: Screen, item: Item) -> None:
@@ -135,15 +136,15 @@ def show_one(screen: Screen, item: Item) -> None:
     screen.table(HEAD, [_row(item, now)], tones=TONES)
     rows = [
         [
-            f"#{one['id']}",
-            one["status"],
-            "–" if one.get("pid") is None else one["pid"],
-            "–" if one.get("port") is None else one["port"],
-            one.get("version") or "–",
-            ago(one["started_at"], now) if one.get("started_at") else "–",
-            localised(str(one.get("detail") or ""), now),
+            f"#{instance['id']}",
+            instance["status"],
+            "–" if instance.get("pid") is None else instance["pid"],
+            "–" if instance.get("port") is None else instance["port"],
+            instance.get("version") or "–",
+            ago(instance["started_at"], now) if instance.get("started_at") else "–",
+            localised(str(instance.get("detail") or ""), now),
         ]
-        for one in item.get("instances") or ()
+        for instance in item.get("instances") or ()
     ]
     if rows:
         screen.line()
@@ -156,8 +157,8 @@ def show_one(screen: Screen, item: Item) -> None:
 
 def pid_of(item: Item, instance: int) -> int | None:
     """The process id of an instance that lives, or None."""
-    for one in item.get("instances") or ():
-        if str(one["id"]) == str(instance):
-            pid = one.get("pid")
-            return None if pid is None or one.get("status") == "down" else int(pid)
+    for candidate in item.get("instances") or ():
+        if str(candidate["id"]) == str(instance):
+            pid = candidate.get("pid")
+            return None if pid is None or candidate.get("status") == "down" else int(pid)
     return None

@@ -1,7 +1,7 @@
-"""What `up` prints: what runs and acts, one line a service as it becomes ready, where to look, and what to try.
+"""Render `up`: a banner, one line per service as it settles, the console URL and suggested commands.
 
-Pure: what the plane says of itself in, lines out.  A tick stands only before what was seen ready; what waits, is
-refused or takes longer says so, with the command that helps.  Every command shown works as printed.
+Only services observed ready get a check mark. Pending, denied and slow ones show a command that helps, and every
+command works as printed.
 """
 
 from __future__ import annotations
@@ -36,23 +36,23 @@ def show_banner(screen: Screen, body: Item) -> None:
     ]
     screen.line("  ·  ".join(parts), indent=2)
     freezes = body.get("freezes") or ()
-    if body.get("freeze_file") or any(one.get("scope", "all") == "all" for one in freezes):
+    if body.get("freeze_file") or any(freeze.get("scope", "all") == "all" for freeze in freezes):
         screen.line("! frozen: nothing acts until the freeze is lifted", indent=2, tone="warn")
     elif freezes:
-        places = ", ".join(f"{one['scope']} {one['value']}" for one in freezes)
+        places = ", ".join(f"{freeze['scope']} {freeze['value']}" for freeze in freezes)
         screen.line(f"! frozen in part ({places}): nothing acts there until it is lifted", indent=2, tone="warn")
     for warning in body.get("warnings") or ():
         screen.line(f"! {localised(str(warning), parsed(body['at']))}", indent=2, tone="warn")
 
 
 def _place(source: object, folder: object) -> str:
-    """Where the policy stands, as one would name it from here."""
+    """Return the policy's path relative to the working directory."""
     file = Path(str(folder)) / str(source)
     return from_here(file) if file.is_file() else str(source)
 
 
 def settled(item: Item) -> bool:
-    """Whether nothing more is to be expected soon: it is as declared, or it waits for somebody or something."""
+    """Whether the service has reached its declared state or is blocked."""
     if item["mode"] == "observe" or item.get("approval"):
         return True
     if item["reason_code"] in _WILL_NOT_MOVE:
@@ -67,9 +67,9 @@ def settled(item: Item) -> bool:
 
 
 def outcome_of(item: Item, command: Command, *, began: object = None) -> tuple[str, str, str, str]:
-    """A mark, the readiness, the version, and what was done or stands in the way.
+    """Return a service's mark, readiness, version, and its last action or blocker.
 
-    `began`: when this plane did (an API time); only what was done since is claimed as its doing.
+    `began` is this plane's start time in API format; only later actions are attributed to it.
     """
     desired, observed = item["desired"], item.get("observed")
     now = parsed(item.get("at"))
@@ -91,57 +91,57 @@ def outcome_of(item: Item, command: Command, *, began: object = None) -> tuple[s
 
 
 def _how(item: Item, now: Any, began: Any) -> str:
-    """By which rule it came to be so, if this plane had a hand in it."""
+    """Describe this plane's action on the service, if any, and the rule that allowed it."""
     decision, done = item.get("last_decision") or {}, item.get("last_action") or {}
     at = parsed(done.get("at"))
     ours = at is not None and (began is None or at >= began)
     if ours and done.get("ok") and decision.get("action_id") == done.get("id"):
         verb = {"start_service": "started", "restart_service": "restarted", "scale_service": "scaled"}
-        how = verb.get(str(done["kind"]), str(item["reason"]))
-        return f"{how} by {decision['rule_source']}: {decision['rule']}"
+        description = verb.get(str(done["kind"]), str(item["reason"]))
+        return f"{description} by {decision['rule_source']}: {decision['rule']}"
     return localised(str(item["reason"]), now)
 
 
 def show_outcome(screen: Screen, item: Item, command: Command, *, width: int, began: object = None) -> None:
     """One line a service; `width` is that of the longest name."""
-    mark, ready, version, told = outcome_of(item, command, began=began)
+    mark, ready, version, detail = outcome_of(item, command, began=began)
     tone = {"✓": "good", "✗": "bad", "?": "warn", "…": "warn"}.get(mark, "quiet")
     head = f"{screen.tone(mark, tone)} {item['name']!s:<{width}}  {ready:<14} {version:<5}  "
-    screen.continued(head, told, indent=width + 26)
+    screen.continued(head, detail, indent=width + 26)
 
 
 def show_console(screen: Screen, told: str) -> None:
-    """Where the page is, and what is known of the token."""
+    """Print the console URL and token hint."""
     screen.line(f"Console  {told}", indent=9)
 
 
 def show_tries(screen: Screen, services: Sequence[Item], command: Command) -> None:
-    """Five things to try that fit what this fleet is doing now."""
+    """Suggest five commands suited to the fleet's current state."""
     tries = _tries(services, command)
-    width = max(len(one) for one, _ in tries)
-    for number, (typed, about) in enumerate(tries):
+    width = max(len(line) for line, _ in tries)
+    for number, (typed, description) in enumerate(tries):
         label = "Try:" if number == 0 else ""
-        screen.continued(f"{label:<5} {typed:<{width}}  ", about, indent=8 + width)
+        screen.continued(f"{label:<5} {typed:<{width}}  ", description, indent=8 + width)
 
 
 def _tries(services: Sequence[Item], command: Command) -> list[tuple[str, str]]:
-    by_size = sorted(services, key=lambda one: -len(one.get("instances") or ()))
-    living = [
-        (one["name"], each["id"])
-        for one in by_size
-        if one.get("acts")
-        for each in one.get("instances") or ()
+    by_size = sorted(services, key=lambda service: -len(service.get("instances") or ()))
+    running = [
+        (service["name"], each["id"])
+        for service in by_size
+        if service.get("acts")
+        for each in service.get("instances") or ()
         if each.get("pid") and str(each["id"]).isdigit()
     ]
-    waiting = [one for one in services if (one.get("approval") or {}).get("status") == "pending"]
+    waiting = [service for service in services if (service.get("approval") or {}).get("status") == "pending"]
     tries: list[tuple[str, str]] = []
     if waiting:
         first = waiting[0]["approval"]
         tries.append((command("approvals list"), "what waits for you, and what it would change"))
         grant = command(f"approvals grant {first['short_id']}")
         tries.append((grant, f"let it {act(first['kind'])} {first['target']}"))
-    if living:
-        name, instance = living[0]
+    if running:
+        name, instance = running[0]
         tries.append((f"kill -9 $({command(f'status {name} --pid {instance}')})", "and watch what happens"))
         tries.append((command(f"explain {name}"), "why it was, or was not, started again"))
     elif services:

@@ -1,9 +1,8 @@
-"""Who has to say yes: how many people, of which teams.
+"""Approval quorums: how many approvers are required, and from which teams.
 
-A rule may name teams and a count.  Where it names no teams, the team that owns the service answers; where nobody owns
-it, everybody with the role does.  An empty list of teams is nobody, on purpose: such a request can be rejected and can
-expire, and no grant will ever pass it.  Nothing here knows roles or tokens, and nothing here may make a need smaller
-because it could not be understood.
+A rule may set teams and a count. Teams default to the service's owner, or to anyone with the role if it has none. An
+empty team list deliberately means that nobody can approve, so the request can only be rejected or expire. Invalid input
+must never weaken a quorum. Roles and tokens are checked elsewhere.
 """
 
 from __future__ import annotations
@@ -79,22 +78,22 @@ def read_teams(names: Iterable[str]) -> tuple[str, ...]:
 
 
 def combined(deciding: Approvers | None, finals: Sequence[Approvers | None]) -> Approvers | None:
-    """What the deciding rule says, made no smaller than what each final rule that binds as well says.
+    """Combine the deciding rule's approvers with those of matching final rules.
 
-    Teams that only one of them names do not count; where none is left, nobody can grant it.
+    The count is the maximum and the teams are the intersection. If that is empty, nobody can approve.
     """
-    said = [one for one in finals if one is not None]
-    if not said:
+    blocks = [block for block in finals if block is not None]
+    if not blocks:
         return deciding
     if deciding is not None:
-        said = [deciding, *said]
-    lists = [one.teams for one in said if one.teams is not None]
+        blocks = [deciding, *blocks]
+    lists = [block.teams for block in blocks if block.teams is not None]
     teams = tuple(name for name in lists[0] if all(name in other for other in lists[1:])) if lists else None
-    return Approvers(teams=teams, count=max(one.count for one in said))
+    return Approvers(teams=teams, count=max(block.count for block in blocks))
 
 
 def needed_for(approvers: Approvers | None, owner: str) -> Needed:
-    """The need of one request whose target belongs to the team `owner` ("" for none)."""
+    """Return the quorum for a request whose target belongs to the team `owner` ("" for none)."""
     count = 1 if approvers is None else approvers.count
     teams = None if approvers is None else approvers.teams
     if teams is None:
@@ -103,7 +102,7 @@ def needed_for(approvers: Approvers | None, owner: str) -> Needed:
 
 
 def vote_problem(needed: Needed, teams: Iterable[str]) -> str | None:
-    """Why somebody of these teams cannot say yes, or None."""
+    """Return why a member of these teams cannot approve, or None."""
     if needed.nobody:
         return "the policy names nobody who could approve it (an empty list of teams)"
     if needed.teams and not set(needed.teams).intersection(teams):
@@ -112,7 +111,7 @@ def vote_problem(needed: Needed, teams: Iterable[str]) -> str | None:
 
 
 def describe_approvers(approvers: Approvers) -> str:
-    """For the words of a rule."""
+    """Describe the approvers for a rule summary."""
     if approvers.teams == ():
         return "approvers nobody"
     of = "the owning team" if approvers.teams is None else f"team {' or '.join(approvers.teams)}"
@@ -120,6 +119,6 @@ def describe_approvers(approvers: Approvers) -> str:
 
 
 def plain(approvers: Approvers) -> dict[str, JsonValue]:
-    """As it may be written in a policy file."""
+    """Return the block in policy file syntax."""
     teams: dict[str, JsonValue] = {} if approvers.teams is None else {"teams": list(approvers.teams)}
     return {**teams, "count": approvers.count}

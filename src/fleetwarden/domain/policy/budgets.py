@@ -36,7 +36,7 @@ LISTED = 32  # uses or targets that a finding lists by name; it counts all of th
 
 
 class Use(Record, gc=False):
-    """One budget slot in use: which decision holds it, since when (admit time; a grant's: its execution)."""
+    """A used budget slot. `at` is the admission time, or the execution time for a grant."""
 
     decision_seq: int
     target: str
@@ -44,7 +44,7 @@ class Use(Record, gc=False):
 
 
 class BudgetLedger(Protocol):
-    """What budgets read of the ledger.  `since` is exclusive; answers are newest first."""
+    """The ledger queries that budgets need. `since` is exclusive, and results are newest first."""
 
     def uses(self, kind: str, target: str, since: Micros, *, dry_run: bool, limit: int) -> Sequence[Use]: ...
 
@@ -53,14 +53,14 @@ class BudgetLedger(Protocol):
 
 
 class Wave:
-    """The newest use of each distinct target, to which uses can be added: many requests, one reading of the ledger."""
+    """The latest use per target, updatable in memory so that many requests share one ledger read."""
 
     def __init__(self, newest_first: Sequence[Use]) -> None:
         self._uses = {use.target: use for use in reversed(newest_first)}  # oldest first
         self._listed = self._last()
 
     def add(self, use: Use) -> None:
-        """A use that is newer than all others."""
+        """Add a use, which must be newer than all others."""
         if self._uses.pop(use.target, None) is None:
             self._uses[use.target] = use
             self._listed.appendleft(use.target)
@@ -73,17 +73,17 @@ class Wave:
         return deque(islice(reversed(self._uses), LISTED + 1), maxlen=LISTED + 1)
 
     def others(self, target: str) -> int:
-        """How many targets there are beside this one."""
+        """Count the other targets."""
         return len(self._uses) - (target in self._uses)
 
     def listed(self, target: str) -> tuple[str, ...]:
-        """The newest of the others, newest first, as many as are listed."""
+        """Return up to `LISTED` other targets, newest first."""
         if target in self._uses:
-            return tuple(one for one in self._listed if one != target)[:LISTED]
+            return tuple(other for other in self._listed if other != target)[:LISTED]
         return tuple(self._listed)[:LISTED]
 
     def newest(self, target: str, most: int) -> tuple[Use, ...]:
-        """At most so many of the others, newest first."""
+        """Return the uses of up to `most` other targets, newest first."""
         return tuple(islice((use for use in reversed(self._uses.values()) if use.target != target), most))
 
 
@@ -118,7 +118,7 @@ class RateUse(Record, gc=False):
 
     @property
     def tightness(self) -> tuple[bool, float]:
-        """The smaller, the tighter, so that of several limits the one that decides is named."""
+        """Sort key that puts the most restrictive limit first."""
         if not self.full:
             return True, self.limit.max - self.used
         return False, -inf if self.next_slot_at is None else -self.next_slot_at
@@ -139,7 +139,7 @@ class RateUse(Record, gc=False):
 
 
 class BlastUse(Record, gc=False):
-    """How wide a wave already is.  `targets` counts the distinct targets, the asked-for one included."""
+    """Usage of a blast radius limit. `targets` counts distinct targets, including the requested one."""
 
     limit: BlastRadius
     targets: int
@@ -152,7 +152,7 @@ class BlastUse(Record, gc=False):
 
     @property
     def tightness(self) -> tuple[bool, float]:
-        """The smaller, the tighter, so that of several limits the one that decides is named."""
+        """Sort key that puts the most restrictive limit first."""
         if not self.exceeded:
             return True, self.limit.max_targets - self.targets
         return False, -inf if self.next_slot_at is None else -self.next_slot_at

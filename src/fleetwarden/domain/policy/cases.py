@@ -1,7 +1,7 @@
-"""A cases file: what a policy is expected to say, as requests with their surroundings, held against what it says.
+"""Policy test cases: requests, their context and the expected verdicts.
 
-The file is read strictly, as a policy is: a misspelt expectation must not pass because nothing was compared.  A case
-is decided by the same function as on a live plane; nothing here decides anything or knows where a file lies.
+Parsing is strict, so a misspelt expectation cannot pass unchecked. Cases are evaluated by the same function as on a
+live plane.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ Fleet = Mapping[str, Mapping[str, JsonValue]]
 
 
 class Case(Record):
-    """One request with its surroundings.  `file` and `line` are where it stands; `expect` what it is held against."""
+    """A request with its context, expected result and source location."""
 
     name: str
     file: str
@@ -56,9 +56,9 @@ class CasesFile(Record):
 
 
 def read_cases(tree: Node, fleet: Fleet) -> CasesFile:
-    """Read a cases file.  `fleet`: what is known of services where the file itself says nothing of a fleet.
+    """Parse a cases file. `fleet` is used unless the file defines its own.
 
-    Raises Misconfigured naming every problem with file and line.
+    Raises Misconfigured listing every problem with file and line.
     """
     findings = Findings()
     read = _file(tree, fleet, findings)
@@ -68,16 +68,16 @@ def read_cases(tree: Node, fleet: Fleet) -> CasesFile:
 
 
 def judge(policy: Policy, case: Case) -> tuple[Ruling, Problem | None]:
-    """What the policy says to a case, and how that differs from what was expected (None: it does not)."""
-    said = policies.decide(policy, case.overrides, case.request, case.ledger, case.situation, case.now)
-    got = {"verdict": said.verdict.value, "code": said.code, "rule": said.rule, "source": said.rule_source}
-    wrong = [name for name, wanted in case.expect.items() if not _meets(name, wanted, got[name])]
-    if not wrong:
-        return said, None
-    wanted = ", ".join(f"{name} {case.expect[name]}" for name in wrong)
-    found = ", ".join(f"{name} {got[name]}" for name in wrong)
-    reason = f"{case.name}: expected {wanted}; got {found} ({said.rule_source}: {said.rule}): {said.reason}"
-    return said, Problem(case.file, case.line, reason)
+    """Evaluate a case. Return the ruling, and the mismatch if it is not as expected."""
+    ruling = policies.decide(policy, case.overrides, case.request, case.ledger, case.situation, case.now)
+    got = {"verdict": ruling.verdict.value, "code": ruling.code, "rule": ruling.rule, "source": ruling.rule_source}
+    mismatches = [name for name, wanted in case.expect.items() if not _meets(name, wanted, got[name])]
+    if not mismatches:
+        return ruling, None
+    wanted = ", ".join(f"{name} {case.expect[name]}" for name in mismatches)
+    found = ", ".join(f"{name} {got[name]}" for name in mismatches)
+    reason = f"{case.name}: expected {wanted}; got {found} ({ruling.rule_source}: {ruling.rule}): {ruling.reason}"
+    return ruling, Problem(case.file, case.line, reason)
 
 
 def _meets(name: str, wanted: str, got: str) -> bool:
@@ -119,7 +119,7 @@ def _fleet(node: Node, findings: Findings) -> dict[str, dict[str, JsonValue]]:
     found: dict[str, dict[str, JsonValue]] = {}
     for key, value in node.pairs():
         if value.mapping:
-            found[str(key.value)] = {name: one.value for name, one in findings.keys(value, _FLEET_KEYS).items()}
+            found[str(key.value)] = {name: field.value for name, field in findings.keys(value, _FLEET_KEYS).items()}
         else:
             findings.problem(value, f"fleet: {quoted(key)} is {value.shape}, a mapping is needed")
     return found
@@ -138,7 +138,7 @@ def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: 
     expect = _expect(parts.get("expect"), node, findings)
     request = _request(parts.get("request"), node, fleet, findings)
     overrides = _overrides(parts.get("overrides"), findings)
-    words = {
+    fields = {
         key: text(findings, key, parts[key], longest=TEXT_MAX) or ""
         for key in ("freeze", "storm", "min_healthy")
         if key in parts
@@ -148,7 +148,7 @@ def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: 
     ledger = _ledger(parts.get("ledger"), request, now, findings)
     if len(findings.problems) > before:
         return None
-    freeze = words.pop("freeze", "")
+    freeze = fields.pop("freeze", "")
     return Case(
         name=name or "",
         file=node.file,
@@ -156,7 +156,7 @@ def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: 
         request=request,
         ledger=ledger,
         overrides=overrides,
-        situation=Situation(freezes=(freeze,) if freeze else (), **words),
+        situation=Situation(freezes=(freeze,) if freeze else (), **fields),
         now=now,
         expect=expect,
     )

@@ -45,10 +45,10 @@ options:
 
 
 class Options(Record):
-    """The file's `options:`.  `approval_expires_s` is 1 to 31,536,000.
+    """The file's `options:`. `approval_expires_s` is 1 to 31,536,000.
 
-    `approval_warns_s`: how long before an approval expires people are told once more (at most a quarter of its whole
-    time; 0 for not at all).  `event_max_age_s` (1 to 31,536,000): how old an event may be and still lead to an action.
+    `approval_warns_s` is how long before expiry a reminder is sent, capped at a quarter of the approval's lifetime; 0
+    disables it. `event_max_age_s` (1 to 31,536,000) is the maximum age of an event that can trigger an action.
     """
 
     watch_scale_down: bool = False
@@ -60,7 +60,7 @@ class Options(Record):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Policy:
-    """A whole valid policy, indexed.  `digest` is that of the text it was read from, `source` what people call it."""
+    """A validated, indexed policy. `digest` covers its source text, and `source` is its display name."""
 
     rules: tuple[Rule, ...]
     defaults: Defaults
@@ -104,9 +104,9 @@ SHIPPED = Policy(
 
 
 def deciding_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Rule | None:
-    """The rule that decides by source and specificity, or None where the defaults do.
+    """Return the deciding rule by source and specificity, or None if the defaults apply.
 
-    A tier that the policy itself writes into its defaults is its own word, so it comes before the rules that ship.
+    An explicit default tier in the policy takes precedence over the built-in rules.
     """
     rule = policy_rules.best(overrides, request) if overrides else None
     rule = rule or policy.index.best(request)

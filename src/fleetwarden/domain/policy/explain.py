@@ -1,7 +1,6 @@
-"""Why one rule decides a request and the others do not, and what each of them would have said in its place.
+"""Explains rule precedence for a request, and the verdict that each matching rule would give.
 
-A reading aid beside the decision: it asks `policy.decide` and the rules' own order, and adds no judgement of its own.
-Pure, like the decision; it never weighs anything that the decision does not weigh.
+Pure. It uses only `decide` and the rules' own ordering, so it cannot disagree with the decision.
 """
 
 from __future__ import annotations
@@ -30,11 +29,11 @@ _STEPS = (
 
 
 class Considered(Record):
-    """One rule that matches, or the defaults.
+    """A matching rule, or the defaults.
 
-    `role` is `decides`, `binds` (final: its tier and limits hold as well) or `outranked`; `why` says so in words.
-    `limits` are those that would hold under it, each with its source.  `verdict`, `code` and `reason` are what would
-    have been said if this were the only rule; `compared` is that beside the answer: looser, stricter or same.
+    `role` is `decides`, `binds` (a final rule whose tier and limits also apply) or `outranked`, as explained in `why`.
+    `limits` are its effective limits with their sources. `verdict`, `code` and `reason` are the result if it were the
+    only rule, and `compared` rates that against the actual result: looser, stricter or same.
     """
 
     rule: str
@@ -66,23 +65,23 @@ def explain(
     situation: Situation,
     now: Micros,
 ) -> Explained:
-    """Decide, and say what every matching rule had to do with it."""
+    """Evaluate the request and report each matching rule's role."""
     ruling = policies.decide(policy, overrides, request, ledger, situation, now)
     winner = policies.deciding_rule(policy, overrides, request)
     found: list[Considered] = []
     before: tuple[str, Rule] | None = None
     for level, rule in _in_order(policy, overrides, request):
         alone = policies.decide(_only(policy, rule), (), request, ledger, situation, now)
-        role, why = _role(level, rule, winner, before)
+        role, reason = _role(level, rule, winner, before)
         if role == "binds" and rule is not None and (ruling.rule, ruling.rule_source) == (rule.words, rule.where):
-            why = "final, and stricter than the most specific rule: the answer is by this one"
+            reason = "final, and stricter than the most specific rule: the answer is by this one"
         found.append(
             Considered(
                 rule=DEFAULTS if rule is None else rule.words,
                 source=policy.defaults.source_of("tier") if rule is None else rule.where,
                 level=level,
                 role=role,
-                why=why,
+                why=reason,
                 tier=policy.defaults.tier if rule is None else rule.tier,
                 limits=_limits(policy, rule, observing=request.kind in OBSERVING_KINDS),
                 final=rule is not None and rule.final,
@@ -97,8 +96,8 @@ def explain(
 
 
 def _in_order(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Iterator[tuple[str, Rule | None]]:
-    """Everything that matches, in the order in which it would decide."""
-    for rule in ranked(one for one in overrides if one.matches(request)):
+    """Yield the matching rules in precedence order."""
+    for rule in ranked(override for override in overrides if override.matches(request)):
         yield OVERRIDES, rule
     for rule in policy.index.matching(request):
         yield FILE, rule
@@ -113,7 +112,7 @@ def _only(policy: Policy, rule: Rule | None) -> Policy:
     if rule is not None:
         return replace(policy, rules=(rule,))
     defaults = policy.defaults
-    if "tier" in defaults.shipped:  # keeps the rules that ship from coming before them
+    if "tier" in defaults.shipped:  # stop the built-in rules from taking precedence
         defaults = replace(defaults, where=SHIPPED_NAME, shipped=defaults.shipped - {"tier"})
     return replace(policy, rules=(), defaults=defaults)
 
@@ -126,14 +125,14 @@ def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str,
     if before is None or before[0] != level or rule is None:
         return "outranked", "a weaker source" if rule is not None else "a rule matches"
     above = before[1]
-    for mine, others, words in zip(rule.specificity, above.specificity, _STEPS, strict=True):
-        if mine != others:
-            return "outranked", words
+    for own, others, criterion in zip(rule.specificity, above.specificity, _STEPS, strict=True):
+        if own != others:
+            return "outranked", criterion
     return "outranked", "as specific, and looser" if rule.tier is not above.tier else "the same, and stands later"
 
 
 def _limits(policy: Policy, rule: Rule | None, *, observing: bool) -> dict[str, JsonValue]:
-    """The limits that hold under a rule, with their sources; what changes nothing has only those of its own rule."""
+    """Return a rule's effective limits and their sources. Read-only kinds do not inherit the defaults."""
     defaults = policy.defaults
     own = {} if rule is None else rule.plain()
     usual = {} if observing else defaults.plain()

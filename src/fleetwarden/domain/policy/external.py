@@ -1,8 +1,7 @@
-"""Actions that somebody else carries out: another system asks, and acts by itself once it is allowed to.
+"""State of external actions, which the requester executes itself once authorised.
 
-Policy decides them like any other.  What differs is the second half: nobody here makes the call, so whoever asked takes
-the authorisation up (a claim, which is its commit 1) and says how it ended (its commit 2).  An authorisation is taken
-up once.  Nothing here reads a store, and nothing here ever turns what is not known into a yes.
+Policy evaluates them like any other action. The requester then claims the authorisation, once (commit 1), and reports
+the result (commit 2). These functions are pure and fail closed.
 """
 
 from __future__ import annotations
@@ -27,28 +26,28 @@ from fleetwarden.domain.records import Record
 
 __all__ = ["CADENCE", "ExternalLimits", "ExternalState", "Stage", "executed_externally", "kind_problem", "stage_of"]
 
-CADENCE = "outside"  # the fence of a claim: who has it, under the number of its record
+CADENCE = "outside"  # cadence of a claim's fence, which records the claimant and record number
 
 
 class ExternalState(StrEnum):
-    """How far an outside action is.  From `running` on these are the states of its record."""
+    """State of an external action. From `running` on, it mirrors the outbox record."""
 
-    WAITING = "waiting"  # a person has not answered yet
+    WAITING = "waiting"  # pending approval
     AUTHORISED = "authorised"  # it may be claimed now
-    HELD = "held"  # it would be authorised, but for a freeze, the policy by now, or another action of the target
+    HELD = "held"  # blocked by a freeze, the current policy or another action on the target
     RUNNING = "running"  # claimed, and no result yet
     RECOVERY_PENDING = "recovery_pending"  # claimed, and no result in time: outcome unknown
     SUCCEEDED = "succeeded"
     FAILED = "failed"
     DENIED = "denied"
     REJECTED = "rejected"
-    EXPIRED = "expired"  # nobody answered in time, or the grant was not taken up in time
+    EXPIRED = "expired"  # not approved in time, or granted and not claimed in time
     SUPERSEDED = "superseded"  # another request took its place
     VOIDED = "voided"  # granted, and forbidden by now
     LAPSED = "lapsed"  # allowed, and not claimed in time
 
 
-LASTING = frozenset({"freeze", "storm"})  # codes of denials that end by themselves or by a person's hand
+LASTING = frozenset({"freeze", "storm"})  # temporary denials, which expire or can be cleared
 
 
 class ExternalLimits(Record):
@@ -59,7 +58,7 @@ class ExternalLimits(Record):
 
 
 class Stage(Record):
-    """Where an outside action stands, in a word and a sentence.  `until`: when that ends by itself."""
+    """An external action's state and reason. `until` is when that state expires."""
 
     state: ExternalState
     reason: str
@@ -71,17 +70,17 @@ _OF_APPROVAL = {
     ApprovalState.EXPIRED: ExternalState.EXPIRED,
     ApprovalState.SUPERSEDED: ExternalState.SUPERSEDED,
     ApprovalState.VOIDED: ExternalState.VOIDED,
-    ApprovalState.CLOSED: ExternalState.VOIDED,  # closed without a record: there is nothing left to take up
+    ApprovalState.CLOSED: ExternalState.VOIDED,  # closed without a record, so there is nothing to claim
 }
 
 
 def executed_externally(request: ActionRequest) -> bool:
-    """Whether whoever asked carries it out: no actuator of ours is ever called for it."""
+    """Whether the requester executes this action instead of an actuator."""
     return request.source == Source.API and request.kind not in ACTUATED_KINDS
 
 
 def kind_problem(kind: str) -> str | None:
-    """Why `kind` cannot be an outside system's own, or None: ours are ours, and a name is bounded."""
+    """Return why `kind` is not a valid external kind (reserved or malformed), or None."""
     if kind in ACTUATED_KINDS or (kind in KNOWN_KINDS and kind not in OBSERVING_KINDS):
         return f"{kind} is a kind of fleetwarden's own, which nobody else carries out"
     if not OWN_KIND.fullmatch(kind):
@@ -96,11 +95,11 @@ def stage_of(
     now: Micros,
     limits: ExternalLimits,
 ) -> Stage:
-    """Where the action of this decision stands.  `record`: of its claim, if it was claimed."""
+    """Derive the stage of this decision's action. `record` is its claim, if any."""
     if record is not None and record.state is not OutboxState.ABANDONED:
-        told = "" if record.outcome is None else record.outcome.detail
+        detail = "" if record.outcome is None else record.outcome.detail
         until = record.horizon_at if record.state is OutboxState.RUNNING else None
-        return Stage(state=ExternalState(record.state.value), reason=told or f"claimed as {record.id}", until=until)
+        return Stage(state=ExternalState(record.state.value), reason=detail or f"claimed as {record.id}", until=until)
     if decision.verdict is Verdict.DENY:
         return Stage(state=ExternalState.DENIED, reason=decision.reason)
     if approval is not None:
@@ -116,12 +115,12 @@ def stage_of(
 def _asked(approval: ActionApproval, now: Micros) -> Stage:
     open_still = approval.status in (ApprovalState.PENDING, ApprovalState.GRANTED)
     if open_still and now >= approval.expires_at:
-        told = f"{approval.id} expired at {rfc3339(approval.expires_at)}"
-        return Stage(state=ExternalState.EXPIRED, reason=told)
+        message = f"{approval.id} expired at {rfc3339(approval.expires_at)}"
+        return Stage(state=ExternalState.EXPIRED, reason=message)
     if approval.status is ApprovalState.PENDING:
-        told = f"{approval.id} waits for an answer: {approval.reason}"
-        return Stage(state=ExternalState.WAITING, reason=told, until=approval.expires_at)
+        message = f"{approval.id} waits for an answer: {approval.reason}"
+        return Stage(state=ExternalState.WAITING, reason=message, until=approval.expires_at)
     if approval.status is ApprovalState.GRANTED:
         return Stage(state=ExternalState.AUTHORISED, reason=f"granted with {approval.id}", until=approval.expires_at)
-    said = f" ({approval.note})" if approval.note else ""
-    return Stage(state=_OF_APPROVAL[approval.status], reason=f"{approval.id} is {approval.status.value}{said}")
+    note = f" ({approval.note})" if approval.note else ""
+    return Stage(state=_OF_APPROVAL[approval.status], reason=f"{approval.id} is {approval.status.value}{note}")

@@ -11,14 +11,14 @@ SCOPES = ("all", "group", "kind", "service")
 
 
 def covers(scope: str, value: str, *, kind: str, target: str, group: str) -> bool:
-    """Whether a freeze of this scope holds an action of that kind on that target."""
+    """Whether a freeze of this scope blocks the action."""
     if scope == "kind":
         return value == kind
     return covers_service(scope, value, service=target, group=group)
 
 
 def covers_service(scope: str, value: str, *, service: str, group: str) -> bool:
-    """Whether it holds something of what could be done to that service (a freeze of a kind does)."""
+    """Whether the freeze blocks any action on the service. A freeze of a kind always does."""
     if scope == "group":
         return value == group
     if scope == "service":

@@ -1,7 +1,6 @@
-"""Requests, ledger rows and moments as plain values, as people and other programs write them, turned into records.
+"""Converts plain requests, ledger rows and timestamps to records for offline policy evaluation.
 
-For everything that asks the policy without a plane: `fleetwarden.policy.evaluate`, `policy explain`, `policy test`.
-What cannot be understood raises; nothing is guessed, and nothing is decided here.
+Used by `fleetwarden.policy.evaluate`, `policy explain` and `policy test`. Invalid input raises.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ __all__ = ["REQUEST_KEYS", "Rows", "micros_of", "override_of", "request_of", "re
 ALLOWED = frozenset({Verdict.ALLOW, Verdict.ALLOW_NOTIFY})
 REQUEST_KEYS = frozenset(
     {"kind", "target", "params", "source", "group", "substrate", "direction", "dry_run"}
-    | {"requested_by", "reason", "idempotency_key"}  # say who and why; no rule looks at them
+    | {"requested_by", "reason", "idempotency_key"}  # attribution only; rules ignore them
 )
 
 
@@ -66,10 +65,10 @@ def request_problem(request: object) -> str | None:
 
 
 def request_of(request: Mapping[str, JsonValue], fleet: Mapping[str, Mapping[str, JsonValue]]) -> ActionRequest:
-    """The record of a plain request that has no problem.  Where `fleet` knows the target, its word on it holds."""
+    """Convert a validated plain request. If `fleet` knows the target, its attributes take precedence."""
     target, params = request["target"], request.get("params", {})
     known = fleet.get(target) if isinstance(target, str) else None
-    about: Mapping[str, JsonValue] = request if known is None else known  # what the fleet knows, nobody may claim
+    attributes: Mapping[str, JsonValue] = request if known is None else known  # a request cannot override the fleet
     return ActionRequest(
         kind=request["kind"],
         target=target,
@@ -78,15 +77,15 @@ def request_of(request: Mapping[str, JsonValue], fleet: Mapping[str, Mapping[str
         requested_by=str(request.get("requested_by", "")),
         reason=str(request.get("reason", "")),
         key="",
-        group=about.get("group") or "",
-        substrate=about.get("substrate") or "",
+        group=attributes.get("group") or "",
+        substrate=attributes.get("substrate") or "",
         direction=request.get("direction") or _direction(request, known or {}),
         dry_run=request.get("dry_run", False),
     )
 
 
 def _direction(request: Mapping[str, JsonValue], known: Mapping[str, JsonValue]) -> JsonValue:
-    """Which way a count would move: as the params say it, else from the counts themselves."""
+    """Return the scale direction from the params, or else derive it from the counts."""
     params = request.get("params")
     if request["kind"] != Kind.SCALE or not isinstance(params, Mapping):
         return ""

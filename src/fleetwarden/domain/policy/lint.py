@@ -1,8 +1,7 @@
-"""What is legal in a policy and probably not meant.
+"""Policy lint: warnings about valid rules that are probably mistakes.
 
-Every finding here is a warning: it names a place and what follows from it, and the policy holds all the same.  The
-reading of a file adds those that need nothing but the file; whether a limit would starve an autoscaler can only be said
-beside the fleet.  Nothing here changes a policy or a verdict.
+Warnings never change a policy or verdict. The parser adds those that need only the file; others, such as a limit that
+would throttle the autoscaler, also need the fleet.
 """
 
 from __future__ import annotations
@@ -24,10 +23,10 @@ from fleetwarden.domain.records import Record
 
 __all__ = ["mistyped_kind", "target_warnings", "throttle_warnings", "warn"]
 
-DEFAULT_COOLDOWN_S = 300.0  # what a scaling block has that says nothing
-SHORTEST_STEP_S = 1.0  # a cooldown of 0 still leaves a step no sooner than this
+DEFAULT_COOLDOWN_S = 300.0  # default of a scaling block
+SHORTEST_STEP_S = 1.0  # minimum step interval, even with a cooldown of 0
 NAMED = 5  # services that a warning names
-LIKELY = 0.85  # how alike two kinds must be for one to be taken as a slip of the pen
+LIKELY = 0.85  # similarity above which a kind counts as a typo
 LIKELY_NAME = 0.75  # the same for names of services, which are shorter
 STRAYS_COMPARED = 50  # each is compared with every service
 
@@ -40,8 +39,8 @@ def warn(rules: Sequence[tuple[Node, Rule]], findings: Findings) -> None:
     for node, rule in rules:
         first = decides[_selection(rule)]
         if first is not rule and not rule.final:
-            why = "stands first" if first.tier is rule.tier else f"is stricter ({first.tier.value})"
-            findings.warn(node, f"this rule never decides: {first.where} selects the same and {why}")
+            reason = "stands first" if first.tier is rule.tier else f"is stricter ({first.tier.value})"
+            findings.warn(node, f"this rule never decides: {first.where} selects the same and {reason}")
         _warn_kind(node, rule, findings)
         _warn_idle_blocks(node, rule, findings)
         _warn_broad(node, rule, findings)
@@ -54,11 +53,11 @@ def _selection(rule: Rule) -> tuple[str, ...]:
 
 
 def mistyped_kind(kind: str) -> str:
-    """A warning if it is nearly a kind of ours, or the short form that the command line takes; else ""."""
+    """Return a warning if `kind` looks like a typo or CLI abbreviation of a built-in kind, else ""."""
     if kind in KNOWN_KINDS:
         return ""
     whole = f"{kind}_service"
-    close = [whole] if whole in KNOWN_KINDS else get_close_matches(kind, [one.value for one in Kind], 1, LIKELY)
+    close = [whole] if whole in KNOWN_KINDS else get_close_matches(kind, [known.value for known in Kind], 1, LIKELY)
     return f"kind {kind!r} is none of fleetwarden's own (did you mean {close[0]!r}?)" if close else ""
 
 
@@ -90,8 +89,8 @@ def target_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
 def _warn_kind(node: Node, rule: Rule, findings: Findings) -> None:
     if not rule.kind_glob.exact:
         return
-    if told := mistyped_kind(rule.kind):
-        findings.warn(node, told)
+    if warning := mistyped_kind(rule.kind):
+        findings.warn(node, warning)
     if rule.source and not validation.may_ask(rule.source, rule.kind):
         findings.warn(node, f"this rule never matches: the {rule.source} does not ask for {rule.kind}")
 
@@ -120,7 +119,7 @@ def _warn_idle_blocks(node: Node, rule: Rule, findings: Findings) -> None:
 
 
 class _Held(Record):
-    """A limit in words, where it stands, what it allows, and the services that it would hold back."""
+    """A limit's location, description and maximum."""
 
     where: str
     said: str
@@ -128,10 +127,10 @@ class _Held(Record):
 
 
 def throttle_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
-    """Limits that would hold back a scaling block of this fleet, one warning a limit.
+    """Warn once per limit that would throttle autoscaling.
 
-    A block may ask for a step every cooldown; a rate limit that allows fewer steps in its window denies the rest, and
-    a blast radius smaller than the number of services that scale under it asks a person for each further one.
+    A block can request one step per cooldown, so a lower rate limit denies some. A blast radius below the number of
+    services that scale under it requires approval for the excess.
     """
     slow: dict[_Held, set[str]] = {}
     wide: dict[_Held, set[str]] = {}
@@ -139,24 +138,24 @@ def throttle_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
         for direction in ("up", "down") if service.scaling is not None else ():
             rule = deciding_rule(policy, (), _scale_request(service, direction))
             if (rule.tier if rule else policy.defaults.tier) not in (Tier.AUTO, Tier.AUTO_NOTIFY):
-                continue  # nothing is automatic there that a limit could hold back
+                continue  # no automatic action to throttle
             rate, place = _rate(policy, rule)
             if rate.max < rate.window_s / max(_cooldown_s(service, direction), SHORTEST_STEP_S):
-                held = _Held(where=place, said=f"rate_limit {rate.max} per {rate.window_s} s", most=rate.max)
-                slow.setdefault(held, set()).add(service.name)
+                limit = _Held(where=place, said=f"rate_limit {rate.max} per {rate.window_s} s", most=rate.max)
+                slow.setdefault(limit, set()).add(service.name)
             blast, place = _blast(policy, rule)
-            said = f"blast_radius {blast.max_targets} targets per {blast.window_s} s"
-            wide.setdefault(_Held(where=place, said=said, most=blast.max_targets), set()).add(service.name)
+            text = f"blast_radius {blast.max_targets} targets per {blast.window_s} s"
+            wide.setdefault(_Held(where=place, said=text, most=blast.max_targets), set()).add(service.name)
     found = [
-        _problem(held, f"allows fewer steps than the cooldown of {_named(names)} would ask for: the rest is denied")
-        for held, names in slow.items()
+        _problem(limit, f"allows fewer steps than the cooldown of {_named(names)} would ask for: the rest is denied")
+        for limit, names in slow.items()
     ]
     found += [
         _problem(
-            held, f"is smaller than the {len(names)} services that scale under it ({_named(names)}): the rest waits"
+            limit, f"is smaller than the {len(names)} services that scale under it ({_named(names)}): the rest waits"
         )
-        for held, names in wide.items()
-        if len(names) > held.most
+        for limit, names in wide.items()
+        if len(names) > limit.most
     ]
     return tuple(sorted(found))
 
@@ -174,7 +173,7 @@ def _blast(policy: Policy, rule: Rule | None) -> tuple[BlastRadius, str]:
 
 
 def _scale_request(service: Service, direction: str) -> ActionRequest:
-    """What the autoscaler would ask for this service."""
+    """Build the request that the autoscaler would make for this service."""
     return ActionRequest(
         kind=Kind.SCALE,
         target=service.name,

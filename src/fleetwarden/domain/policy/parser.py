@@ -1,9 +1,8 @@
-"""From a located tree to a policy, or to a list of everything that is wrong with it.
+"""Strict parser for policy files and stored overrides.
 
-A policy file is taken whole or rejected whole: one bad limit must never leave a file in force that lacks it.  So every
-value is checked for type and range, every unknown key is refused with a suggestion, and nothing is read as a default
-because it could not be understood.  Stored overrides are read by the same rules.  Nothing here decides anything, and
-nothing here reads a file; the one thing it fetches is the data of a time zone, from the standard library.
+A file is accepted or rejected as a whole, so an invalid limit is never silently dropped. Values are checked for type
+and range, unknown keys are rejected with a suggestion, and invalid values never fall back to defaults. The only I/O is
+loading time zone data.
 """
 
 from __future__ import annotations
@@ -55,37 +54,37 @@ def read_policy(tree: Node, *, text_digest: str) -> Policy:
 
 
 def check(tree: Node) -> Findings:
-    """Everything that can be said about a policy file without a fleet: problems and warnings.  Never raises."""
+    """Return the problems and warnings that can be found without a fleet. Never raises."""
     findings = Findings()
     policy = _policy(tree, "", findings)
     findings.warnings.extend(policy.warnings if policy is not None else ())
     return findings
 
 
-def read_override(id: str, rule: Mapping[str, JsonValue], *, active: bool) -> Rule | None:  # noqa: A002 - the stored record's word
-    """The rule of a stored `governance_rule` record, flat or under `rule_json`; None if it is switched off.
+def read_override(id: str, rule: Mapping[str, JsonValue], *, active: bool) -> Rule | None:  # noqa: A002 - field name
+    """Parse a stored `governance_rule` record, flat or under `rule_json`. Returns None if it is inactive.
 
-    Raises Misconfigured if it cannot be read.  Whoever decides must then deny: to go on without it would loosen.
+    Raises Misconfigured if it is invalid. The caller must then deny, since skipping the rule could loosen policy.
     """
     if not active:
         return None
     findings, name = Findings(), f"override:{id}"
-    made = None
+    parsed = None
     try:
         tree = _payload(located(dict(rule), name), findings)
-        made = None if tree is None else _rule(tree, findings, where=name)
+        parsed = None if tree is None else _rule(tree, findings, where=name)
     except (RecursionError, TypeError, ValueError) as error:
         findings.problem(Node(None, name, 0), f"not readable as a rule ({type(error).__name__})")
     if findings.problems:
         raise Misconfigured(f"the stored override {id!r} cannot be read", findings.problems)
-    return made
+    return parsed
 
 
 def _payload(tree: Node, findings: Findings) -> Node | None:
-    """The mapping of a record that holds the rule itself; None if it says that it is switched off."""
-    about = {key.value: value for key, value in tree.pairs() if key.value in _OVERRIDE_KEYS}
+    """Extract the rule mapping from a record, or return None if it is inactive."""
+    envelope = {key.value: value for key, value in tree.pairs() if key.value in _OVERRIDE_KEYS}
     flat = tuple((key, value) for key, value in tree.pairs() if key.value not in _OVERRIDE_KEYS)
-    scope, active, payload = (about.get(name) for name in _OVERRIDE_KEYS)
+    scope, active, payload = (envelope.get(name) for name in _OVERRIDE_KEYS)
     if scope is not None and scope.value != _SCOPE:
         findings.problem(scope, f"scope: {quoted(scope)} is not {_SCOPE}")
     if active is not None and _flag(findings, "active", active) is False:
@@ -110,8 +109,8 @@ def _payload(tree: Node, findings: Findings) -> Node | None:
 
 def _policy(tree: Node, text_digest: str, findings: Findings) -> Policy | None:
     if not tree.mapping or not tree.pairs():  # an empty file is one that is being written, or was lost
-        what = "nothing" if tree.mapping else tree.shape
-        findings.problem(tree, f"the file holds {what}: a policy is a mapping with the keys {', '.join(_FILE_KEYS)}")
+        shape = "nothing" if tree.mapping else tree.shape
+        findings.problem(tree, f"the file holds {shape}: a policy is a mapping with the keys {', '.join(_FILE_KEYS)}")
         return None
     parts = findings.keys(tree, _FILE_KEYS)
     version = parts.get("version")
@@ -135,19 +134,19 @@ def _policy(tree: Node, text_digest: str, findings: Findings) -> Policy | None:
 
 
 def _defaults(node: Node | None, file: str, findings: Findings) -> Defaults:
-    shipped = Defaults()
+    built_in = Defaults()
     if node is None or not _is_mapping(findings, "defaults", node):
-        return shipped
+        return built_in
     parts = findings.keys(node, ("tier", *_BLOCKS))
     tier = word(findings, "defaults.tier", parts["tier"], _TIERS) if "tier" in parts else None
     rate, blast, window = _blocks(parts, findings)
     return Defaults(
-        tier=shipped.tier if tier is None else Tier(tier),
-        rate_limit=rate or shipped.rate_limit,
-        blast_radius=blast or shipped.blast_radius,
+        tier=built_in.tier if tier is None else Tier(tier),
+        rate_limit=rate or built_in.rate_limit,
+        blast_radius=blast or built_in.blast_radius,
         window=window,
         where=f"defaults of {file}",
-        shipped=shipped.shipped - parts.keys(),
+        shipped=built_in.shipped - parts.keys(),
     )
 
 
@@ -165,12 +164,14 @@ def _rules(node: Node | None, findings: Findings) -> list[tuple[Node, Rule]]:
 
 
 def _rule_of_list(node: Node, place: int, findings: Findings) -> Rule | None:
-    """A rule that says where it stands: by its line, or by its place where the policy was given as a value."""
+    """Parse a rule, locating it by line, or by index if the policy was not read from a file."""
     if node.line:
         return _rule(node, findings, where=node.where)
     own = Findings()
     rule = _rule(node, own, where=f"{node.file} rule {place}")
-    findings.problems += [Problem(one.file, one.line, f"rule {place}: {one.reason}") for one in own.problems]
+    findings.problems += [
+        Problem(problem.file, problem.line, f"rule {place}: {problem.reason}") for problem in own.problems
+    ]
     return rule
 
 
@@ -205,7 +206,7 @@ def _rule(node: Node, findings: Findings, *, where: str) -> Rule | None:
 
 
 def _selector(findings: Findings, name: str, node: Node) -> str:
-    """What a rule is for: a pattern for kind and target, one word or name for the rest."""
+    """Parse a selector: a glob for kind and target, otherwise a keyword or name."""
     if name == "source":
         return word(findings, name, node, _SOURCES) or ""
     if name == "direction":

@@ -1,8 +1,8 @@
-"""Rules of the action policy: what a rule is, which one decides, and how it is found quickly.
+"""Policy rules, their precedence and their index.
 
-Source beats specificity (override, file, shipped, defaults); within one source the most specific matching rule decides,
-at a tie the stricter one, then the one that stands first.  A `final` rule always binds as well, whoever decides.  This
-module finds rules; it never weighs budgets, windows or people, and it never reads text: a rule that exists is valid.
+Source takes precedence over specificity: override, file, built-in, defaults. Within a source the most specific matching
+rule wins, then the stricter, then the earlier. Matching `final` rules always apply as well. This module only selects
+among validated rules; budgets, windows and approvers are evaluated elsewhere.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ Specificity = tuple[bool, int, bool, int, int]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule:
-    """One rule.  `kind` and `target` are globs; an empty selector selects nothing away.
+    """One rule. `kind` and `target` are globs, and an empty selector matches everything.
 
-    `where` is what people see as its source: `policy.yml:9`, `override:ID`, `shipped default`.  A limit or a window
-    that is None is the default's; a block that is given replaces the default's whole.
+    `where` is its displayed source: `policy.yml:9`, `override:ID` or `shipped default`. A limit or window of None
+    inherits the default; one that is set replaces the default entirely.
     """
 
     kind: str = "*"
@@ -54,7 +54,7 @@ class Rule:
     words: str = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        put = object.__setattr__  # frozen for everybody else
+        put = object.__setattr__  # the dataclass is frozen
         put(self, "kind_glob", Glob(self.kind))
         put(self, "target_glob", Glob(self.target))
         put(self, "selectors", sum(map(bool, (self.group, self.source, self.substrate, self.direction))))
@@ -83,7 +83,7 @@ class Rule:
         )
 
     def plain(self) -> dict[str, JsonValue]:
-        """As it may be written in a policy file, and where it stands."""
+        """Return the rule in policy file syntax, with its source."""
         written: dict[str, JsonValue] = {"kind": self.kind, "target": self.target}
         for name in ("group", "source", "substrate", "direction"):
             if value := getattr(self, name):
@@ -97,9 +97,9 @@ class Rule:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Defaults:
-    """What holds where no rule matches, and where a rule leaves a limit or a window out.
+    """Values used when no rule matches, or when a rule omits a limit or window.
 
-    `where` is the source of the parts that were written down; the parts named in `shipped` are the shipped default's.
+    `where` is the source of the explicit values. Those named in `shipped` come from the built-in policy.
     """
 
     tier: Tier = Tier.APPROVAL_REQUIRED
@@ -118,10 +118,10 @@ class Defaults:
 
 
 class RuleIndex:
-    """The rules of one source, found by what is literal in their target pattern instead of one by one.
+    """One source's rules, indexed by the literal parts of their target patterns.
 
-    Built once per policy.  A look-up costs a few dictionary reads (one for each length that a pattern's beginning has,
-    and for each place in the target where another pattern's core could stand), plus the rules found by them.
+    Built once per policy. A lookup costs one dictionary read per prefix length and per possible position of a core in
+    the target, plus matching the candidates.
     """
 
     def __init__(self, rules: Iterable[Rule]) -> None:
@@ -212,7 +212,7 @@ class _Bucket:
 
 
 def ranked(rules: Iterable[Rule]) -> tuple[Rule, ...]:
-    """Rules of one source, the one that decides first: most specific, then stricter, then as they stood."""
+    """Sort one source's rules by precedence: specificity, strictness, then file order."""
     return tuple(sorted(rules, key=lambda rule: (rule.specificity, STRICTNESS[rule.tier]), reverse=True))
 
 
