@@ -1,8 +1,8 @@
-# The registry: which services there are, and how they should be.  Only names are required.
+# Services and their desired state.
 version: 1
 
 groups:
-  demo: {mode: live}          # observe: only look · dry_run: decide and simulate · live: act
+  demo: {mode: live}          # observe (no actions) | dry_run (simulate) | live
 
 services:
   - name: web                 # two replicas behind ports 9100 and 9101
@@ -12,16 +12,16 @@ services:
     process:
       command: [python3, web.py, --port, "{port}", --replica, "{index}", --version, "{version}"]
       port: 9100
-      versions:               # what can be deployed and rolled back to; each may have a command of its own
+      versions:               # deployable versions; each may override the command
         "1.0": {}
         "1.1": {command: [python3, web.py, --port, "{port}", --replica, "{index}", --version, "1.1", --counting]}
       health: {http: "http://127.0.0.1:{port}/healthz"}
       stop_grace_s: 3
 
-  - name: worker              # drains the queue that `web` and `load` fill, with as many replicas as it takes
+  - name: worker              # drains the queue that `web` and `load` fill; autoscaled
     group: demo
     version: "1.0"
-    scaling:                  # one replica for every 50 jobs that wait (signals.yml), 1 to 4 of them
+    scaling:                  # one replica per 50 queued jobs (signals.yml)
       {min: 1, max: 4, signal: jobs_waiting, target: 50, scale_up_step: 3, scale_down_step: 3, cooldown_s: 20}
     process:
       command: [python3, worker.py, --replica, "{index}", --port, "{port}"]
@@ -29,7 +29,7 @@ services:
       health: {command: [python3, worker.py, --check, --replica, "{index}"], timeout_s: 5}
       stop_grace_s: 3
 
-  - name: load                # puts waves of jobs into that queue, and tells the plane how many wait
+  - name: load                # enqueues bursts of jobs and pushes the queue depth
     group: demo
     version: "1.0"
     process:

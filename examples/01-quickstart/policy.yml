@@ -1,5 +1,5 @@
-# The policy: what may be done without asking, how often, and on how many services.
-# Whatever no rule matches asks a person first.
+# Which actions run automatically, and their limits.
+# Actions that match no rule require approval.
 version: 1
 
 rules:
@@ -11,8 +11,8 @@ rules:
 
   - {kind: deploy_service, target: "*", tier: approval_required, final: true}
 
-  - {kind: scale_service, target: worker, tier: auto,     # waves come and go: up and down, every two minutes
+  - {kind: scale_service, target: worker, tier: auto,     # scales up and down every two minutes
      rate_limit: {max: 200, window_s: 3600}}
 
 options:
-  allow_self_approval: true   # a one-person fleet: whoever asks may also approve
+  allow_self_approval: true   # a one-person fleet

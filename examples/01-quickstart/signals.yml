@@ -1,4 +1,4 @@
-# Signals: what load is, and who measures it.  This one is pushed by load.py; no server is needed.
+# Autoscaling metrics. load.py pushes this one, so Prometheus is not needed.
 version: 1
 
 signals:

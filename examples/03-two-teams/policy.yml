@@ -1,12 +1,12 @@
 version: 1
 rules:
-  # What is declared may be started, and a dead replica of the shop is repaired, without asking anybody.
+  # Starts, and restarts of the shop, are automatic.
   - {kind: start_service, target: shop, tier: auto}
   - {kind: start_service, target: db, tier: auto}
   - {kind: restart_service, target: shop, tier: auto_notify}
-  # Everything else about the shop asks one person of the team that owns it: no list means the owners.
+  # Other actions on the shop need one approval from its owning team.
   - {kind: "*_service", target: shop, tier: approval_required}
-  # The database needs two database administrators, and no other rule or override may loosen that.
+  # The database needs two database administrators, and can never be scaled.
   - kind: "*_service"
     target: db
     tier: approval_required

@@ -77,9 +77,9 @@ def main(
         bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version and exit.")
     ] = False,
 ) -> None:
-    """A control plane where every change to a running fleet is a governed action: decided, written down, done once.
+    """Restart, scale, deploy and roll back services under policy, with approvals and an audit log.
 
-    Exit codes: 0 ok, 1 a negative answer or a failed action, 2 a usage or configuration error.
+    Exit codes: 0 success, 1 denied or failed, 2 usage or configuration error.
     """
     ctx.obj = Common(config=config, url=url, token=token)
 

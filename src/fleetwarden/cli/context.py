@@ -35,19 +35,17 @@ P = ParamSpec("P")
 
 ConfigOption = Annotated[
     Path | None,
-    typer.Option("--config", metavar="DIR", help="The configuration folder.  Default: $FLEET_CONFIG, else ./fleet."),
+    typer.Option("--config", metavar="DIR", help="Configuration folder. Default: $FLEET_CONFIG, else ./fleet."),
 ]
 UrlOption = Annotated[
     str | None,
-    typer.Option("--url", metavar="URL", help="The plane to talk to.  Default: $FLEET_URL, else this folder's plane."),
+    typer.Option("--url", metavar="URL", help="URL of the plane. Default: $FLEET_URL, else the local plane."),
 ]
 TokenOption = Annotated[
     str | None,
-    typer.Option("--token", metavar="TOKEN", help="Default: $FLEET_TOKEN, else the data folder's admin token."),
+    typer.Option("--token", metavar="TOKEN", help="API token. Default: $FLEET_TOKEN, else the local admin token."),
 ]
-JsonOption = Annotated[
-    bool, typer.Option("--json", help="The answer as JSON: the same facts as over HTTP, times in UTC.")
-]
+JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON, with times in UTC.")]
 
 
 class NoPlane(Retryable):

@@ -1,6 +1,6 @@
-"""`action`: a person asks for an action, may wait for what becomes of it, and says how one of their own ended.
+"""`action`: propose actions, and claim and report external ones.
 
-The policy decides as for every controller.  Waiting changes nothing: a command that is interrupted has still proposed.
+Interrupting `--wait` does not withdraw the proposal.
 """
 
 from __future__ import annotations
@@ -18,7 +18,9 @@ from fleetwarden.presentation.labels import asked_for, status_word
 
 __all__ = ["action"]
 
-action = typer.Typer(name="action", help="Propose an action as a person.", no_args_is_help=True, rich_markup_mode=None)
+action = typer.Typer(
+    name="action", help="Propose actions and report external ones.", no_args_is_help=True, rich_markup_mode=None
+)
 SHORT = {
     "restart": "restart_service",
     "start": "start_service",
@@ -38,28 +40,34 @@ NEVER = REFUSED | {"denied", "lapsed"}  # of an action that is carried out elsew
 def propose(
     call: Call,
     kind: Annotated[str, typer.Argument(metavar="KIND", help="restart, start, stop, scale, deploy or rollback.")],
-    target: Annotated[str, typer.Argument(metavar="TARGET", help="The service.")],
-    reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Why; kept with the decision.")],
+    target: Annotated[str, typer.Argument(metavar="TARGET", help="Service name.")],
+    reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")],
     params: Annotated[
-        list[str] | None, typer.Option("--param", metavar="K=V", help="Such as replicas=3; may stand several times.")
+        list[str] | None,
+        typer.Option("--param", metavar="K=V", help="Action parameter, such as replicas=3. Repeatable."),
     ] = None,
     replicas: Annotated[
-        int | None, typer.Option("--replicas", metavar="N", help="Of scale and start: --param replicas=N.")
+        int | None, typer.Option("--replicas", metavar="N", help="Replica count, for scale and start.")
     ] = None,
     version: Annotated[
-        str | None, typer.Option("--version", metavar="V", help="Of deploy and rollback: --param version=V.")
+        str | None, typer.Option("--version", metavar="V", help="Version to deploy or roll back to.")
     ] = None,
-    wait: Annotated[bool, typer.Option("--wait", help="Wait for the outcome, through an approval as well.")] = False,
-    break_glass: Annotated[
-        bool, typer.Option("--break-glass", help="Role admin: passes freezes and windows, and everybody is told.")
+    wait: Annotated[
+        bool, typer.Option("--wait", help="Wait for approval and outcome; exit 1 unless it succeeds.")
     ] = False,
-    own: Annotated[bool, typer.Option("--own", help="KIND is one of your own, which you carry out yourself.")] = False,
+    break_glass: Annotated[
+        bool, typer.Option("--break-glass", help="Bypass freezes and windows (admin only; notifies).")
+    ] = False,
+    own: Annotated[bool, typer.Option("--own", help="KIND is an external action that you execute yourself.")] = False,
     key: Annotated[
         str | None,
-        typer.Option("--key", metavar="KEY", help="Idempotency key: the same again is one request."),
+        typer.Option("--key", metavar="KEY", help="Idempotency key."),
     ] = None,
 ) -> None:
-    """Ask for an action.  A stop or a count that was asked for holds until its override is cleared."""
+    """Submit an action to the policy.
+
+    A stop or scale sets an override, which lasts until cleared. A rollback defaults to the last verified version.
+    """
     ours = SHORT.get(kind, kind) in SHORT.values()
     if own and ours:
         raise Misconfigured(f"{SHORT.get(kind, kind)} is fleetwarden's own to carry out", hint="leave out --own")
@@ -87,13 +95,16 @@ def propose(
         raise typer.Exit(1)
 
 
-ActionId = Annotated[str, typer.Argument(metavar="ID", help="What `action propose` answered with: D-… or A-….")]
+ActionId = Annotated[str, typer.Argument(metavar="ID", help="Decision or approval ID from `action propose`.")]
 
 
 @action.command("claim")
 @connected
 def claim(call: Call, name: ActionId) -> None:
-    """Take up what was allowed, right before you do it yourself; policy is asked again, and it is taken up once."""
+    """Claim an authorised external action just before executing it.
+
+    Policy is rechecked, and only one claim succeeds.
+    """
     _told(call, call.plane().post(f"/actions/{quoted(name)}/claim", {}))
 
 
@@ -102,11 +113,11 @@ def claim(call: Call, name: ActionId) -> None:
 def result(
     call: Call,
     name: ActionId,
-    failed: Annotated[bool, typer.Option("--failed", help="It did not go well.")] = False,
-    detail: Annotated[str, typer.Option("--detail", metavar="TEXT", help="Kept with the action.")] = "",
-    code: Annotated[str | None, typer.Option("--code", metavar="WORD", help="A machine word for a failure.")] = None,
+    failed: Annotated[bool, typer.Option("--failed", help="Report a failure.")] = False,
+    detail: Annotated[str, typer.Option("--detail", metavar="TEXT", help="Description of the result.")] = "",
+    code: Annotated[str | None, typer.Option("--code", metavar="WORD", help="Machine-readable failure code.")] = None,
 ) -> None:
-    """Say how an action that you carried out ended, once; its approval is closed with it."""
+    """Report the result of an external action."""
     body: dict[str, Any] = {"ok": not failed, "detail": detail}
     _told(call, call.plane().post(f"/actions/{quoted(name)}/result", body | ({"code": code} if code else {})))
 
@@ -120,13 +131,13 @@ def _told(call: Call, told: dict[str, Any]) -> None:
 
 
 def _short(replicas: int | None, version: str | None) -> list[str]:
-    """The options that stand for a param, as one would write it."""
+    """Convert shorthand options to `K=V` parameters."""
     given = {"replicas": replicas, "version": version}
     return [f"{name}={value}" for name, value in given.items() if value is not None]
 
 
 def _params(given: list[str]) -> dict[str, Any]:
-    """`K=V`, where V is a number or true/false as JSON has it, and else text."""
+    """Parse `K=V` pairs. V is a JSON number or boolean, or else a string."""
     found: dict[str, Any] = {}
     for one in given:
         name, equals, value = one.partition("=")
@@ -174,7 +185,7 @@ def _show(call: Call, proposed: dict[str, Any], *, own: bool) -> None:
 
 
 def _await(call: Call, client: PlaneClient, proposed: dict[str, Any]) -> bool:
-    """Look again until it has ended; notes the outcome in `proposed` and says whether it is a good one."""
+    """Poll until the action ends, store the outcome in `proposed`, and return whether it succeeded."""
     from fleetwarden.app.storage.data_dir import system_clock
 
     clock = system_clock()

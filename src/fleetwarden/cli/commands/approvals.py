@@ -1,6 +1,6 @@
-"""`approvals`: what waits for a person, and the person's answer.
+"""`approvals`: list, grant and reject approvals.
 
-An answer always goes to a running plane: it alone can look at the service again before a grant is carried out.
+Voting needs a running plane, which observes the service again before executing.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from fleetwarden.domain.identifiers import parse_id, show_id
 __all__ = ["approvals"]
 
 EVERY = "any"
-approvals = group("approvals", "list", "What waits for a person, and the person's answer.")
+approvals = group("approvals", "list", "List, grant and reject approvals.")
 
-IdArgument = Annotated[str, typer.Argument(metavar="ID", help="As it was printed: A-17.")]
-ReasonOption = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Why; kept with the answer.")]
+IdArgument = Annotated[str, typer.Argument(metavar="ID", help="Approval ID, such as A-17.")]
+ReasonOption = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")]
 
 
 @approvals.command("list")
@@ -34,11 +34,11 @@ def list_(
             "--state", metavar="STATE", help="pending, granted, rejected, expired, superseded, closed, voided, or any."
         ),
     ] = "pending",
-    target: Annotated[str | None, typer.Option("--target", metavar="SERVICE", help="Only of this service.")] = None,
-    limit: Annotated[int, typer.Option("--limit", min=1, max=500, help="Items of one page.")] = 50,
-    cursor: Annotated[int | None, typer.Option("--cursor", metavar="N", help="Go on below this one.")] = None,
+    target: Annotated[str | None, typer.Option("--target", metavar="SERVICE", help="Filter by service.")] = None,
+    limit: Annotated[int, typer.Option("--limit", min=1, max=500, help="Page size.")] = 50,
+    cursor: Annotated[int | None, typer.Option("--cursor", metavar="N", help="Cursor from the previous page.")] = None,
 ) -> None:
-    """Newest first; without --state those that wait."""
+    """List approvals, by default the pending ones."""
     from fleetwarden.cli.render.approvals import show_approvals
 
     _known_state(state)
@@ -66,7 +66,7 @@ def _known_state(state: str) -> None:
 @approvals.command("show")
 @connected
 def show(call: Call, name: IdArgument) -> None:
-    """One approval: what it names, who answered, and how to answer it."""
+    """Show an approval's request and votes."""
     from fleetwarden.cli.render.approvals import show_approval
 
     with call.authority() as authority:
@@ -83,14 +83,14 @@ def show(call: Call, name: IdArgument) -> None:
 @approvals.command("grant")
 @connected
 def grant(call: Call, name: IdArgument, reason: ReasonOption = "") -> None:
-    """Say yes to exactly this request.  What changed meanwhile is looked at again before anything is done."""
+    """Approve a request. Policy and need are rechecked before it runs."""
     _answer(call, name, "approved", reason)
 
 
 @approvals.command("reject")
 @connected
 def reject(call: Call, name: IdArgument, reason: ReasonOption = "") -> None:
-    """Say no.  Also takes back a grant that has not begun."""
+    """Reject a request, or cancel an approved one that has not begun."""
     _answer(call, name, "denied", reason)
 
 

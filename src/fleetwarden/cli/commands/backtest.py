@@ -1,7 +1,4 @@
-"""`backtest`: a recorded load played against a service's scaling block, and against others beside it.
-
-Reads files, or a Prometheus; no plane is asked and nothing is changed but the page that --html names.
-"""
+"""`backtest`: replay load from a CSV file or Prometheus against scaling blocks. Needs no plane."""
 
 from __future__ import annotations
 
@@ -29,43 +26,54 @@ __all__ = ["backtest"]
 STEP_S = 15.0
 
 
-ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="A service of the configuration folder.")]
+ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")]
 SignalsOption = Annotated[
-    Path | None, typer.Option("--signals", metavar="FILE.csv", help="Recorded signals: time,value.")
+    Path | None, typer.Option("--signals", metavar="FILE.csv", help="CSV file of recorded signals.")
 ]
 PrometheusOption = Annotated[
-    str | None, typer.Option("--prometheus", metavar="URL", help="Or a server, or a source of signals.yml.")
+    str | None, typer.Option("--prometheus", metavar="URL", help="Prometheus URL, or a source in signals.yml.")
 ]
 QueryOption = Annotated[
     list[str] | None,
-    typer.Option("--query", metavar="Q", help="Instead of the declared one; SIGNAL=Q where there are several."),
+    typer.Option("--query", metavar="Q", help="Replacement query; SIGNAL=Q if there are several signals."),
 ]
 SpanOption = Annotated[
-    float | None, typer.Option("--range", metavar="SPAN", parser=Duration, help="So long until now: 7d.")
+    float | None, typer.Option("--range", metavar="SPAN", parser=Duration, help="Period ending now, such as 7d.")
 ]
-StartOption = Annotated[str | None, typer.Option("--start", metavar="TIME", help="Or from 2026-11-01T00:00:00Z.")]
-EndOption = Annotated[str | None, typer.Option("--end", metavar="TIME", help="Until then.  Default: now.")]
+StartOption = Annotated[
+    str | None, typer.Option("--start", metavar="TIME", help="Start time (RFC 3339), instead of --range.")
+]
+EndOption = Annotated[str | None, typer.Option("--end", metavar="TIME", help="End time. Default: now.")]
 StepOption = Annotated[
-    float | None, typer.Option("--step", metavar="SPAN", parser=Duration, help="Between samples.  Default: 15s.")
+    float | None, typer.Option("--step", metavar="SPAN", parser=Duration, help="Query resolution. Default: 15s.")
 ]
 CompareOption = Annotated[
     list[str] | None,
-    typer.Option("--compare", metavar="FILE|{…}", help="A block to hold beside it, or changes: {cooldown_s: 60}."),
+    typer.Option(
+        "--compare",
+        metavar="FILE|{…}",
+        help="Alternative block: a file, or changes like {cooldown_s: 60}. Up to 16 blocks in all.",
+    ),
 ]
-EveryOption = Annotated[float | None, typer.Option("--every", metavar="SPAN", parser=Duration, help="A tick so often.")]
-ReplicasOption = Annotated[int | None, typer.Option("--replicas", metavar="N", min=0, max=100000, help="At the start.")]
+EveryOption = Annotated[
+    float | None, typer.Option("--every", metavar="SPAN", parser=Duration, help="Tick interval. Default: one per row.")
+]
+ReplicasOption = Annotated[
+    int | None, typer.Option("--replicas", metavar="N", min=0, max=100000, help="Initial replica count.")
+]
 ReadyAfterOption = Annotated[
     float | None,
-    typer.Option("--ready-after", metavar="SPAN", parser=Duration, help="What a new replica takes to be ready."),
+    typer.Option("--ready-after", metavar="SPAN", parser=Duration, help="Startup time of a new replica."),
 ]
 RecordedReplicasOption = Annotated[
-    int | None, typer.Option("--recorded-replicas", metavar="N", min=1, max=100000, help="Behind recorded averages.")
+    int | None,
+    typer.Option("--recorded-replicas", metavar="N", min=1, max=100000, help="Replica count behind recorded averages."),
 ]
-PageOption = Annotated[Path | None, typer.Option("--html", metavar="OUT", help="Write a page with a picture.")]
+PageOption = Annotated[Path | None, typer.Option("--html", metavar="OUT", help="Write an HTML report with charts.")]
 
 
 class _Asked:
-    """Where the load comes from, as it was typed."""
+    """The options that select the recording."""
 
     def __init__(
         self,
@@ -110,7 +118,7 @@ def backtest(
     recorded_replicas: RecordedReplicasOption = None,
     page: PageOption = None,
 ) -> None:
-    """Play a recorded load against the scaling block: replicas, actions, what was short and what was idle."""
+    """Replay recorded load against a service's autoscaling configuration."""
     from fleetwarden.cli.render.backtest import show
     from fleetwarden.lab.comparison import compare as played
     from fleetwarden.lab.comparison import wanted_signals
@@ -150,7 +158,7 @@ def backtest(
 
 
 def _blocks(call: Call, service: str, compared: Sequence[str]) -> list[tuple[str, ScalingBlock]]:
-    """The declared block first, and those to hold beside it."""
+    """The declared block, followed by the alternatives."""
     from fleetwarden.lab.blocks import DECLARED, alternative, declared_block
 
     settings = call.settings
@@ -175,7 +183,7 @@ def _document(call: Call) -> SignalsDocument:
 
 
 def _aggregations(service: str, names: Sequence[str], document: SignalsDocument) -> dict[str, Aggregation]:
-    """As declared; what nobody declared is a total, as `recommend` has it."""
+    """Each signal's aggregation. Undeclared signals are totals, as in `recommend`."""
     from fleetwarden.domain.signals.model import Aggregation
 
     found = {name: document.definition(service, name) for name in names}

@@ -1,7 +1,6 @@
-"""`db`: the store as a whole.  Backups while a plane runs; everything else while none does.
+"""`db`: backup, restore, migration and copy.
 
-A restored store begins frozen, because what was done since the backup is unknown; `db release` is an admin's word that
-it may go on.  A password in an address is never printed; `--to @FILE` keeps it off the command line.
+Passwords in URLs are never printed, and `--to @FILE` keeps them off the command line.
 """
 
 from __future__ import annotations
@@ -21,8 +20,8 @@ if TYPE_CHECKING:
 
 __all__ = ["db"]
 
-db = typer.Typer(name="db", help="The store: back up, restore, migrate, move to PostgreSQL.", rich_markup_mode=None)
-FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="The backup.")]
+db = typer.Typer(name="db", help="Back up, restore, migrate or move the store.", rich_markup_mode=None)
+FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="Backup file.")]
 
 
 def _storage(call: Call) -> Storage:
@@ -40,7 +39,7 @@ def _storage(call: Call) -> Storage:
 @db.command("backup")
 @connected
 def backup(call: Call, file: FileArgument) -> None:
-    """Write the whole store to one file, also while the plane runs.  Overwrites nothing."""
+    """Back up the store to a new file. The plane may be running."""
     made = _storage(call).back_up(file)
     told = f"{from_here(file)}: {counted(made['rows'], 'row')}, schema {made['schema']}, from {made['source']}"
     call.answer(made, told)
@@ -51,11 +50,9 @@ def backup(call: Call, file: FileArgument) -> None:
 def restore(
     call: Call,
     file: FileArgument,
-    replace: Annotated[
-        bool, typer.Option("--replace", help="Put it in the place of a store that is not empty.")
-    ] = False,
+    replace: Annotated[bool, typer.Option("--replace", help="Replace a store that is not empty.")] = False,
 ) -> None:
-    """Put a backup back.  The plane then starts frozen, until an admin releases it."""
+    """Restore a backup. The plane then stays frozen until `db release`."""
     done = _storage(call).restore(file, replace=replace)
     if call.as_json:
         call.show_json(done)
@@ -71,9 +68,9 @@ def restore(
 @db.command("release")
 @connected
 def release(
-    call: Call, reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="What you looked at and found.")]
+    call: Call, reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")]
 ) -> None:
-    """Say, as an admin, that a restored store may act again."""
+    """Lift the freeze that follows a restore (admin only)."""
     body = _released(call, reason)
     call.answer(body, "released: the fleet acts again unless something else is frozen")
 
@@ -97,9 +94,9 @@ def _released(call: Call, reason: str) -> dict[str, Any]:
 @connected
 def migrate(
     call: Call,
-    check: Annotated[bool, typer.Option("--check", help="Only say whether it is needed: 1 if it is.")] = False,
+    check: Annotated[bool, typer.Option("--check", help="Change nothing; exit 1 if a migration is needed.")] = False,
 ) -> None:
-    """Bring the store to this version's schema, after a backup.  A start does the same."""
+    """Back up the store and upgrade its schema. `up` also does this."""
     storage = _storage(call)
     if check:
         found = storage.schema()
@@ -127,10 +124,10 @@ def copy(
     call: Call,
     to: Annotated[
         str,
-        typer.Option("--to", metavar="URL", help="postgresql://USER@HOST/DATABASE, or @FILE with that in it."),
+        typer.Option("--to", metavar="URL", help="postgresql://USER@HOST/DATABASE, or @FILE containing it."),
     ],
 ) -> None:
-    """Move the SQLite store to an empty PostgreSQL database, and check every row there."""
+    """Move the SQLite store to an empty PostgreSQL database and verify every row."""
     done = _storage(call).copy(_address(to))
     if call.as_json:
         call.show_json(done)

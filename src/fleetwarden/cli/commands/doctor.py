@@ -1,7 +1,4 @@
-"""`doctor`: what is wrong, and what to do about each of it.  1 if something is.
-
-Looks at this machine first, then asks the plane.  A plane that cannot be asked is a finding, not the end of the answer.
-"""
+"""`doctor`: run local checks, then the plane's. An unreachable plane is reported as a finding."""
 
 from __future__ import annotations
 
@@ -22,7 +19,7 @@ TONES = {"ok": "good", "warning": "warn", "error": "bad"}
 
 @connected
 def doctor(call: Call) -> None:
-    """Look at settings, folders, store and plane, and say what to do about what is wrong."""
+    """Diagnose the settings, configuration, store and plane. Exits 1 on errors."""
     findings = _findings(call)
     errors, warnings = (sum(1 for one in findings if one["level"] == level) for level in ("error", "warning"))
     if call.as_json:

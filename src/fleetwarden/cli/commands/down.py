@@ -38,13 +38,13 @@ Ask = Callable[[], Mapping[str, Any]]  # asks once more; {running, asked, blocke
 
 
 def over_http(client: PlaneClient) -> Ask:
-    """Asks a running plane."""
+    """Request stops from a running plane."""
     return lambda: dict(client.post("/shutdown", {"services": True, "reason": REASON}))
 
 
 @contextmanager
 def without_a_plane(call: Call) -> Iterator[Ask]:
-    """A plane in this process, for as long as the block lasts, that proposes nothing by itself."""
+    """Run a temporary in-process plane with the reconciler off."""
     from fleetwarden.app.auth.identity import local_admin
     from fleetwarden.app.bootstrap import Plane
     from fleetwarden.app.logs import start_logging, stop_logging
@@ -63,9 +63,9 @@ def without_a_plane(call: Call) -> Iterator[Ask]:
 
 
 def stop_services(call: Call, ask: Ask, clock: Clock) -> list[str]:
-    """Ask until nothing runs any more; returns what was stopped.
+    """Request stops until nothing runs, and return the stopped services.
 
-    Exits with 1 where something is blocked; raises FleetError where nothing moves any more.
+    Exits 1 if a stop is blocked. Raises FleetError if progress stalls.
     """
     before: set[str] = set()
     stopped: list[str] = []
@@ -94,7 +94,7 @@ def stop_services(call: Call, ask: Ask, clock: Clock) -> list[str]:
 
 
 def _show_blocked(call: Call, body: Mapping[str, Any]) -> None:
-    """What stands in the way of a stop, with the command that helps."""
+    """Print each blocked stop and the command that unblocks it."""
     blocked = set(body["blocked"])
     if call.as_json:
         call.show_json({"ended": False, **body})
@@ -128,10 +128,10 @@ POLL_S = 0.25
 def down(
     call: Call,
     services: Annotated[
-        bool, typer.Option("--services", help="First stop the services that it manages, as governed actions.")
+        bool, typer.Option("--services", help="First stop the managed services, subject to policy.")
     ] = False,
 ) -> None:
-    """End the plane of this data folder.  Its services keep running unless --services stops them."""
+    """Stop the plane. Services keep running unless --services is given."""
     from fleetwarden.app.storage.data_dir import system_clock
 
     clock = system_clock()
@@ -159,7 +159,7 @@ def down(
 
 
 def _end_process(call: Call, running: RunningPlane, clock: Clock) -> None:
-    """Tell the holder of the lock to end, and wait until the lock is free."""
+    """Signal the lock holder and wait until the lock is free."""
     here = os.uname().nodename
     if running.host != here:
         where = f"the plane runs on {running.host}, this is {here}"
@@ -181,7 +181,7 @@ def _holds(call: Call, running: RunningPlane) -> bool:
 
 
 def _signal(running: RunningPlane, still_holds: Callable[[], bool]) -> None:
-    """SIGTERM to exactly that process: its number may have gone to another one meanwhile."""
+    """Send SIGTERM, guarding against PID reuse."""
     try:
         handle = os.pidfd_open(running.pid)
     except AttributeError:  # no such call on this system
@@ -204,7 +204,7 @@ def _signal(running: RunningPlane, still_holds: Callable[[], bool]) -> None:
 
 
 def _end_remote(client: PlaneClient, clock: Clock) -> None:
-    """Ask a plane that was named by its address, and wait until nobody answers there."""
+    """Request shutdown over HTTP and wait until the plane is unreachable."""
     client.post("/shutdown", {"services": False, "reason": "fleetwarden down"})
     until = clock.monotonic() + END_WITHIN_S
     while clock.monotonic() < until:

@@ -1,7 +1,4 @@
-"""`events send`: a body of events to the running plane, from a file, standard input, or made of options.
-
-It goes the way that every sender's goes, so that what it shows is what a sender would get.
-"""
+"""`events send`: post an alert through the same route as a monitoring system."""
 
 from __future__ import annotations
 
@@ -21,28 +18,24 @@ SHAPES: Final = ("alertmanager", "uptime-kuma", "grafana", "portainer", "generic
 
 def add_send(group: typer.Typer) -> None:
     """Add the command to the group of events."""
-    group.command("send", help="Send a body of events: a file, - for standard input, or one made of options.")(
-        connected(send)
-    )
+    group.command("send", help="Send an alert from a file, or build one from the options.")(connected(send))
 
 
 def send(
     call: Call,
-    file: Annotated[str | None, typer.Argument(metavar="FILE", help="A body as a sender sends it; - reads it.")] = None,
-    source: Annotated[
-        str | None, typer.Option("--source", metavar="NAME", help="By the address of that source (/events/NAME).")
-    ] = None,
-    shape: Annotated[str, typer.Option("--shape", metavar="KIND", help=f"Of a made body: {', '.join(SHAPES)}.")] = (
+    file: Annotated[str | None, typer.Argument(metavar="FILE", help="Webhook payload; - for standard input.")] = None,
+    source: Annotated[str | None, typer.Option("--source", metavar="NAME", help="Post to /events/NAME.")] = None,
+    shape: Annotated[str, typer.Option("--shape", metavar="KIND", help=f"Payload format: {', '.join(SHAPES)}.")] = (
         "alertmanager"
     ),
-    service: Annotated[str, typer.Option("--service", metavar="NAME", help="What it is about.")] = "",
-    name: Annotated[str, typer.Option("--name", metavar="TEXT", help="The alert's name.")] = "ServiceDown",
-    severity: Annotated[str, typer.Option("--severity", metavar="WORD", help="Its severity.")] = "critical",
-    resolved: Annotated[bool, typer.Option("--resolved", help="It is over.")] = False,
-    summary: Annotated[str, typer.Option("--summary", metavar="TEXT", help="What to say.")] = "",
-    label: Annotated[list[str] | None, typer.Option("--label", metavar="K=V", help="May stand several times.")] = None,
+    service: Annotated[str, typer.Option("--service", metavar="NAME", help="Service name.")] = "",
+    name: Annotated[str, typer.Option("--name", metavar="TEXT", help="Alert name.")] = "ServiceDown",
+    severity: Annotated[str, typer.Option("--severity", metavar="WORD", help="Alert severity.")] = "critical",
+    resolved: Annotated[bool, typer.Option("--resolved", help="Mark the alert resolved.")] = False,
+    summary: Annotated[str, typer.Option("--summary", metavar="TEXT", help="Alert summary.")] = "",
+    label: Annotated[list[str] | None, typer.Option("--label", metavar="K=V", help="Alert label. Repeatable.")] = None,
 ) -> None:
-    """Send it, and say what was kept."""
+    """Post the payload and print the stored events."""
     if file is not None:
         body: dict[str, Any] | bytes = _read(file)
     else:
@@ -81,7 +74,7 @@ def _labels(given: list[str]) -> dict[str, str]:
 
 
 def _made(shape: str, told: dict[str, str], labels: dict[str, str], *, resolved: bool) -> dict[str, Any]:
-    """A body of that shape, dated now."""
+    """Build a payload in the given sender's format, timestamped now."""
     from fleetwarden.app.storage.data_dir import system_clock
     from fleetwarden.domain.identifiers import rfc3339
 

@@ -1,7 +1,6 @@
-"""`freeze`: stop all actuation at once, see what is frozen, and let it go on.
+"""`freeze`: set, lift and show freezes.
 
-Works on the running plane, or on the store itself while none runs, so that a fleet can be frozen before its plane is
-started.  Once `freeze on` has answered nothing further is begun; the answer names what was already under way.
+Works directly on the store if no plane runs, so a fleet can be frozen before startup.
 """
 
 from __future__ import annotations
@@ -19,9 +18,9 @@ from fleetwarden.presentation.times import shown
 
 __all__ = ["freeze"]
 
-freeze = group("freeze", "status", "Stop all actuation, and let it go on again.")
+freeze = group("freeze", "status", "Block or resume actions.")
 
-ReasonOption = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Why; shown wherever the freeze is.")]
+ReasonOption = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")]
 GroupOption = Annotated[str | None, typer.Option("--group", metavar="GROUP", help="Only services of this group.")]
 KindOption = Annotated[str | None, typer.Option("--kind", metavar="KIND", help="Only actions of this kind.")]
 ServiceOption = Annotated[str | None, typer.Option("--service", metavar="SERVICE", help="Only this service.")]
@@ -46,13 +45,13 @@ def on(
     call: Call,
     reason: ReasonOption = "",
     for_s: Annotated[
-        float | None, typer.Option("--for", metavar="SPAN", parser=Duration, help="Until then: 90s, 10m, 2h, 7d.")
+        float | None, typer.Option("--for", metavar="SPAN", parser=Duration, help="Duration, such as 10m or 2h.")
     ] = None,
     group: GroupOption = None,
     kind: KindOption = None,
     service: ServiceOption = None,
 ) -> None:
-    """Freeze the whole fleet, or one group, kind or service of it: nothing is begun there until it is lifted."""
+    """Block new actions for the fleet, or for one group, kind or service."""
     scope, value = _scope(group, kind, service)
     try:
         with call.authority(makes=True) as authority:
@@ -79,9 +78,11 @@ def off(
     group: GroupOption = None,
     kind: KindOption = None,
     service: ServiceOption = None,
-    every: Annotated[bool, typer.Option("--all", help="Every freeze, those of parts and of others included.")] = False,
+    every: Annotated[
+        bool, typer.Option("--all", help="Lift all freezes, including other people's partial ones.")
+    ] = False,
 ) -> None:
-    """Lift the freeze of the whole fleet, that of one part, or all.  A FREEZE file has to be removed by hand."""
+    """Lift the fleet-wide freeze or a partial one. A FREEZE file must be deleted manually."""
     scope, value = _scope(group, kind, service)
     if every and scope:
         raise Misconfigured(f"--all and --{scope} together: one of them", hint="nothing was changed")
@@ -117,7 +118,7 @@ def _is_whole(freeze: Mapping[str, Any]) -> bool:
 @freeze.command("status")
 @connected
 def status(call: Call) -> None:
-    """What is frozen, by whom, why and until when; and what is under way."""
+    """Show active freezes and actions in flight."""
     with call.authority() as authority:
         body = authority.freeze_status()
         now = authority.now()
@@ -138,7 +139,7 @@ def _show_freezes(call: Call, body: Mapping[str, Any], now: Any) -> None:
 
 
 def _show_in_flight(call: Call, body: Mapping[str, Any]) -> None:
-    """Calls that were made before: a freeze cannot take them back."""
+    """Print the actions that began before the freeze."""
     running = body.get("in_flight_actions") or [{"id": one} for one in body.get("in_flight") or ()]
     for one in running:
         what = asked_for(one) if "kind" in one else "an action"

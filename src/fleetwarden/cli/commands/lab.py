@@ -1,7 +1,4 @@
-"""`lab`: scaling on load, shown by a real plane in a world of fakes.
-
-Touches a temporary folder and nothing else; whatever runs here is not asked.
-"""
+"""`lab`: an autoscaling demonstration with a real plane and a fake clock, in a temporary folder."""
 
 from __future__ import annotations
 
@@ -18,7 +15,7 @@ __all__ = ["lab"]
 
 @unconnected
 def lab(call: Call) -> None:
-    """Show how a count follows load, step by step: a real plane, a clock set by hand.  Exit 1 if a step differs."""
+    """Demonstrate autoscaling on a simulated fleet. Exits 1 if a step has an unexpected result."""
     from fleetwarden.lab.walkthrough import Step, walk
 
     screen, chapter = call.screen, [""]

@@ -1,7 +1,6 @@
-"""`fleetwarden ledger`: verify that nothing that was sealed was changed, and export it for a verifier elsewhere.
+"""`ledger`: verify and export the audit log.
 
-Both read page by page, from the running plane or from the store itself while none runs, and hold no snapshot.  The
-judgement is that of `fleetwarden.ledger_verifier`, the same file that can be taken to another machine.
+Both read in pages, without a snapshot. Verification uses the standalone `fleetwarden.ledger_verifier`.
 """
 
 from __future__ import annotations
@@ -22,12 +21,12 @@ if TYPE_CHECKING:
 
 __all__ = ["ledger"]
 
-ledger = group("ledger", "verify", "Prove that nothing that was sealed has been changed.")
+ledger = group("ledger", "verify", "Verify and export the audit log.")
 
 TELL_EVERY = 20_000  # items: some seconds of work
 KeyOption = Annotated[
     Path | None,
-    typer.Option("--key", metavar="FILE", help="The checkpoints' key.  Default: the data folder's."),
+    typer.Option("--key", metavar="FILE", help="Checkpoint key. Default: the data folder's."),
 ]
 
 
@@ -79,7 +78,7 @@ def verify(call: Call, key: KeyOption = None) -> None:
 
 
 def export(
-    call: Call, file: Annotated[Path, typer.Argument(metavar="FILE", help="Where to write it; it must not exist.")]
+    call: Call, file: Annotated[Path, typer.Argument(metavar="FILE", help="Output file; must not exist.")]
 ) -> None:
     from fleetwarden.domain.identifiers import canonical_json
 
@@ -106,9 +105,7 @@ def export(
     )
 
 
-def text(
-    call: Call, digest: Annotated[str, typer.Argument(metavar="DIGEST", help="As a decision names its policy.")]
-) -> None:
+def text(call: Call, digest: Annotated[str, typer.Argument(metavar="DIGEST", help="Digest from a decision.")]) -> None:
     with call.authority() as authority:
         found = authority.ledger_text(digest)
     if call.as_json:
@@ -118,8 +115,6 @@ def text(
             call.screen.raw(clean(line))
 
 
-ledger.command("text", help="Print a policy or registry as it was in force, by its digest.")(connected(text))
-ledger.command("verify", help="Compute every digest and seal again; exit code 1 if anything was changed.")(
-    connected(verify)
-)
-ledger.command("export", help="Write the whole ledger as JSON lines, for the offline verifier.")(connected(export))
+ledger.command("text", help="Print a stored policy, registry or signal query by its digest.")(connected(text))
+ledger.command("verify", help="Verify all digests and seals. Exits 1 if the ledger was modified.")(connected(verify))
+ledger.command("export", help="Export the ledger as JSON Lines for the offline verifier.")(connected(export))

@@ -1,7 +1,4 @@
-"""`notify check|test`: whether notify.yml can be used, and a test message to one of its targets.
-
-`check` reads the file as a plane would; `test` asks the running plane, which has the addresses.
-"""
+"""`notify`: validate notify.yml locally, or send a test notification through the running plane."""
 
 from __future__ import annotations
 
@@ -15,7 +12,7 @@ from fleetwarden.cli.options import group
 
 __all__ = ["notify"]
 
-notify = group("notify", "check", "Who is told what: notify.yml, and a test message.")
+notify = group("notify", "check", "Validate and test notification targets.")
 
 
 @notify.command("check")
@@ -23,10 +20,10 @@ notify = group("notify", "check", "Who is told what: notify.yml, and a test mess
 def check(
     call: Call,
     folder: Annotated[
-        Path | None, typer.Argument(metavar="[DIR]", help="A configuration folder.  Default: this one.")
+        Path | None, typer.Argument(metavar="[DIR]", help="Configuration folder. Default: the current one.")
     ] = None,
 ) -> None:
-    """Name every problem of notify.yml with its line, and say who would be told what; 2 if it cannot be used."""
+    """Validate notify.yml and show its routes."""
     from fleetwarden.app.config.check import check_notify
 
     found = check_notify(folder or call.settings.config_dir)
@@ -46,9 +43,9 @@ def check(
 @connected
 def test(
     call: Call,
-    target: Annotated[str, typer.Argument(metavar="TARGET", help="Its name in notify.yml.")],
+    target: Annotated[str, typer.Argument(metavar="TARGET", help="Target name in notify.yml.")],
 ) -> None:
-    """Send a test message to one target, now and once; 1 if it was not taken."""
+    """Send a test notification. Exits 1 if delivery fails."""
     body = call.plane().post("/notify/test", {"target": target})
     if body["delivered"]:
         call.answer(body, f"{target} took a test message")

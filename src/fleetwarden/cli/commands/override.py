@@ -1,7 +1,4 @@
-"""`override`, `adopt`, `reassert`: what an operator asks for besides the files, and the answer to others' changes.
-
-They go to a running plane: it alone knows the registry that an override is checked against, and acts on it.
-"""
+"""`override`, `adopt` and `reassert`: change desired state and resolve drift. All need a running plane."""
 
 from __future__ import annotations
 
@@ -15,10 +12,10 @@ from fleetwarden.cli.options import Duration, group
 
 __all__ = ["adopt", "override", "reassert"]
 
-override = group("override", "list", "What is asked of a service besides the files, until it is cleared.")
+override = group("override", "list", "Override replicas or state.")
 
-ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="Its name in the registry.")]
-ReasonOption = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Why; kept with it.")]
+ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")]
+ReasonOption = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")]
 UNEXPLAINED = "no reason was given"
 
 
@@ -27,16 +24,17 @@ UNEXPLAINED = "no reason was given"
 def set_(
     call: Call,
     service: ServiceArgument,
-    reason: Annotated[
-        str, typer.Option("--reason", metavar="TEXT", help="Why; shown wherever the override is.")
-    ] = UNEXPLAINED,
-    replicas: Annotated[int | None, typer.Option("--replicas", metavar="N", help="How many.")] = None,
+    reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")] = UNEXPLAINED,
+    replicas: Annotated[int | None, typer.Option("--replicas", metavar="N", help="Replica count.")] = None,
     state: Annotated[str | None, typer.Option("--state", metavar="STATE", help="running or stopped.")] = None,
     for_s: Annotated[
-        float | None, typer.Option("--for", metavar="SPAN", parser=Duration, help="For how long: 90s, 10m, 2h, 7d.")
+        float | None, typer.Option("--for", metavar="SPAN", parser=Duration, help="Duration, such as 10m or 2h.")
     ] = None,
 ) -> None:
-    """Ask for a count, a state, or both.  It replaces the service's earlier override; policy still decides."""
+    """Override a service's replicas or state.
+
+    Replaces any earlier override. The resulting actions are subject to policy.
+    """
     from fleetwarden.cli.render.plan import override_words
 
     body = {"replicas": replicas, "state": state, "for_s": for_s, "reason": reason}
@@ -52,7 +50,7 @@ def set_(
 @override.command("clear")
 @connected
 def clear(call: Call, service: ServiceArgument, reason: ReasonOption = "") -> None:
-    """End a service's override: the files count again."""
+    """Remove a service's override."""
     path = f"/services/{quoted(service)}/override"
     item = call.plane().ask("DELETE", path, query={"reason": reason or None}).body
     call.answer(item, f"{item['id']} of {service} is cleared: the files count again")
@@ -62,11 +60,11 @@ def clear(call: Call, service: ServiceArgument, reason: ReasonOption = "") -> No
 @connected
 def list_(
     call: Call,
-    target: Annotated[str | None, typer.Option("--target", metavar="SERVICE", help="Only of this service.")] = None,
-    limit: Annotated[int, typer.Option("--limit", min=1, max=500, help="Items of one page.")] = 50,
-    cursor: Annotated[int | None, typer.Option("--cursor", metavar="N", help="Go on below this one.")] = None,
+    target: Annotated[str | None, typer.Option("--target", metavar="SERVICE", help="Filter by service.")] = None,
+    limit: Annotated[int, typer.Option("--limit", min=1, max=500, help="Page size.")] = 50,
+    cursor: Annotated[int | None, typer.Option("--cursor", metavar="N", help="Cursor from the previous page.")] = None,
 ) -> None:
-    """Overrides, newest first, with those that have ended."""
+    """List current and past overrides."""
     from fleetwarden.cli.render.plan import show_overrides
 
     with call.authority() as authority:
@@ -83,13 +81,13 @@ def list_(
 
 @connected
 def adopt(call: Call, service: ServiceArgument, reason: ReasonOption = "") -> None:
-    """Keep what somebody else changed in a service: it is asked for from now on."""
+    """Accept a service's drift as its desired state."""
     _answer(call, service, "adopt", reason)
 
 
 @connected
 def reassert(call: Call, service: ServiceArgument, reason: ReasonOption = "") -> None:
-    """Put a service back to what is asked for: what somebody else changed counts no more."""
+    """Revert a service's drift, subject to policy."""
     _answer(call, service, "reassert", reason)
 
 

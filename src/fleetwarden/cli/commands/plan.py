@@ -1,4 +1,4 @@
-"""`plan` and `history`: what would happen now, and what happened to a service.  Both change nothing."""
+"""`plan` and `history`: preview the next pass, and show a service's timeline."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ __all__ = ["history", "plan"]
 
 @connected
 def plan(call: Call) -> None:
-    """What a pass would do now: rehearsed by the plane itself, with nothing written and nothing done."""
+    """Preview the reconciler's next actions without changing anything."""
     from fleetwarden.cli.render.plan import show_plan
 
     body = call.plane().get("/plan")
@@ -28,14 +28,14 @@ def plan(call: Call) -> None:
 @connected
 def history(
     call: Call,
-    service: Annotated[str, typer.Argument(metavar="SERVICE", help="Its name, also of one that is gone.")],
+    service: Annotated[str, typer.Argument(metavar="SERVICE", help="Name of a current or removed service.")],
     since: Annotated[
-        str | None, typer.Option("--since", metavar="TIME", help="Only since then: 2h, or 2027-01-31T12:00:00Z.")
+        str | None, typer.Option("--since", metavar="TIME", help="Start time: 2h (ago) or 2027-01-31T12:00:00Z.")
     ] = None,
-    limit: Annotated[int, typer.Option("--limit", min=1, max=500, help="Lines of one page.")] = 50,
-    cursor: Annotated[str | None, typer.Option("--cursor", metavar="C", help="Go on below there.")] = None,
+    limit: Annotated[int, typer.Option("--limit", min=1, max=500, help="Page size.")] = 50,
+    cursor: Annotated[str | None, typer.Option("--cursor", metavar="C", help="Cursor from the previous page.")] = None,
 ) -> None:
-    """One service's decisions, actions, overrides, changes by others and notices, newest first."""
+    """Show a service's decisions, actions, overrides, drift and notifications."""
     from fleetwarden.app.storage.data_dir import system_clock
     from fleetwarden.cli.render.plan import show_history
 

@@ -1,7 +1,4 @@
-"""`playbooks`: which ones answer events here, and whether a file of them is valid.
-
-`check` only reads files; `list` asks the running plane.
-"""
+"""`playbooks`: list the running plane's playbooks, or validate a file."""
 
 from __future__ import annotations
 
@@ -17,13 +14,13 @@ from fleetwarden.presentation.labels import counted
 
 __all__ = ["playbooks"]
 
-playbooks = group("playbooks", "list", "What answers events: playbooks in force, and checking a file of them.")
+playbooks = group("playbooks", "list", "List and validate alert playbooks.")
 
 
 @playbooks.command("list")
 @connected
 def list_them(call: Call) -> None:
-    """The playbooks in force, in the order in which they are asked."""
+    """List active playbooks in matching order."""
     body = call.plane().get("/playbooks")
     if call.as_json:
         call.show_json(body)
@@ -49,10 +46,13 @@ def list_them(call: Call) -> None:
 def check(
     call: Call,
     path: Annotated[
-        Path | None, typer.Argument(metavar="[FILE]", help="Default: playbooks.yml of the folder.", show_default=False)
+        Path | None,
+        typer.Argument(
+            metavar="[FILE]", help="Default: playbooks.yml in the configuration folder.", show_default=False
+        ),
     ] = None,
 ) -> None:
-    """Read a file of playbooks as a plane would, and name every problem with its line."""
+    """Validate a playbook file."""
     from fleetwarden.app.config.check import check_playbooks
 
     file = path or call.settings.config_dir / "playbooks.yml"

@@ -1,8 +1,4 @@
-"""`policy check|explain|test`: a policy file held against the rules of a plane, and questions put to it.
-
-Reads files only; a plane is asked, if one runs, which policy stays in force.  What `explain` and `test` say is in
-`policy_asking`.
-"""
+"""`policy check`: validate a policy file. `explain` and `test` are in `policy_test`."""
 
 from __future__ import annotations
 
@@ -22,7 +18,9 @@ if TYPE_CHECKING:
 
 __all__ = ["policy"]
 
-policy = typer.Typer(name="policy", help="The action policy.", no_args_is_help=True, rich_markup_mode=None)
+policy = typer.Typer(
+    name="policy", help="Validate, explain and test the policy.", no_args_is_help=True, rich_markup_mode=None
+)
 
 
 @policy.command("check")
@@ -31,10 +29,10 @@ def check(
     call: Call,
     path: Annotated[
         Path | None,
-        typer.Argument(metavar="[FILE|DIR]", help="A policy file, or a configuration folder.  Default: this folder's."),
+        typer.Argument(metavar="[FILE|DIR]", help="Policy file or configuration folder. Default: the current one."),
     ] = None,
 ) -> None:
-    """Name every problem and doubt with its file and line."""
+    """Validate the policy. Problems in fleet.yml are reported as warnings."""
     from fleetwarden.app.config.check import PolicyFindings, check_policy
 
     file, folder = policy_test.chosen(call, path)
@@ -64,7 +62,7 @@ def _short(path: Path) -> Path:
 
 
 def _in_force(call: Call) -> dict[str, Any] | None:
-    """What the running plane decides by; None if none runs or answers: told beside the findings, never needed."""
+    """The running plane's active policy, or None if no plane responds."""
     try:
         client = call.remote()
         return None if client is None else dict(client.get("/policy"))

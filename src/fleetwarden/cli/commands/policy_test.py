@@ -1,7 +1,6 @@
-"""`policy explain` and `policy test`: what a policy file says to one request, or to a file of cases, and why.
+"""`policy explain` and `policy test`: evaluate a policy file offline.
 
-Both read files only.  `explain` also weighs the overrides of the plane that runs here, if one answers; without a plane
-it says that none were looked at.  Budgets are those of an unused ledger: used ones are for `explain SERVICE`.
+`explain` assumes unused budgets, and includes the runtime overrides of a local plane if one responds.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ __all__ = ["POLICY", "chosen", "explain", "try_cases"]
 
 POLICY = "policy.yml"
 FileOption = Annotated[
-    Path | None, typer.Option("--policy", metavar="FILE", help="Another policy file than the folder's.")
+    Path | None, typer.Option("--policy", metavar="FILE", help="Policy file to use instead of the default.")
 ]
 
 
@@ -49,18 +48,21 @@ def chosen(call: Call, path: Path | None) -> tuple[Path | None, Path | None]:
 
 def explain(
     call: Call,
-    kind: Annotated[str, typer.Argument(metavar="KIND", help="What would be asked for, such as restart_service.")],
-    target: Annotated[str, typer.Argument(metavar="TARGET", help="The service.")],
+    kind: Annotated[str, typer.Argument(metavar="KIND", help="Action kind, such as restart_service.")],
+    target: Annotated[str, typer.Argument(metavar="TARGET", help="Service name.")],
     policy: FileOption = None,
     group: Annotated[str, typer.Option("--group", help="Default: the group in fleet.yml.")] = "",
-    source: Annotated[str, typer.Option("--source", help="Who asks: reconciler, operator, api, …")] = "operator",
+    source: Annotated[str, typer.Option("--source", help="Proposer: reconciler, operator, api, …")] = "operator",
     substrate: Annotated[str, typer.Option("--substrate", help="Default: the one in fleet.yml.")] = "",
-    direction: Annotated[str, typer.Option("--direction", help="up or down: which way a count would move.")] = "",
-    param: Annotated[list[str] | None, typer.Option("--param", metavar="K=V", help="Such as replicas=3.")] = None,
-    at: Annotated[str, typer.Option("--at", metavar="TIME", help="Such as 2026-12-24T23:30:00Z.  Default: now.")] = "",
-    own: Annotated[bool, typer.Option("--own", help="KIND is one of your own: take it as it is written.")] = False,
+    direction: Annotated[str, typer.Option("--direction", help="Scaling direction: up or down.")] = "",
+    param: Annotated[
+        list[str] | None,
+        typer.Option("--param", metavar="K=V", help="Action parameter, such as replicas=3. Repeatable."),
+    ] = None,
+    at: Annotated[str, typer.Option("--at", metavar="TIME", help="Evaluation time (RFC 3339). Default: now.")] = "",
+    own: Annotated[bool, typer.Option("--own", help="Treat KIND literally, as an external kind.")] = False,
 ) -> None:
-    """Say which rules match a request, which one decides and why, and what each other one would have said."""
+    """Show which rules match a request and which one decides."""
     from fleetwarden.app.config import policy_test
 
     file, folder = chosen(call, policy)
@@ -89,10 +91,10 @@ def explain(
 
 def try_cases(
     call: Call,
-    cases: Annotated[Path, typer.Argument(metavar="CASES.yml", help="The cases: requests and what is expected.")],
+    cases: Annotated[Path, typer.Argument(metavar="CASES.yml", help="File of test cases.")],
     policy: FileOption = None,
 ) -> None:
-    """Hold a policy against a file of cases.  1 if one fails, 2 if a file cannot be used."""
+    """Run policy test cases. Exits 1 if a case fails."""
     from fleetwarden.app.config import policy_test
 
     if not cases.exists():
@@ -129,7 +131,7 @@ def _params(given: list[str]) -> dict[str, Any]:
 
 
 def _overrides(call: Call) -> list[dict[str, Any]] | None:
-    """The overrides of the plane that runs here; None if none runs or answers."""
+    """The local plane's runtime overrides, or None if no plane responds."""
     try:
         client = call.remote()
         found = None if client is None else client.get("/policy").get("overrides", [])

@@ -1,7 +1,4 @@
-"""`quarantine clear`: a version that failed its watch may be deployed again.
-
-The lists of quarantines are with the other lists.
-"""
+"""`quarantine clear`. The `list` and `show` commands are in `records`."""
 
 from __future__ import annotations
 
@@ -17,16 +14,16 @@ __all__ = ["add_clear"]
 
 def add_clear(group: typer.Typer) -> None:
     """Add the command to the group of quarantines."""
-    group.command("clear", help="Let versions that failed their watch be deployed again.")(_clear)
+    group.command("clear", help="Allow a service's quarantined versions to be deployed again.")(_clear)
 
 
 @connected
 def _clear(
     call: Call,
-    service: Annotated[str, typer.Argument(metavar="SERVICE", help="Its name in the registry.")],
-    reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="What was wrong, and what was mended.")] = "",
+    service: Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")],
+    reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")] = "",
 ) -> None:
-    """Let versions that failed their watch be deployed again."""
+    """Allow a service's quarantined versions to be deployed again."""
     body = call.plane().post(f"/services/{quoted(service)}/quarantine/clear", {"reason": reason})
     named = ", ".join(one["version"] for one in body["items"])
     call.answer(body, f"Version {named} of {service} may be deployed again.")

@@ -1,7 +1,4 @@
-"""The lists: what was decided, carried out, queued and noted, newest first; and any one record by its printed id.
-
-They answer from the running plane, or from the store itself while none runs.
-"""
+"""The `list` and `show` commands for each record type. They work with or without a running plane."""
 
 from __future__ import annotations
 
@@ -19,32 +16,32 @@ from fleetwarden.cli.options import group
 __all__ = ["GROUPS"]
 
 _ABOUT = {
-    "intents": "The counts that followed load, revision by revision.",
-    "decisions": "What policy decided, and why.",
-    "executions": "What was carried out, and how it ended.",
-    "actions": "Actions from authorisation to outcome.",
-    "events": "What monitoring systems told, and what became of it.",
-    "watches": "Watches over services after a change: what they saw, and how they ended.",
-    "quarantines": "Versions that failed their watch, and clearing one.",
-    "work": "Durable steps: granted approvals, watches, retries.",
-    "reports": "Passes of the reconciler that did or refused something.",
-    "foreign": "What somebody else set on services, and what became of it.",
-    "messages": "Messages to people: what was sent, what waits, what was given up.",
-    "journal": "Who changed what, and every notice.",
+    "intents": "List scale intents, the history of autoscaling.",
+    "decisions": "List policy decisions.",
+    "executions": "List the results of executed actions.",
+    "actions": "List authorised actions and their states.",
+    "events": "List received alerts, or send one.",
+    "watches": "List the health watches that follow actions.",
+    "quarantines": "List or clear quarantined versions.",
+    "work": "List background work items.",
+    "reports": "List reports of reconciler passes.",
+    "foreign": "List drift: changes made outside fleetwarden.",
+    "messages": "List notifications and their delivery status.",
+    "journal": "List administrative changes and logged notifications.",
 }
 
 _NAMES = {"quarantines": "quarantine"}  # where the command has another name than the list
 
-TargetOption = Annotated[str | None, typer.Option("--target", metavar="SERVICE", help="Only of this service.")]
-KindOption = Annotated[str | None, typer.Option("--kind", metavar="KIND", help="Only of this kind.")]
+TargetOption = Annotated[str | None, typer.Option("--target", metavar="SERVICE", help="Filter by service.")]
+KindOption = Annotated[str | None, typer.Option("--kind", metavar="KIND", help="Filter by kind.")]
 StateOption = Annotated[
-    str | None, typer.Option("--state", metavar="STATE", help="Only in this state (of decisions: with this verdict).")
+    str | None, typer.Option("--state", metavar="STATE", help="Filter by state, or by verdict for decisions.")
 ]
 SinceOption = Annotated[
-    str | None, typer.Option("--since", metavar="TIME", help="Only since then: 2h, or 2027-01-31T12:00:00Z.")
+    str | None, typer.Option("--since", metavar="TIME", help="Start time: 2h (ago) or 2027-01-31T12:00:00Z.")
 ]
-LimitOption = Annotated[int, typer.Option("--limit", min=1, max=500, help="Items of one page.")]
-CursorOption = Annotated[int | None, typer.Option("--cursor", metavar="N", help="Go on below this one.")]
+LimitOption = Annotated[int, typer.Option("--limit", min=1, max=500, help="Page size.")]
+CursorOption = Annotated[int | None, typer.Option("--cursor", metavar="N", help="Cursor from the previous page.")]
 
 
 def _topic(topic: str, about: str) -> typer.Typer:
@@ -83,16 +80,16 @@ def _topic(topic: str, about: str) -> typer.Typer:
     ) -> None:
         _list(call, topic, {"kind": kind, "since": since, "limit": limit, "cursor": cursor})
 
-    def showing(call: Call, name: Annotated[str, typer.Argument(metavar="ID", help="As it was printed.")]) -> None:
+    def showing(call: Call, name: Annotated[str, typer.Argument(metavar="ID", help="Record ID.")]) -> None:
         _show(call, topic, name)
 
     first: dict[str, Callable[..., None]] = {"journal": journal, "reports": reports}
-    made.command("list", help="Newest first.")(connected(first.get(topic, listing)))
+    made.command("list", help="List records, newest first.")(connected(first.get(topic, listing)))
     if topic == "events":
         add_send(made)
     if topic == "quarantines":
         add_clear(made)
-    made.command("show", help="One record, whole.")(connected(showing))
+    made.command("show", help="Show one record in full.")(connected(showing))
     return made
 
 

@@ -1,7 +1,4 @@
-"""`recover`: actions whose outcome nobody knows, and a person's word on one of them.
-
-Evidence settles most of them by itself.  What it cannot settle waits here; settling never repeats the action.
-"""
+"""`recover`: list and manually settle actions with an unknown outcome."""
 
 from __future__ import annotations
 
@@ -18,13 +15,13 @@ from fleetwarden.presentation.times import ago, localised, parsed, shown
 __all__ = ["recover"]
 
 OUTCOMES = ("succeeded", "failed")
-recover = group("recover", "list", "Actions whose outcome is unknown, and a person's word on them.")
+recover = group("recover", "list", "Settle actions with an unknown outcome.")
 
 
 @recover.command("list")
 @connected
 def list_(call: Call) -> None:
-    """Every action whose outcome is unknown."""
+    """List actions with an unknown outcome."""
     with call.authority() as authority:
         body = authority.unknown()
         now = authority.now()
@@ -51,11 +48,14 @@ def list_(call: Call) -> None:
 @connected
 def settle(
     call: Call,
-    name: Annotated[str, typer.Argument(metavar="ID", help="As it was printed: X-91.")],
-    outcome: Annotated[str, typer.Option("--as", metavar="OUTCOME", help="succeeded or failed: what really happened.")],
-    reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="What you looked at and saw.")],
+    name: Annotated[str, typer.Argument(metavar="ID", help="Action ID, such as X-91.")],
+    outcome: Annotated[str, typer.Option("--as", metavar="OUTCOME", help="Actual outcome: succeeded or failed.")],
+    reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="Evidence for the outcome.")],
 ) -> None:
-    """Say what really happened.  The action is not repeated; failed is taken only once it can no longer land."""
+    """Record an action's outcome without repeating it.
+
+    `failed` is refused while the call could still take effect.
+    """
     if outcome not in OUTCOMES:
         raise Misconfigured(f"--as {outcome!r} is neither succeeded nor failed", hint="nothing was settled")
     with call.authority() as authority:

@@ -1,7 +1,4 @@
-"""`signals check|push`: what every declared signal answers now, and sending one sample.
-
-Both talk to a running plane: it has the sources, their credentials and the samples that were pushed.
-"""
+"""`signals`: query signals and push samples through the running plane."""
 
 from __future__ import annotations
 
@@ -14,7 +11,7 @@ from fleetwarden.cli.options import group
 
 __all__ = ["signals"]
 
-signals = group("signals", "check", "Scaling signals: what they answer, and sending samples.")
+signals = group("signals", "check", "Check and push autoscaling metrics.")
 
 
 @signals.command("check")
@@ -22,13 +19,11 @@ signals = group("signals", "check", "Scaling signals: what they answer, and send
 def check(
     call: Call,
     limit: Annotated[
-        int | None, typer.Option("--limit", metavar="N", min=1, help="Only one page, of at most N signals.")
+        int | None, typer.Option("--limit", metavar="N", min=1, help="Show one page of at most N signals.")
     ] = None,
-    cursor: Annotated[
-        str | None, typer.Option("--cursor", metavar="C", help="Only the page behind this one: `next` of --json.")
-    ] = None,
+    cursor: Annotated[str | None, typer.Option("--cursor", metavar="C", help="Cursor from the previous page.")] = None,
 ) -> None:
-    """What every signal answers now: value, age, unit, and the service it is for."""
+    """Show each signal's current value and age. Exits 1 if one has no usable sample."""
     from fleetwarden.cli.render.signals import show_readings
 
     plane, query = call.plane(), {"limit": limit, "cursor": cursor}
@@ -54,19 +49,19 @@ def _next_page(limit: int | None, cursor: str) -> str:
 @connected
 def push(
     call: Call,
-    source: Annotated[str, typer.Argument(metavar="SOURCE", help="Who measured it.")],
-    service: Annotated[str, typer.Argument(metavar="SERVICE", help="What it is about.")],
-    value: Annotated[float, typer.Option("--value", metavar="N", help="0 or more.")],
-    kind: Annotated[str, typer.Option("--kind", metavar="KIND", help="As signals.yml declares it: queue, cpu, …")],
-    unit: Annotated[str, typer.Option("--unit", metavar="UNIT", help="As signals.yml declares it: items, percent, …")],
+    source: Annotated[str, typer.Argument(metavar="SOURCE", help="Sender name.")],
+    service: Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")],
+    value: Annotated[float, typer.Option("--value", metavar="N", help="Sample value, 0 or more.")],
+    kind: Annotated[str, typer.Option("--kind", metavar="KIND", help="Kind from signals.yml, such as queue.")],
+    unit: Annotated[str, typer.Option("--unit", metavar="UNIT", help="Unit from signals.yml, such as items.")],
     aggregation: Annotated[
         str, typer.Option("--aggregation", metavar="A", help="fleet_total or per_replica.")
     ] = "fleet_total",
     sequence: Annotated[
-        int | None, typer.Option("--sequence", metavar="N", min=0, help="Larger than that of the sample before.")
+        int | None, typer.Option("--sequence", metavar="N", min=0, help="Sequence number; must increase per sender.")
     ] = None,
 ) -> None:
-    """Push one sample, measured now."""
+    """Push one sample with the current time."""
     from fleetwarden.app.storage.data_dir import system_clock
     from fleetwarden.domain.identifiers import rfc3339
 

@@ -1,4 +1,4 @@
-"""`status` and `explain`: what is, and why.  Both read the running plane and change nothing."""
+"""`status` and `explain`: read-only views of the running plane."""
 
 from __future__ import annotations
 
@@ -12,21 +12,22 @@ from fleetwarden.domain.errors import FleetError, Misconfigured
 
 __all__ = ["explain", "status"]
 
-ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="Its name in the registry.")]
+ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")]
 
 
 @connected
 def status(
     call: Call,
     service: Annotated[
-        str | None, typer.Argument(metavar="[SERVICE]", help="Only this one, with its instances.", show_default=False)
+        str | None,
+        typer.Argument(metavar="[SERVICE]", help="Show only this service, with its replicas.", show_default=False),
     ] = None,
     pid: Annotated[
-        int | None, typer.Option("--pid", metavar="N", min=0, help="Print only the process id of instance N.")
+        int | None, typer.Option("--pid", metavar="N", min=0, help="Print only the PID of replica N.")
     ] = None,
-    address: Annotated[bool, typer.Option("--address", help="Print only where the plane answers.")] = False,
+    address: Annotated[bool, typer.Option("--address", help="Print only the plane's URL.")] = False,
 ) -> None:
-    """The fleet at a glance: what is on, off, frozen and dry run, and why nothing happens now."""
+    """Show the state of the plane and its services."""
     from fleetwarden.cli.render import status as render_status
 
     if pid is not None and service is None:
@@ -57,7 +58,7 @@ def status(
 
 @connected
 def explain(call: Call, service: ServiceArgument) -> None:
-    """Why a service was, or was not, acted upon: the rule, the budgets, the evidence, and what would change it."""
+    """Explain why a service was or was not acted on: rule, budgets and evidence."""
     from fleetwarden.cli.render.explain import show_explanation
 
     body = call.plane().get(f"/services/{quoted(service)}/explain")

@@ -1,7 +1,4 @@
-"""`storm`: whether so much is sick that controllers do not repair any more, and closing that breaker by hand.
-
-It talks to the running plane: a breaker is of what a plane has seen.
-"""
+"""`storm`: show and close the running plane's circuit breakers."""
 
 from __future__ import annotations
 
@@ -16,15 +13,15 @@ from fleetwarden.presentation.times import shown
 
 __all__ = ["storm"]
 
-storm = group("storm", "status", "The storm breaker: what is open, and closing it.")
+storm = group("storm", "status", "Show or close the circuit breaker for mass failures.")
 
-ReasonOption = Annotated[str, typer.Option("--reason", metavar="TEXT", help="What was wrong, and what was done.")]
+ReasonOption = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")]
 
 
 @storm.command("status")
 @connected
 def status(call: Call) -> None:
-    """Which breakers are open, and how many services have to be sick for it."""
+    """Show open circuit breakers and their thresholds."""
     body = call.plane().get("/storm")
     if call.as_json:
         call.show_json(body)
@@ -35,7 +32,7 @@ def status(call: Call) -> None:
 @storm.command("clear")
 @connected
 def clear(call: Call, reason: ReasonOption = "") -> None:
-    """Close every open breaker: controllers repair again.  Who is sick now counts again once it was up."""
+    """Close all circuit breakers and resume automatic repairs."""
     body = call.plane().post("/storm/clear", {"reason": reason})
     if call.as_json:
         call.show_json(body)

@@ -1,6 +1,6 @@
-"""`token`: who may talk to the plane.  A secret is shown once, when it is made, and is stored nowhere.
+"""`token`: manage API tokens. A secret is shown once, and the store keeps only its hash.
 
-`--local` makes an admin token at the store itself while no plane runs: whoever owns the data folder is its owner.
+`--local` writes directly to the store, authorised by ownership of the data folder.
 """
 
 from __future__ import annotations
@@ -20,41 +20,43 @@ from fleetwarden.presentation.times import ago, parsed, shown
 
 __all__ = ["tokens"]
 
-tokens = group("token", "list", "Who may talk to the plane.")
+tokens = group("token", "list", "Manage API tokens.")
 
 
 @tokens.command("create")
 @connected
 def create(
     call: Call,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="What it is called in lists and in the ledger.")] = "",
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Token name.")] = "",
     roles: Annotated[
         list[str] | None,
         typer.Option(
             "--role",
             metavar="ROLE",
-            help="viewer, ingest, operator, approver or admin; may stand twice.  approver:web is for one group.",
+            help="viewer, ingest, operator, approver or admin. Repeatable. approver:web scopes to a group.",
         ),
     ] = None,
     teams: Annotated[
         str, typer.Option("--teams", metavar="TEAM,…", help="The person's teams: dba,platform.  Default: none.")
     ] = "",
-    person: Annotated[str, typer.Option("--person", metavar="NAME", help="Who acts with it.  Default: its name.")] = "",
+    person: Annotated[
+        str, typer.Option("--person", metavar="NAME", help="Person to attribute actions to. Default: the token name.")
+    ] = "",
     for_s: Annotated[
         float | None,
-        typer.Option("--for", "--expires", metavar="SPAN", parser=Duration, help="How long it is valid: 12h, 30d."),
+        typer.Option("--for", "--expires", metavar="SPAN", parser=Duration, help="Lifetime, such as 12h or 30d."),
     ] = None,
     into: Annotated[
         Path | None,
         typer.Option(
-            "--into", metavar="FILE", help="Write the secret there, for its owner only, instead of printing it."
+            "--into", metavar="FILE", help="Write the secret to this file (mode 0600) instead of printing it."
         ),
     ] = None,
     local: Annotated[
-        bool, typer.Option("--local", help="Make it at the store itself, while no plane runs: when no token is left.")
+        bool, typer.Option("--local", help="Recover access by writing to the store; the plane must be stopped.")
     ] = False,
 ) -> None:
-    """Make a token and print its secret, once, or write it into a file."""
+    """Create a token. Its secret is shown only once."""
     if into is not None and not (into.parent.is_dir() and os.access(into.parent, os.W_OK)):
         raise Misconfigured(f"{into.parent} is no folder that can be written to", hint="no token was made")
     if local:
@@ -83,8 +85,10 @@ def create(
 
 
 def _written(call: Call, file: Path, made: dict[str, Any]) -> bool:
-    """Whether the secret is in the file, and no longer in the answer.  What cannot be written is shown: it is the only
-    one that there is."""
+    """Move the secret from the response into the file, and return whether that worked.
+
+    On failure it stays in the response, because there is no other copy.
+    """
     from fleetwarden.app.storage.data_dir import write_secret
 
     try:
@@ -97,16 +101,16 @@ def _written(call: Call, file: Path, made: dict[str, Any]) -> bool:
 
 
 def _teams(given: str) -> tuple[str, ...]:
-    """The names between the commas; an empty one among them is passed on and refused with the others."""
+    """Split a comma-separated list, keeping empty names so that validation rejects them."""
     return tuple(name.strip() for name in given.split(",")) if given.strip() else ()
 
 
 def _at_the_store(
     call: Call, name: str, roles: tuple[str, ...], person: str, for_s: float | None, teams: tuple[str, ...]
 ) -> tuple[dict[str, Any], datetime | None]:
-    """A token made by whoever owns the data folder.  Raises Refused while a plane holds the store.
+    """Create a token directly in the store. Raises Refused while a plane holds the lock.
 
-    Where the admin token that commands use is lost or not valid any more, an admin token takes its place.
+    A new admin token replaces a missing or invalid `admin.token`.
     """
     from fleetwarden.app.storage.data_dir import keep_token, kept_token
     from fleetwarden.cli.backend import opened
@@ -140,7 +144,7 @@ def _free(taken: set[str]) -> str:
 @tokens.command("list")
 @connected
 def list_(call: Call) -> None:
-    """Every token, without its secret."""
+    """List tokens, without secrets."""
     with call.authority() as authority:
         body = authority.tokens()
         now = authority.now()
@@ -168,7 +172,7 @@ def list_(call: Call) -> None:
 @connected
 def rotate(
     call: Call,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="As it is listed.")],
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Token name.")],
     # None, not 0.0: the parser reads defaults as well, and knows only text.
     overlap_s: Annotated[
         float | None,
@@ -176,10 +180,10 @@ def rotate(
     ] = None,
     for_s: Annotated[
         float | None,
-        typer.Option("--expires", metavar="SPAN", parser=Duration, help="How long the new one is valid: 30d."),
+        typer.Option("--expires", metavar="SPAN", parser=Duration, help="Lifetime, such as 12h or 30d."),
     ] = None,
 ) -> None:
-    """Exchange a token's secret and print the new one, once.  Without --overlap the old one ends at once."""
+    """Replace a token's secret. Without --overlap, the old one stops working immediately."""
     with call.authority() as authority:
         made = authority.rotate_token(name, overlap_s=overlap_s or 0.0, for_s=for_s)
         now = authority.now()
@@ -195,7 +199,7 @@ def rotate(
 
 
 def _keep_if_kept(call: Call, made: dict[str, Any]) -> None:
-    """Where the data folder keeps the secret that was exchanged, it keeps the new one."""
+    """Update `admin.token` if it contains the rotated secret."""
     from fleetwarden.app.storage.data_dir import keep_token, token_file
 
     if call.names_a_plane or made["name"] not in ("admin", "admin-local") or not token_file(call.settings).exists():
@@ -206,8 +210,8 @@ def _keep_if_kept(call: Call, made: dict[str, Any]) -> None:
 
 @tokens.command("revoke")
 @connected
-def revoke(call: Call, name: Annotated[str, typer.Argument(metavar="NAME", help="As it is listed.")]) -> None:
-    """End a token at once."""
+def revoke(call: Call, name: Annotated[str, typer.Argument(metavar="NAME", help="Token name.")]) -> None:
+    """Revoke a token immediately."""
     with call.authority() as authority:
         ended = authority.revoke_token(name)
     if call.as_json:

@@ -1,8 +1,7 @@
-"""`up`: one plane in the foreground, from its settings to its end.
+"""`up`: run a plane in the foreground.
 
-The port and the store's lock are taken before anything acts; the screen says what became ready and what did not.  The
-first signal drains and leaves services running; the second ends at once, which is safe, because nothing depends on a
-tidy end.  Nothing is logged to the screen, and a secret is printed once, when it is made.
+The port and store lock are acquired before anything acts. The first signal drains and leaves services running. The
+second exits immediately, which is safe because recovery does not depend on a clean shutdown.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ SWITCH_S = 0.0001
 def up(
     call: Call,
     port: Annotated[
-        int | None, typer.Option("--port", min=0, max=65_535, help="Port of the API and the page; 0 takes a free one.")
+        int | None, typer.Option("--port", min=0, max=65_535, help="Port for the API and console; 0 picks a free one.")
     ] = None,
 ) -> None:
     """Run the control plane in the foreground."""
@@ -73,7 +72,7 @@ def _settings(call: Call, port: int | None) -> Settings:
 
 
 class _Ending:
-    """Signals, as wishes: the first one asks for the end, a second one does not ask."""
+    """Signal handling: the first signal requests a drain, and the second forces an exit."""
 
     def __init__(self) -> None:
         self.wanted = Event()
@@ -130,13 +129,13 @@ def _run(call: Call, settings: Settings, ending: _Ending) -> None:
 
 
 def _still_running(plane: Plane) -> int:
-    """Services that live at the last look and that this plane could stop."""
+    """Services last observed running that this plane could stop."""
     services = _status(plane)["services"]
     return sum(1 for one in services if one["acts"] and (one.get("observed") or {}).get("existing"))
 
 
 def _wait(plane: Plane, ending: _Ending, serving: _Serving) -> None:
-    """Until somebody wants the end, or the server has ended by itself."""
+    """Block until shutdown is requested or the server exits."""
     while not ending.wanted.is_set() and serving.is_alive():
         if ending.reread.is_set():
             ending.reread.clear()
@@ -145,7 +144,7 @@ def _wait(plane: Plane, ending: _Ending, serving: _Serving) -> None:
 
 
 class _Serving:
-    """The HTTP side on a thread of its own, so that the main thread is free for signals."""
+    """Runs the HTTP server in a thread, leaving the main thread free for signals."""
 
     def __init__(self, plane: Plane, settings: Settings, wanted: Event) -> None:
         self.url = ""
@@ -199,9 +198,9 @@ class _Serving:
 
 
 def _token(call: Call, plane: Plane, settings: Settings) -> str:
-    """See that an admin can get in, and return what the screen says of the token.
+    """Ensure that an admin token exists, and return its banner text.
 
-    The secret is in its file before it opens anything: a plane that dies in between leaves nobody locked out.
+    The secret is written to its file before it is activated, so a crash in between cannot lock the user out.
     """
     from fleetwarden.app.auth.identity import Unauthenticated, new_secret
     from fleetwarden.app.auth.initial_token import first_admin_token
@@ -229,9 +228,9 @@ def _token(call: Call, plane: Plane, settings: Settings) -> str:
 
 
 def _greet(call: Call, plane: Plane, body: Mapping[str, Any], console: str, wanted: Event) -> None:
-    """The first screen: banner, a line a service as it settles (bounded), console, things to try.
+    """Print the banner, service states, console address and suggested commands.
 
-    `body`: the status right before the plane began.
+    `body` is the status from just before startup.
     """
     from fleetwarden.cli.render import up as render_up
 
@@ -252,7 +251,7 @@ def _status(plane: Plane) -> Mapping[str, Any]:
 
 
 def _lines(call: Call, plane: Plane, body: Mapping[str, Any], wanted: Event) -> list[Mapping[str, Any]]:
-    """A line for each service as it settles; what has not after a while says where it stands."""
+    """Print each service once it settles, or its current state after a timeout."""
     from fleetwarden.cli.render.up import LINES_MAX, settled, show_outcome
 
     names = [one["name"] for one in body["services"]]
@@ -284,7 +283,7 @@ def _lines(call: Call, plane: Plane, body: Mapping[str, Any], wanted: Event) -> 
 
 
 def _rounds(plane: Plane, wanted: Event, *, within_s: float, pause_s: float) -> Iterator[bool]:
-    """Looks to be taken; true says that it is the last one."""
+    """Yield once per poll; True marks the last one."""
     until = plane.clock.monotonic() + within_s
     while not wanted.is_set():
         late = plane.clock.monotonic() >= until

@@ -1,4 +1,4 @@
-"""`versions` and `logs`: which versions of a service there are and ran, and what it wrote last.  They only look."""
+"""`versions` and `logs`: a service's version history and recent output."""
 
 from __future__ import annotations
 
@@ -14,10 +14,8 @@ __all__ = ["logs", "versions"]
 
 
 @connected
-def versions(
-    call: Call, service: Annotated[str, typer.Argument(metavar="SERVICE", help="As the registry names it.")]
-) -> None:
-    """Versions of a service: known, declared, running, and which ran since when by which action."""
+def versions(call: Call, service: Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")]) -> None:
+    """Show a service's declared, running and past versions."""
     from fleetwarden.cli.render.captures import show_versions
 
     answered = call.plane().ask("GET", f"/services/{quoted(service)}/versions")
@@ -30,13 +28,18 @@ def versions(
 @connected
 def logs(
     call: Call,
-    service: Annotated[str, typer.Argument(metavar="SERVICE", help="As the registry names it.")],
+    service: Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")],
     replica: Annotated[
-        str | None, typer.Option("--replica", metavar="ID", help="Only of this one, as status SERVICE lists them: 0.")
+        str | None, typer.Option("--replica", metavar="ID", help="Only this replica, such as 0.")
     ] = None,
-    lines: Annotated[int, typer.Option("--lines", metavar="N", min=1, max=100, help="At most so many of each.")] = 100,
+    lines: Annotated[
+        int, typer.Option("--lines", metavar="N", min=1, max=100, help="Maximum lines per replica.")
+    ] = 100,
 ) -> None:
-    """The last lines that each replica of a service wrote, without secrets."""
+    """Show each replica's recent output, with secrets redacted.
+
+    The service must run on the host of the queried plane.
+    """
     from fleetwarden.cli.render.captures import show_output
 
     answered = call.plane().ask("GET", f"/services/{quoted(service)}/logs")
