@@ -1,7 +1,7 @@
-"""Reading the ledger: lists, newest first, page by page, and single records by the id that was printed.
+"""Paginated lists of records, newest first, and lookup by id.
 
-Works on a store alone, so that a person can read while no plane runs.  A store that cannot be read raises; it never
-answers with an empty list.
+Needs only a store, so it works while the plane is stopped. An unreadable store raises instead of returning an empty
+list.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ LIMIT_MAX = 500
 
 
 class Topic:
-    """One kind of list: how its rows are read, shown, numbered and addressed."""
+    """A listable resource: its id prefix, queries and serialiser."""
 
     def __init__(
         self,
@@ -59,7 +59,7 @@ def _at(seq: int) -> Page:
 
 
 def _exactly(rows: Sequence[Any], seq: int, what: str) -> Any:
-    return _first([one for one in rows if one.seq == seq], what)
+    return _first([row for row in rows if row.seq == seq], what)
 
 
 TOPICS: dict[str, Topic] = {
@@ -111,7 +111,7 @@ TOPICS: dict[str, Topic] = {
 
 
 class Lists:
-    """Lists and single records, for whoever may view."""
+    """List and get operations for viewers."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -124,19 +124,19 @@ class Lists:
             raise Misconfigured(f"limit {page.limit} is out of range", hint=f"1 to {LIMIT_MAX}")
         rows = self._store.read(lambda tx: kind.rows(tx, page))
         more = rows[-1].seq if len(rows) == page.limit else None
-        return {"items": [kind.show(one) for one in rows], "next": more}
+        return {"items": [kind.show(row) for row in rows], "next": more}
 
     def show(self, caller: Caller, topic: str, name: str) -> serializers.Item:
-        """One record by its printed id.  Raises Forbidden, Misconfigured (no such form), NotFound."""
+        """Get a record by id. Raises Forbidden, Misconfigured (malformed id) or NotFound."""
         require(caller, Role.VIEWER)
         kind = TOPICS[topic]
         seq = parse_id(kind.prefix, name)
-        one = self._store.read(lambda tx: kind.one(tx, seq))
-        item = kind.show(one)
+        record = self._store.read(lambda tx: kind.one(tx, seq))
+        item = kind.show(record)
         if topic == "decisions":
-            item["rule_text"] = self._store.read(lambda tx: rule_text(tx, one))
+            item["rule_text"] = self._store.read(lambda tx: rule_text(tx, record))
         if topic == "executions":
             rows, captured = self._store.read(lambda tx: (tx.executions.of_action(seq), tx.captures.of_action(seq)))
-            item["history"] = [serializers.execution(one) for one in rows]
+            item["history"] = [serializers.execution(row) for row in rows]
             item["captured"] = None if captured is None else capture_view(captured)
         return item

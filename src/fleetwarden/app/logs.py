@@ -1,8 +1,7 @@
-"""Logs of a running plane: one JSON object a line, in a file of the data folder, never on the screen.
+"""Structured logging to a JSON Lines file in the data folder, never to the terminal.
 
-The file is rotated by size, so that a plane that runs for years fills no disk, and belongs to its owner only.  A secret
-never gets into it: fields that are named like one, and every text that holds a token or a password in an address, are
-masked on the way.  What other libraries log goes the same way.
+The file is rotated by size and readable only by its owner. Secret-like fields, tokens and URL passwords are masked,
+including in other libraries' logs.
 """
 
 from __future__ import annotations
@@ -32,11 +31,11 @@ _TOKEN = re.compile(r"fw_[A-Za-z0-9_-]{8,}")
 _BEARER = re.compile(r"(?i)\b(bearer|basic)\s+[A-Za-z0-9._~+/=-]{8,}")
 _IN_ADDRESS = re.compile(r"(?P<scheme>[a-z][a-z0-9+.-]*://)(?P<user>[^\s/@:]*):(?P<password>[^\s/@]+)@", re.IGNORECASE)
 _DEPTH_MAX = 6
-_COLOURED = frozenset({"color_message"})  # the server's second form of a message, for terminals
+_COLOURED = frozenset({"color_message"})  # uvicorn's coloured copy of a message
 
 
 class _OwnersFile(RotatingFileHandler):
-    """A rotated file that only its owner can read, from its first byte on."""
+    """A rotating log file created with mode 0600."""
 
     def _open(self) -> Any:
         descriptor = os.open(self.baseFilename, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
@@ -93,7 +92,7 @@ def start_logging(settings: Settings) -> Path:
 def stop_logging() -> None:
     """Close the file."""
     root = logging.getLogger()
-    for handler in [one for one in root.handlers if isinstance(one, _OwnersFile)]:
+    for handler in [candidate for candidate in root.handlers if isinstance(candidate, _OwnersFile)]:
         root.removeHandler(handler)
         handler.close()
 
@@ -103,7 +102,7 @@ def _mask(_: Any, __: str, event: MutableMapping[str, Any]) -> MutableMapping[st
 
 
 def masked(key: str, value: Any, depth: int = 0) -> Any:
-    """A value of a log line without secrets; nested values too, down to a bounded depth."""
+    """Mask secrets in a log value, recursively up to a depth limit."""
     if _SECRET_KEY.search(key) and value not in (None, "", True, False):
         return MASK
     if isinstance(value, bytes):
@@ -113,9 +112,9 @@ def masked(key: str, value: Any, depth: int = 0) -> Any:
     if depth >= _DEPTH_MAX:
         return _clean(str(value))
     if isinstance(value, Mapping):
-        return {str(name): masked(str(name), one, depth + 1) for name, one in value.items()}
+        return {str(name): masked(str(name), item, depth + 1) for name, item in value.items()}
     if isinstance(value, (list, tuple, set, frozenset)):
-        return [masked("", one, depth + 1) for one in value]
+        return [masked("", item, depth + 1) for item in value]
     if value is None or isinstance(value, (bool, int, float)):
         return value
     return _clean(str(value))

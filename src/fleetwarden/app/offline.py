@@ -1,7 +1,4 @@
-"""The store of a plane that does not run, and what a plane and such a store have in common.
-
-Commands work on it where a running plane need not be asked.  It looks at nothing and acts on nothing.
-"""
+"""Direct store access for commands while no plane is running. It neither observes nor acts on services."""
 
 from __future__ import annotations
 
@@ -39,16 +36,16 @@ def configuration_of(settings: Settings, clock: Clock) -> ConfigurationFolder:
 
 
 class Offline:
-    """The store of a plane that does not run, for commands that may open it themselves."""
+    """Operations on a stopped plane's store."""
 
     def __init__(self, settings: Settings) -> None:
         clock = SystemClock()
         self.store = open_migrated(settings, clock)
         self.epochs = EpochOperations(self.store)
         configuration = configuration_of(settings, clock)
-        sightings = ObservationCollector(self.store, [], max_age_s=evidence_age_s(settings))
+        observations = ObservationCollector(self.store, [], max_age_s=evidence_age_s(settings))
         recovery = Recovery(
-            self.store, configuration, sightings, Wakeups(), frozenset, watch_window_s=settings.deploy_watch_window
+            self.store, configuration, observations, Wakeups(), frozenset, watch_window_s=settings.deploy_watch_window
         )
         self.lists = Lists(self.store)
         self.ledger = LedgerExport(self.store, CheckpointFile(settings.fleet_data_dir))

@@ -188,7 +188,7 @@ def freeze(one: Freeze) -> Item:
 
 
 def freeze_file(path: str) -> Item:
-    """A FREEZE file, in the shape of a freeze; nobody knows since when it is there."""
+    """Serialise a FREEZE file as a freeze with an unknown start time."""
     return {
         "id": "file",
         "at": None,
@@ -267,14 +267,14 @@ def health(one: FleetHealthEvidence) -> Item:
         "generated_at": rfc3339(one.generated_at),
         "dependencies": {
             name: {
-                "status": each.status.value,
-                "checked_at": rfc3339(each.checked_at),
-                "last_success_at": rfc3339(each.last_success_at),
-                "freshness_seconds": each.freshness_seconds,
-                "error_class": each.error_class,
-                "diagnostics": list(each.diagnostics),
+                "status": dependency.status.value,
+                "checked_at": rfc3339(dependency.checked_at),
+                "last_success_at": rfc3339(dependency.last_success_at),
+                "freshness_seconds": dependency.freshness_seconds,
+                "error_class": dependency.error_class,
+                "diagnostics": list(dependency.diagnostics),
             }
-            for name, each in one.dependencies.items()
+            for name, dependency in one.dependencies.items()
         },
     }
 

@@ -1,6 +1,6 @@
-"""Loops that read, ask the domain, and act through ports.
+"""Control loops, which read state, apply domain logic and act through ports.
 
-Controllers only propose.  One gate decides, one executor acts, and the store is the authority between them: any of
-them may die between any two steps and another carries on.  No controller imports a store or an adapter, and only the
-executor imports the actuation port.
+Controllers only propose. One gate decides and one executor acts. They coordinate through the store, so any of them can
+crash between steps and another can continue. No controller imports a store or adapter, and only the executor imports
+the actuation port.
 """

@@ -1,7 +1,7 @@
-"""Events for people and programs: taking what senders send, and showing what was taken.
+"""Event ingestion and event views.
 
-Whoever sends needs the role `ingest`, or a signature by one of the keys that `events.yml` names for the source.  A body
-is taken whole or refused whole, and a refusal never repeats what was sent.
+A sender needs the `ingest` role or a signature from one of its source's keys in `events.yml`. A body is accepted or
+rejected as a whole, and errors never echo it.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ __all__ = ["Delivery", "EventOperations", "event_view", "taken_view"]
 
 
 class Delivery(msgspec.Struct, frozen=True, kw_only=True):
-    """One body as it came.  `name`: by which source its address says; `hint`: what the query calls it.
+    """A raw webhook request.
 
-    `headers` have lower-case names.
+    `name` is the source in the path, `hint` the one in the query. Header names are lower-case.
     """
 
     body: bytes
@@ -40,7 +40,7 @@ class Delivery(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class EventOperations:
-    """What a running plane offers.  `folder`: where key files lie."""
+    """The event operations of a running plane. `folder` is the base for key files."""
 
     def __init__(
         self,
@@ -58,17 +58,17 @@ class EventOperations:
         self.body_bytes_max = body_bytes_max
 
     def signs(self, name: str) -> bool:
-        """Whether that source vouches for its bodies by a signature and needs no token."""
+        """Whether the source authenticates by signature instead of a token."""
         source = self._source(name)
         return source is not None and bool(source.hmac_files)
 
     def submit(
         self, caller: Callable[[], Caller], delivery: Delivery, told: Callable[[], None] | None = None
     ) -> tuple[Ticket, bool]:
-        """Read a body and put it into the queue; see `IngestQueue.submit`, also for `told`.
+        """Parse a body and queue its events; see `IngestQueue.submit`, also for `told`.
 
-        `caller` is asked where no signature vouches.  Raises Unauthenticated, Forbidden, UnreadableEvents, Refused
-        (`too_large`), Retryable (`busy`), StoreUnavailable.
+        `caller` is called only for unsigned sources. Raises Unauthenticated, Forbidden, UnreadableEvents, Refused
+        (`too_large`), Retryable (`busy`) or StoreUnavailable.
         """
         source = self._source(delivery.name)
         if source is not None and source.hmac_files:
@@ -86,7 +86,7 @@ class EventOperations:
         return self.admission.submit(sender, events, told)
 
     def take(self, caller: Caller, delivery: Delivery) -> dict[str, JsonValue]:
-        """The same, waiting for the commit; answers as `taken_view`."""
+        """Submit a body, wait for the commit and return its `taken_view`."""
         ticket, leads = self.submit(lambda: caller, delivery)
         if leads:
             self.admission.lead()
@@ -121,30 +121,30 @@ class EventOperations:
             origin = source.name
         if not events:
             raise UnreadableEvents("the notification has no alerts", hint="there is nothing to keep")
-        return [msgspec.structs.replace(one, origin=origin) for one in events] if origin else events
+        return [msgspec.structs.replace(event, origin=origin) for event in events] if origin else events
 
 
 def taken_view(receipts: Sequence[Receipt]) -> dict[str, JsonValue]:
-    """The answer to a sender.  `accepted` are new, `duplicates` were known; both are kept."""
+    """Build the response to a sender. `accepted` counts new events and `duplicates` those already stored."""
     return {
-        "accepted": sum(not one.duplicate for one in receipts),
-        "duplicates": sum(one.duplicate for one in receipts),
+        "accepted": sum(not receipt.duplicate for receipt in receipts),
+        "duplicates": sum(receipt.duplicate for receipt in receipts),
         "events": [
             {
-                "event_id": show_id("E", one.seq),
-                "work_id": None if one.work_seq is None else show_id("W", one.work_seq),
-                "source": one.event.source,
-                "severity": one.event.severity.value,
-                "subject": one.event.subject,
-                "service": one.event.service,
+                "event_id": show_id("E", receipt.seq),
+                "work_id": None if receipt.work_seq is None else show_id("W", receipt.work_seq),
+                "source": receipt.event.source,
+                "severity": receipt.event.severity.value,
+                "subject": receipt.event.subject,
+                "service": receipt.event.service,
             }
-            for one in receipts
+            for receipt in receipts
         ],
     }
 
 
 def event_view(one: StoredEvent) -> serializers.Item:
-    """One event, whole."""
+    """Serialise an event."""
     event = one.event
     return {
         "id": one.id,

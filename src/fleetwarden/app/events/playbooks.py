@@ -1,8 +1,6 @@
-"""Putting the playbooks together: what answers events, the steps it may take, and what people ask about it.
+"""Playbook registration, wiring and listing.
 
-`register_playbook` is for deployments that have a line of Python of their own, `PlaybookPlugin` for packages, and
-`playbooks.yml` for everybody else.
-Nothing is decided here, and nothing is done.
+Playbooks come from `register_playbook` (embedding code), `PlaybookPlugin` (packages) or `playbooks.yml`.
 """
 
 from __future__ import annotations
@@ -35,17 +33,16 @@ _written: dict[str, Playbook] = {}
 def register_playbook(
     name: str, on: str | Sequence[str], playbook: Playbook | Sequence[PlaybookStep], *, services: Sequence[str] = ()
 ) -> None:
-    """Answer critical and error events with a playbook of your own, in every plane that this process builds after it.
+    """Register a playbook for critical and error events, for all planes that this process builds afterwards.
 
-    `on`: `source:severity` or a source, one or several; the default playbook runs first all the same.  `playbook`: a
-    list of steps, or a function of the stored event, what was last seen of its service (None: nothing) and what this
-    playbook did so far, which returns the next step or `End`; it must be pure, since it is asked again after a crash.
-    `services`: globs of names, none for all.  Of several that answer an event the first registered one does, and all of
-    them come before `playbooks.yml`.  Raises Misconfigured.
+    `on` is one or more `source` or `source:severity` keys; the default playbook still runs first. `playbook` is a list
+    of steps, or a function that returns the next step or `End` given the stored event, the service's last observation
+    (or None) and the steps so far. It must be pure, because it is called again after a crash. `services` holds name
+    globs; empty matches all. The first registered match wins, ahead of `playbooks.yml`. Raises Misconfigured.
     """
     entry, written = _entry(name, on, playbook, services, where="registered")
     with _lock:
-        if any(one.name == name for one in _entries):
+        if any(existing.name == name for existing in _entries):
             raise Misconfigured(f"a playbook {name} is registered already", hint="take another name")
         _entries.append(entry)
         if written is not None:
@@ -54,8 +51,10 @@ def register_playbook(
 
 @dataclass(frozen=True, slots=True)
 class PlaybookPlugin:
-    """What the entry point of an installed playbook gives; its name is the entry point's, the rest is what
-    `register_playbook` takes."""
+    """The value that a playbook entry point returns.
+
+    Fields are as in `register_playbook`; the entry point supplies the name.
+    """
 
     on: str | Sequence[str]
     playbook: Playbook | Sequence[PlaybookStep]
@@ -72,8 +71,8 @@ def _entry(
     if name in BUILT_IN:
         problems.append(f"{name!r} is a shipped playbook: take another name")
     steps = () if callable(playbook) else tuple(playbook)
-    if not callable(playbook) and (wrong := steps_problem(steps)):
-        problems.append(wrong)
+    if not callable(playbook) and (steps_error := steps_problem(steps)):
+        problems.append(steps_error)
     if problems:
         raise Misconfigured(f"the playbook {name} cannot be registered: {'; '.join(problems)}")
     entry = PlaybookEntry(name=name, on=keys, services=tuple(services), steps=steps, where=where)
@@ -81,29 +80,29 @@ def _entry(
 
 
 def registered() -> tuple[tuple[PlaybookEntry, ...], Mapping[str, Playbook]]:
-    """What was registered until now."""
+    """Return the registered entries and playbook functions."""
     with _lock:
         return tuple(_entries), dict(_written)
 
 
 def reset() -> None:
-    """Forget what was registered: for tests."""
+    """Clear all registrations. For tests."""
     with _lock:
         _entries.clear()
         _written.clear()
 
 
 def with_installed(chosen: Sequence[str]) -> tuple[tuple[PlaybookEntry, ...], Mapping[str, Playbook]]:
-    """What was registered, then what is installed and `chosen` by name.  Raises Misconfigured."""
+    """Return the registered playbooks, followed by the `chosen` plugins. Raises Misconfigured."""
     put, known = registered()
     entries, written = list(put), dict(known)
     for name in chosen:
-        if any(one.name == name for one in entries):
+        if any(existing.name == name for existing in entries):
             raise Misconfigured(
                 f"FLEET_PLAYBOOKS names {name}, and a playbook {name} is there already", hint="name each of them once"
             )
-        made = discovery.load(discovery.PLAYBOOKS, name)
-        entry, function = _entry(name, made.on, made.playbook, made.services, where="installed")
+        plugin = discovery.load(discovery.PLAYBOOKS, name)
+        entry, function = _entry(name, plugin.on, plugin.playbook, plugin.services, where="installed")
         entries.append(entry)
         if function is not None:
             written[name] = function
@@ -137,37 +136,38 @@ class Playbooks(Component):
         self._handler = triage.handle
 
     def entries(self) -> Sequence[PlaybookEntry]:
-        """This deployment's own playbooks, in the order in which they are asked."""
+        """Return the custom playbooks in matching order."""
         return (*self._put, *self.file.current())
 
     def handlers(self) -> Mapping[str, Handler]:
-        """Who does a step, by the kind of work."""
         return {TRIAGE: self._handler}
 
     def warnings(self) -> list[str]:
-        """What an operator should know: a newer file that is not in force."""
-        return [f"{PLAYBOOKS} is rejected, the last good one stays in force: {one}" for one in self.file.problems]
+        """Warn if the latest `playbooks.yml` was rejected."""
+        return [
+            f"{PLAYBOOKS} is rejected, the last good one stays in force: {problem}" for problem in self.file.problems
+        ]
 
     def refresh(self) -> None:
         self.file.refresh()
 
     def listed(self, caller: Caller) -> dict[str, JsonValue]:
-        """`{items: [{name, on, class, services, steps, where}], problems}`: this deployment's, then shipped ones."""
+        """List custom, then built-in playbooks as `{items: [{name, on, class, services, steps, where}], problems}`."""
         require(caller, Role.VIEWER)
         items: list[JsonValue] = [
             {
-                "id": one.name,
-                "name": one.name,
-                "on": list(one.on),
-                "class": one.class_ or None,
-                "services": list(one.services),
-                "steps": msgspec.to_builtins(one.steps),
-                "where": one.where,
+                "id": entry.name,
+                "name": entry.name,
+                "on": list(entry.on),
+                "class": entry.class_ or None,
+                "services": list(entry.services),
+                "steps": msgspec.to_builtins(entry.steps),
+                "where": entry.where,
             }
-            for one in self.entries()
+            for entry in self.entries()
         ]
-        shipped: list[JsonValue] = [
+        built_in: list[JsonValue] = [
             {"id": name, "name": name, "on": [], "class": None, "services": [], "steps": [], "where": "shipped"}
             for name in BUILT_IN
         ]
-        return {"items": [*items, *shipped], "problems": [str(one) for one in self.file.problems]}
+        return {"items": [*items, *built_in], "problems": [str(problem) for problem in self.file.problems]}

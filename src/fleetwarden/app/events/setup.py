@@ -1,5 +1,4 @@
-"""Putting together what begins with an event: who takes it, who keeps it, who takes the step that follows, and for how
-long it is kept.  Nothing is decided here."""
+"""Wiring for event ingestion, resync, triage and retention."""
 
 from __future__ import annotations
 
@@ -27,7 +26,7 @@ DAY_S = 86_400
 
 
 class EventIntake(Component):
-    """The events of one plane."""
+    """A plane's event ingestion component."""
 
     def __init__(self, parts: ComponentContext) -> None:
         self.parts = parts
@@ -54,7 +53,6 @@ class EventIntake(Component):
         )
 
     def subscriptions(self) -> Sequence[Subscription]:
-        """What runs."""
         poll = self.parts.settings.fleet_config_poll_s
         return [
             Subscription(name=HEALING, interval_s=5.0, run=self.healing.run, vital=False),
@@ -65,14 +63,18 @@ class EventIntake(Component):
         ]
 
     def _taken(self, tx: Tx, receipts: Sequence[Receipt]) -> None:
-        """After the commit the steps are due, and a service that is said to be down is looked at."""
+        """After the commit, wake the worker and trigger a check of the services reported down."""
         if not receipts:
             return
         tx.after_commit(self.parts.wakes.waker(WORKER))
-        for name in {one.event.origin for one in receipts if one.event.truncated and one.event.origin}:
+        for name in {receipt.event.origin for receipt in receipts if receipt.event.truncated and receipt.event.origin}:
             self.healing.hurry(name)
             tx.after_commit(self.parts.wakes.waker(HEALING))
-        named = {one.event.service for one in receipts if one.event.service is not None and not one.event.resolved}
+        named = {
+            receipt.event.service
+            for receipt in receipts
+            if receipt.event.service is not None and not receipt.event.resolved
+        }
         if named:
             tx.after_commit(lambda: self._look(sorted(named)))
 

@@ -1,6 +1,6 @@
-"""The storm breaker as people meet it: what is open, and closing it by hand.
+"""Status and manual reset of the storm circuit breaker.
 
-Every change is one transaction with a notice that says who and why.  It never opens a breaker: looks do.
+Each reset is one transaction with a notice that records who and why. Only observations open a breaker.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ __all__ = ["CircuitBreakerOperations", "condition_of", "storm_warnings"]
 
 
 def condition_of(settings: Settings, store: Store) -> Condition:
-    """What watches the fleet's condition, by these settings."""
+    """Build the fleet condition monitor from the settings."""
     limits = StormLimits(least=settings.fleet_storm_min, percent=settings.fleet_storm_percent)
     return Condition(store, limits=limits, max_age_s=evidence_age_s(settings))
 
 
 class CircuitBreakerOperations:
-    """`fleet`: what is declared now."""
+    """Circuit breaker operations. `fleet` returns the current registry."""
 
     def __init__(self, store: Store, fleet: Callable[[], Fleet]) -> None:
         self._store = store
@@ -41,9 +41,9 @@ class CircuitBreakerOperations:
         return storm_view(self._store.read(known_storms))
 
     def clear(self, caller: Caller, *, reason: str) -> dict[str, JsonValue]:
-        """Close every open breaker.  Who is sick now does not count again before it was up.
+        """Close all open breakers. Currently unhealthy services count again only after they have recovered.
 
-        Raises Forbidden, Misconfigured (no reason, or one that is too long).
+        Raises Forbidden or Misconfigured (missing or overlong reason).
         """
         require(caller, Role.OPERATOR)
         if not reason.strip():
@@ -56,18 +56,18 @@ class CircuitBreakerOperations:
 
 
 def storm_view(storms: Storms) -> dict[str, JsonValue]:
-    """What is open, as JSON."""
+    """Serialise the open breakers."""
     opened: list[serializers.Item] = [
         {
             "scope": scope or "fleet",
-            "since": rfc3339(one.since),
-            "sick": one.sick,
-            "total": one.total,
-            "threshold": one.threshold,
-            "names": list(one.names),
-            "calm_since": rfc3339(one.calm_since),
+            "since": rfc3339(breaker.since),
+            "sick": breaker.sick,
+            "total": breaker.total,
+            "threshold": breaker.threshold,
+            "names": list(breaker.names),
+            "calm_since": rfc3339(breaker.calm_since),
         }
-        for scope, one in sorted(storms.open.items())
+        for scope, breaker in sorted(storms.open.items())
     ]
     return {"open": opened, "cleared_at": rfc3339(storms.cleared_at)}
 
@@ -75,7 +75,8 @@ def storm_view(storms: Storms) -> dict[str, JsonValue]:
 def storm_warnings(storms: Storms) -> list[str]:
     """A line of `status` for each open breaker, with what closes it."""
     return [
-        f"storm since {rfc3339(one.since)}: {one.sick} of {one.total} services of {describe_scope(scope)} are sick, so "
+        f"storm since {rfc3339(breaker.since)}: "
+        f"{breaker.sick} of {breaker.total} services of {describe_scope(scope)} are sick, so "
         "what controllers ask is denied; it ends by itself after 5 calm minutes, or: fleetwarden storm clear --reason …"
-        for scope, one in sorted(storms.open.items())
+        for scope, breaker in sorted(storms.open.items())
     ]

@@ -29,12 +29,12 @@ __all__ = ["Explainer", "unblocked_by"]
 
 
 def unblocked_by(held: Deferral, service: Service) -> list[str]:
-    """What would end the wait, each a condition in words that end in a time or a command where there is one."""
+    """Describe the conditions that would unblock a deferred action, with a time or command where possible."""
     if held.code == "waits_for":
         return [f"what it depends on is ready (fleetwarden explain {name})" for name in service.depends_on]
-    told = [] if held.until is None else [f"the time is after {rfc3339(held.until)}"]
+    conditions = [] if held.until is None else [f"the time is after {rfc3339(held.until)}"]
     return [
-        *told,
+        *conditions,
         f"{service.name} is declared differently (now: {service.source})",
         f"a person proposes it (fleetwarden action propose {held.kind} {service.name} --reason …)",
     ]
@@ -50,7 +50,7 @@ class Explainer:
         self._fleet = fleet
 
     def explain(self, caller: Caller, name: str) -> dict[str, JsonValue]:
-        """Why a service stands where it stands.  Raises NotFound."""
+        """Explain a service's status. Raises NotFound."""
         require(caller, Role.VIEWER)
         item = self._fleet.service(caller, name)
         files = self._configuration.current()
@@ -62,7 +62,7 @@ class Explainer:
         file = self._configuration.freeze_file()
         ruling, last, standing_decision = self._store.read(lambda tx: self._ask(tx, service, seen, need, file))
         off = [] if self._fleet.facts.reconciler_on else ["the reconciler is on (FLEET_RECONCILER=1)"]
-        answer: dict[str, JsonValue] = {
+        explanation: dict[str, JsonValue] = {
             "service": name,
             "at": item["at"],
             "status": item["status"],
@@ -81,17 +81,17 @@ class Explainer:
             "foreign": item["foreign"],
             "notes": [*item["notes"], *filter(None, [item.get("scaling_warning")])],
         }
-        held = self._store.read(lambda tx: self._held(tx, service, seen, need))
-        if held is not None:
+        deferral = self._store.read(lambda tx: self._held(tx, service, seen, need))
+        if deferral is not None:
             return {
-                **answer,
+                **explanation,
                 "verdict": "nothing",
-                "reason": held.reason,
+                "reason": deferral.reason,
                 "proposed": None,
                 "limits": [],
-                "would_change_if": unblocked_by(held, service),
+                "would_change_if": unblocked_by(deferral, service),
             }
-        # A plane that is not ready has not looked since: what it saw last says nothing about now.
+        # An unready plane has stopped observing, so its last observation is stale.
         unready = item["reason_code"] == "not_ready"
         if unready or ruling is None or not isinstance(need, PlannedAction):
             scaled = item["scaling"] is not None and not isinstance(need, PlannedAction)
@@ -99,7 +99,7 @@ class Explainer:
             if off and not unready and isinstance(need, NoAction):
                 reason = f"{need.reason}; the reconciler is off, so it is looked at and nothing more"
             return {
-                **answer,
+                **explanation,
                 "verdict": "nothing",
                 "reason": reason,
                 "proposed": None,
@@ -107,7 +107,7 @@ class Explainer:
                 "would_change_if": _scaling_would_change(item, service) if scaled else [],
             }
         return {
-            **answer,
+            **explanation,
             "verdict": ruling.verdict.value,
             "reason": ruling.reason,
             "proposed": {"kind": need.kind.value, "params": dict(need.params), "reason": need.reason},
@@ -123,12 +123,12 @@ class Explainer:
         }
 
     def _held(self, tx: Tx, service: Service, seen: ObservedService | None, need: object) -> Deferral | None:
-        """Whether a pass would leave the need alone for now."""
+        """Return why a pass would defer the planned action, or None."""
         if not isinstance(need, PlannedAction) or seen is None:
             return None
         fleet = effective_configuration(tx, self._configuration.current()).last_good_fleet.services
         around = {name: self._fleet.seen(name, tx.now()) for name in service.depends_on}
-        known = {name: one for name, one in around.items() if one is not None}
+        known = {name: observed for name, observed in around.items() if observed is not None}
         request = self._request(need, service, seen)
         return self._restraint.one(tx, request, fleet, known)
 
@@ -161,9 +161,9 @@ class Explainer:
 
 
 def _evidence(seen: ObservedService | None, last: ActionDecision | None) -> list[JsonValue]:
-    told: list[JsonValue] = []
+    evidence: list[JsonValue] = []
     if seen is not None:
-        told.append(
+        evidence.append(
             {
                 "what": "last observation",
                 "status": seen.status.value,
@@ -177,8 +177,8 @@ def _evidence(seen: ObservedService | None, last: ActionDecision | None) -> list
             }
         )
     if last is not None:
-        told.append({"what": f"evidence of {last.id}", **serializers.decision(last)["evidence"]})
-    return told
+        evidence.append({"what": f"evidence of {last.id}", **serializers.decision(last)["evidence"]})
+    return evidence
 
 
 def _decision(one: ActionDecision) -> serializers.Item:
@@ -192,10 +192,10 @@ def _limits(ruling: Ruling) -> list[JsonValue]:
 
 
 def _would_change(ruling: Ruling, item: serializers.Item, name: str, kind: str) -> list[str]:
-    """What would satisfy a refusal, in words that end in a command or a time."""
+    """Describe what would lift a refusal, with a command or time."""
     if ruling.verdict in (Verdict.ALLOW, Verdict.ALLOW_NOTIFY):
         return []
-    told = {
+    conditions = {
         "freeze": [
             (
                 "the freeze ends (fleetwarden freeze off, for that of a part with its --group, --service or --kind; "
@@ -210,12 +210,12 @@ def _would_change(ruling: Ruling, item: serializers.Item, name: str, kind: str) 
         "error": ["the policy overrides can be read again (fleetwarden status names the problem)"],
     }.get(ruling.code, [])
     if ruling.verdict is Verdict.QUEUE_APPROVAL:
-        told = [_a_grant(item, kind), *told]
-    return told
+        conditions = [_a_grant(item, kind), *conditions]
+    return conditions
 
 
 def _a_grant(item: serializers.Item, kind: str) -> str:
-    """With its command only where the request that waits is of that kind: people paste it."""
+    """Describe the required approval. Include a pasteable command only if the pending one is of this kind."""
     waiting = item["approval"]
     if waiting is None or waiting["kind"] != kind:
         return "a person grants it"
@@ -227,7 +227,7 @@ def _signals(item: serializers.Item) -> list[JsonValue]:
 
 
 def _scaling_limits(service: Service) -> list[JsonValue]:
-    """The limits of the block that hold now, in its own words."""
+    """Return the scaling block's active limits, under their configuration names."""
     block = service.scaling
     if block is None:
         return []
@@ -263,27 +263,28 @@ def _rates(rules: Rules) -> JsonValue:
     """What one direction of `behavior` allows, in words."""
     if rules.select is Select.DISABLED:
         return "none"
-    told = [
-        f"{one.value}{'%' if one.type is PolicyType.PERCENT else ''} per {one.period_s} s" for one in rules.policies
+    limits = [
+        f"{policy.value}{'%' if policy.type is PolicyType.PERCENT else ''} per {policy.period_s} s"
+        for policy in rules.policies
     ]
-    return told[0] if len(told) == 1 else f"{rules.select.value.lower()} of {', '.join(told)}"
+    return limits[0] if len(limits) == 1 else f"{rules.select.value.lower()} of {', '.join(limits)}"
 
 
 def _scaling_would_change(item: serializers.Item, service: Service) -> list[str]:
-    """What would let the count change, in words that end in a time or a command."""
-    told, block = item["scaling"], service.scaling
+    """Describe what would let the replica count change, with a time or command."""
+    scaling, block = item["scaling"], service.scaling
     assert block is not None
-    code = told["code"]
-    if code == "skip_cooldown" and told["until"]:
-        return [f"the time is after {told['until']}"]
+    code = scaling["code"]
+    if code == "skip_cooldown" and scaling["until"]:
+        return [f"the time is after {scaling['until']}"]
     if "waiting_for_approval" in (code, item.get("reason_code")) and item["approval"]:
         return [_a_grant(item, Kind.SCALE)]
     if code in ("skip_metrics", "blocked_down"):
         return ["every signal has a fresh sample (fleetwarden signals check)"]
     if code == "stabilizing":
-        needed = block.up_samples if told["streak"] == "up" else block.down_samples  # a stored row does not say
+        needed = block.up_samples if scaling["streak"] == "up" else block.down_samples  # not in stored rows
         needed = 1 if block.behavior is not None else needed
-        left = max(1, needed - told["samples"])
+        left = max(1, needed - scaling["samples"])
         return [f"{left} more sample{'' if left == 1 else 's'} in a row say the same"]
     if code == "skip_override" and service.desired is DesiredState.STOPPED:
         return ["it is to be running again (desired: running, or its override is cleared)"]
@@ -293,13 +294,13 @@ def _scaling_would_change(item: serializers.Item, service: Service) -> list[str]
         way = "falls, or scaling.max is raised" if code == "at_max" else "rises, or scaling.min is lowered"
         return [f"the load {way} (min {block.min}, max {block.max})"]
     if code in ("deadband", "at_target"):
-        signals = ", ".join(f"{one.signal} differs from {one.target:g} a replica" for one in block.signals)
+        signals = ", ".join(f"{target.signal} differs from {target.target:g} a replica" for target in block.signals)
         return [f"{signals} by more than {_slack(block)}"]
     return []
 
 
 def _slack(block: ScalingBlock) -> str:
-    """How far the load may be off before anything is asked for."""
+    """Format the tolerance within which no scaling happens."""
     if block.behavior is None:
         return f"{block.deadband:.0%}"
     up, down = block.behavior.up.tolerance, block.behavior.down.tolerance

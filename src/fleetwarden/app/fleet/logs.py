@@ -1,6 +1,6 @@
-"""What the replicas of one service wrote last, read as it stands, scrubbed and bounded as evidence is.
+"""Live log tails of a service's replicas, redacted and limited like captured evidence.
 
-It changes nothing and keeps nothing.  Of a service on another host nothing can be read here, and that is said.
+Nothing is stored. Services on other hosts are refused.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ __all__ = ["ReplicaLogs"]
 
 
 class ReplicaLogs:
-    """Reads output by service.  `shared`: knows which services are of this host, None where all are."""
+    """Reads replica logs. `shared` identifies this host's services, and is None if all are local."""
 
     def __init__(
         self, configuration: ConfigurationSource, capturing: CaptureCollector, shared: ClusterPeers | None
@@ -27,9 +27,9 @@ class ReplicaLogs:
         self._shared = shared
 
     def of(self, caller: Caller, name: str) -> Item:
-        """`{service, instances: [{id, status, pid, version, started_at, ended, lines, cut}], problem?}`.
+        """Return `{service, instances: [{id, status, pid, version, started_at, ended, lines, cut}], problem?}`.
 
-        Raises Forbidden, NotFound, Refused (another host's, or nothing that writes), Retryable (it cannot be read now).
+        Raises Forbidden, NotFound, Refused (another host, or no log support) or Retryable.
         """
         require(caller, Role.VIEWER)
         service = self._configuration.current().last_good_fleet.services.get(name)
@@ -42,6 +42,6 @@ class ReplicaLogs:
                 hint="ask the plane of that host",
             )
         body = self._capturing.last_lines(service)
-        told = [one for one in body.get("instances", ()) if isinstance(one, dict)]
-        instances = [{**one, "started_at": rfc3339(one.get("started_at"))} for one in told]
+        captured = [instance for instance in body.get("instances", ()) if isinstance(instance, dict)]
+        instances = [{**instance, "started_at": rfc3339(instance.get("started_at"))} for instance in captured]
         return {"problem": None, **body, "service": name, "instances": instances}

@@ -1,7 +1,6 @@
-"""Plan: what would happen now, said by the very code that would do it, without a side effect.
+"""Plan: preview a reconcile pass by running it and rolling it back.
 
-A pass of the reconciler is rehearsed and taken back.  What its answers would have written does not exist, so no id of
-it is shown.
+Its records are never committed, so no ids are shown.
 """
 
 from __future__ import annotations
@@ -29,34 +28,34 @@ _WOULD = {
 
 
 class PlanOperations:
-    """`on`: whether this plane's reconciler runs by itself."""
+    """Builds plans. `on` says whether this plane's reconciler is enabled."""
 
     def __init__(self, reconciler: Reconciler, *, on: bool) -> None:
         self._reconciler = reconciler
         self._on = on
 
     def plan(self, caller: Caller) -> dict[str, JsonValue]:
-        """`{"at", "reconciler", "note", "steps", "grants", "at_rest"}`.
+        """Return `{"at", "reconciler", "note", "steps", "grants", "at_rest"}`.
 
-        A step: `{service, would: act|ask|wait|deny|later|hold, kind, params, reason, why, dry_run}`; `why` is what the
-        service needs it for, `reason` what policy says.  Raises Forbidden, StoreUnavailable.
+        Each step is `{service, would: act|ask|wait|deny|later|hold, kind, params, reason, why, dry_run}`. `why` is the
+        cause of the action and `reason` is the policy's explanation. Raises Forbidden or StoreUnavailable.
         """
         require(caller, Role.VIEWER)
         plan = self._reconciler.plan()
-        asked = {one.request.target for one in plan.answers}
-        held = {name: one for name, one in plan.standings.items() if one.kind and name not in asked}
-        steps: list[JsonValue] = [_step(one) for one in plan.answers]
+        proposed = {admission.request.target for admission in plan.answers}
+        deferred = {name: status for name, status in plan.standings.items() if status.kind and name not in proposed}
+        steps: list[JsonValue] = [_step(admission) for admission in plan.answers]
         steps += [
             {
                 "service": name,
                 "would": "hold",
-                "kind": one.kind,
+                "kind": status.kind,
                 "params": {},
-                "reason": one.reason,
+                "reason": status.reason,
                 "why": "",
                 "dry_run": False,
             }
-            for name, one in sorted(held.items())
+            for name, status in sorted(deferred.items())
         ]
         return {
             "at": rfc3339(plan.at),
@@ -64,13 +63,13 @@ class PlanOperations:
             "note": self._note(plan),
             "steps": steps,
             "grants": [
-                {"approval_id": one.job_id, "service": one.request.target, "kind": one.request.kind}
-                for one in plan.granted
+                {"approval_id": approval.job_id, "service": approval.request.target, "kind": approval.request.kind}
+                for approval in plan.granted
             ],
             "at_rest": {
-                name: {"code": one.code, "reason": one.reason}
-                for name, one in sorted(plan.standings.items())
-                if name not in asked and name not in held
+                name: {"code": status.code, "reason": status.reason}
+                for name, status in sorted(plan.standings.items())
+                if name not in proposed and name not in deferred
             },
         }
 

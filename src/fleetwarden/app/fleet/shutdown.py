@@ -1,7 +1,7 @@
-"""`down --services`: the services of this plane are stopped as governed actions, like everything else.
+"""`down --services`: stops this plane's services through the normal policy gate.
 
-The reconciler is paused first, so that nothing is started again meanwhile.  Policy decides each stop; what it queues or
-denies is reported and left running, and the plane stays up so that a person can still answer.
+The reconciler is paused first so that it does not restart them. A service whose stop is denied or needs approval is
+reported and left running, and the plane stays up to receive the approval.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from fleetwarden.ports.system import Clock, IdSource
 __all__ = ["FleetShutdown"]
 
 
-PAUSE_S = 60.0  # longer than between two questions of `down --services`; then the fleet is kept as declared again
+PAUSE_S = 60.0  # longer than the poll interval of `down --services`; then reconciliation resumes
 
 
 class FleetShutdown:
@@ -55,11 +55,11 @@ class FleetShutdown:
         self._reconciler = reconciler
 
     def pausing(self) -> bool:
-        """Whether services are being stopped, so that nothing may be started.  Lapses if nobody asks again."""
+        """Whether a shutdown is blocking starts. It expires unless the request is repeated."""
         return self._clock.monotonic() < self._until
 
     def end_plane(self, caller: Caller, *, reason: str) -> None:
-        """Write down who ends this plane; the entry point then ends it.  Services keep running.  Raises Forbidden."""
+        """Record who is stopping the plane, before the entry point does so. Services keep running. Raises Forbidden."""
         require(caller, Role.ADMIN)
         self._store.transact(
             "end_plane",
@@ -72,9 +72,9 @@ class FleetShutdown:
         )
 
     def stop_services(self, caller: Caller, *, acting: frozenset[str], reason: str) -> dict[str, JsonValue]:
-        """Ask for a stop of every service that runs; returns `{asked: [{service, answer, reason, …}], running}`.
+        """Request a stop of every running service. Returns `{asked: [{service, answer, reason, …}], running}`.
 
-        Call again to see what is left: a service that has stopped is not asked about again.
+        Call it again to poll; stopped services are skipped.
         """
         require(caller, Role.ADMIN)
         self._until = self._clock.monotonic() + PAUSE_S
@@ -84,12 +84,12 @@ class FleetShutdown:
             for one in self._configuration.current().last_good_fleet.services.values()
             if one.spec is not None and self._here(one)
         ]
-        look = self._sightings.look(services)
+        observation = self._sightings.look(services)
         requests = []
         running = []
         unsupported = []
         for service in services:
-            seen = look.seen.get(service.name)
+            seen = observation.seen.get(service.name)
             if seen is None or seen.existing == 0 or service.mode is not Mode.LIVE or service.substrate not in acting:
                 continue
             if service.substrate not in self._stoppable:
@@ -110,19 +110,19 @@ class FleetShutdown:
         # Dependants stop first; a later call finds their dependencies free.
         stopping = set(running)
         needed = {name for service in services if service.name in stopping for name in service.depends_on}
-        answers = self._gate.admit([request for request in requests if request.target not in needed], fence=None)
+        admissions = self._gate.admit([request for request in requests if request.target not in needed], fence=None)
         blocked = [
-            one
-            for one in answers
-            if one.answer not in (AdmissionResult.PREPARED, AdmissionResult.BUSY, AdmissionResult.STALE)
+            admission
+            for admission in admissions
+            if admission.answer not in (AdmissionResult.PREPARED, AdmissionResult.BUSY, AdmissionResult.STALE)
         ]
-        if blocked:  # somebody has to answer first: keep the fleet as declared meanwhile
+        if blocked:  # an operator must act first; keep reconciling meanwhile
             self._until, self._reconciler.paused = 0.0, False
         return {
             "running": sorted(running),
             "unsupported": sorted(unsupported),
-            "asked": [_told(one) for one in answers],
-            "blocked": [one.request.target for one in blocked],
+            "asked": [_told(admission) for admission in admissions],
+            "blocked": [admission.request.target for admission in blocked],
         }
 
 

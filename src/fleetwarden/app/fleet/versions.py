@@ -1,7 +1,4 @@
-"""Versions of one service for people: what can be deployed, what runs, and what ran since when.
-
-It reads the files, the last look and the history, and changes nothing; whether a version is any good is not said here.
-"""
+"""Read-only view of a service's deployable versions, running versions and version history."""
 
 from __future__ import annotations
 
@@ -41,20 +38,20 @@ class VersionViews:
         )
         seen = self._fleet.seen(name, now)
         older = None if seen is None else versions.older_definition(service, seen)
-        held = "" if last is None else redeploy_refusal(last, service.version)
+        refusal = "" if last is None else redeploy_refusal(last, service.version)
         return {
             "service": name,
             "declared": service.version or None,
             "running": [] if seen is None else list(versions.running(seen)),
             "known": _known(service),
-            "note": held or older,
-            "history": [_ran(one) for one in ran],
+            "note": refusal or older,
+            "history": [_ran(row) for row in ran],
         }
 
 
 def _known(service: Service) -> list[Item]:
     if service.versions:
-        return [{"version": name, "irreversible": one.irreversible} for name, one in service.versions.items()]
+        return [{"version": name, "irreversible": version.irreversible} for name, version in service.versions.items()]
     return [{"version": service.version, "irreversible": False}] if service.version else []
 
 

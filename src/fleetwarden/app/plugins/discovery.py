@@ -1,9 +1,8 @@
-"""Parts that were installed beside us: found by their entry points, so that a plug-in is a pip install.
+"""Plugin discovery through package entry points.
 
-An entry point names something that is called without arguments and gives the part.  Only looking happens by itself:
-an actuator acts when FLEET_ACTUATOR names it, a signal provider answers when FLEET_SIGNAL_PROVIDER names it, a playbook
-answers events when FLEET_PLAYBOOKS names it, and a notifier is told what `notify.yml` routes to it.  A part that cannot
-be loaded is named, with the package that brought it.
+An entry point is a factory without arguments. Only observers are enabled automatically. Actuators must be named in
+FLEET_ACTUATOR, signal providers in FLEET_SIGNAL_PROVIDER, playbooks in FLEET_PLAYBOOKS and notifiers in `notify.yml`.
+Load errors name the plugin and its package.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ SIGNAL_PROVIDERS = "fleetwarden.signal_providers"
 NOTIFIERS = "fleetwarden.notifiers"
 PLAYBOOKS = "fleetwarden.playbooks"
 SUBSTRATES = "fleetwarden.substrates"
-# What a part of each group has to have; a signal provider is checked where every other one is, too.
+# Required attributes per group. Signal provider plugins also get the same validation as other providers.
 GROUPS: dict[str, tuple[str, ...]] = {
     ACTUATORS: (
         "substrate",
@@ -64,53 +63,55 @@ GROUPS: dict[str, tuple[str, ...]] = {
 
 
 class Found:
-    """One installed part: its name, the package that brought it, and how to get it."""
+    """An installed plugin: its name, package and entry point."""
 
     def __init__(self, group: str, name: str, package: str, point: EntryPoint) -> None:
         self.group, self.name, self.package = group, name, package
         self._point = point
 
     def make(self) -> Any:
-        """The part.  Raises Misconfigured, naming the package and why."""
-        about = f"{self.group.removeprefix('fleetwarden.')} {self.name!r} of {self.package}"
+        """Load and instantiate the plugin. Raises Misconfigured naming the package."""
+        label = f"{self.group.removeprefix('fleetwarden.')} {self.name!r} of {self.package}"
         try:
-            made = self._point.load()()
+            plugin = self._point.load()()
         except Exception as error:
             raise Misconfigured(
-                f"{about} cannot be loaded: {type(error).__name__}: {error}",
+                f"{label} cannot be loaded: {type(error).__name__}: {error}",
                 hint="correct or uninstall the package, then start again",
             ) from error
-        lacking = [one for one in GROUPS[self.group] if not hasattr(made, one)]
-        if lacking:
+        missing = [attribute for attribute in GROUPS[self.group] if not hasattr(plugin, attribute)]
+        if missing:
             raise Misconfigured(
-                f"{about} cannot be used: it has no {', '.join(lacking)}",
+                f"{label} cannot be used: it has no {', '.join(missing)}",
                 hint="the Protocols in fleetwarden.ports say what is needed",
             )
-        return made
+        return plugin
 
 
 def found(group: str) -> Sequence[Found]:
-    """What is installed of a group, by name.  Nothing is imported.  Of two of one name the first package's counts."""
+    """List a group's plugins by name, without importing them. For duplicate names, the first package wins."""
     points = entry_points(group=group)
-    every = [Found(group, one.name, one.dist.name if one.dist else "an unknown package", one) for one in points]
+    every = [
+        Found(group, point.name, point.dist.name if point.dist else "an unknown package", point) for point in points
+    ]
     by_name: dict[str, Found] = {}
-    for one in sorted(every, key=lambda each: (each.name, each.package)):
-        if one.name in by_name:
-            log.warning("two packages bring a part of one name", part=one.name, used=by_name[one.name].package)
-        by_name.setdefault(one.name, one)
+    for plugin in sorted(every, key=lambda candidate: (candidate.name, candidate.package)):
+        if plugin.name in by_name:
+            log.warning("two packages bring a part of one name", part=plugin.name, used=by_name[plugin.name].package)
+        by_name.setdefault(plugin.name, plugin)
     return list(by_name.values())
 
 
 def installed(group: str) -> tuple[str, ...]:
-    """The names that are installed of a group."""
-    return tuple(one.name for one in found(group))
+    """Return the names of a group's plugins."""
+    return tuple(plugin.name for plugin in found(group))
 
 
 def load(group: str, name: str) -> Any:
-    """The part of that name.  Raises Misconfigured: none is installed, or it cannot be used."""
-    for one in found(group):
-        if one.name == name:
-            return one.make()
+    """Load a plugin by name. Raises Misconfigured if it is missing or invalid."""
+    for plugin in found(group):
+        if plugin.name == name:
+            return plugin.make()
     known = ", ".join(installed(group)) or "none"
     raise Misconfigured(
         f"nothing that is installed brings {name!r} in {group} (installed: {known})",
@@ -120,35 +121,35 @@ def load(group: str, name: str) -> Any:
 
 def notifier(name: str) -> Notifier:
     """The installed notifier of that name.  Raises Misconfigured."""
-    made: Notifier = load(NOTIFIERS, name)
-    return made
+    plugin: Notifier = load(NOTIFIERS, name)
+    return plugin
 
 
 def signal_provider(name: str | None) -> SignalProvider | None:
     """The installed signal provider of that name; None without one.  Raises Misconfigured."""
     if name is None:
         return None
-    made: SignalProvider = load(SIGNAL_PROVIDERS, name)
-    return made
+    plugin: SignalProvider = load(SIGNAL_PROVIDERS, name)
+    return plugin
 
 
 def with_installed(put: Injected, chosen: Sequence[str]) -> tuple[Injected, tuple[str, ...]]:
-    """What was injected, with what is installed besides: the chosen actuators, and every observer; and warnings.
+    """Add the chosen actuator plugins and all observer plugins to the injected parts, and return any warnings.
 
-    What was injected outranks what is installed.  An observer that cannot be loaded is a warning, and its services stay
-    unobserved; an actuator that was chosen and cannot be loaded raises Misconfigured.
+    Injected parts take precedence. An observer that fails to load is a warning and leaves its services unobserved; a
+    chosen actuator that fails raises Misconfigured.
     """
-    for one in found(ACTUATORS):
-        if one.name in chosen:
-            made = one.make()
-            put.actuators.setdefault(made.substrate, made)
-    known, warnings = {one.name for one in put.observers}, list[str]()
-    for one in found(OBSERVERS):
+    for plugin in found(ACTUATORS):
+        if plugin.name in chosen:
+            actuator = plugin.make()
+            put.actuators.setdefault(actuator.substrate, actuator)
+    known, warnings = {injected.name for injected in put.observers}, list[str]()
+    for plugin in found(OBSERVERS):
         try:
-            seeing = one.make()
+            observer = plugin.make()
         except FleetError as error:
             warnings.append(str(error))
             continue
-        if seeing.name not in known:
-            put.observers.append(seeing)
+        if observer.name not in known:
+            put.observers.append(observer)
     return put, tuple(warnings)

@@ -1,6 +1,6 @@
-"""Watches and quarantines as people ask about them, and a person's word that clears one.
+"""Views of watches and quarantines, and clearing of quarantines.
 
-Every change is one transaction with a line in the journal that says who and why.  Nothing here looks at a service.
+Each change is one transaction with a journal entry that records who and why.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ __all__ = ["QuarantineOperations", "quarantine_view", "watch_view"]
 
 
 def watch_view(one: DeployWatch) -> serializers.Item:
-    """A watch as it stands, its looks oldest first; equal looks are one, from when they began."""
+    """Serialise a watch. Probes are oldest first, with runs of equal results merged."""
     return {
         "id": one.id,
         "at": rfc3339(one.started),
@@ -43,7 +43,7 @@ def watch_view(one: DeployWatch) -> serializers.Item:
         "looks": one.made,
         "usable": one.usable,
         "healthy": one.healthy,
-        "probes": [_probe(each) for each in one.probes],
+        "probes": [_probe(probe) for probe in one.probes],
         "proven": one.proven,
         "reason": one.reason,
         "ended_at": rfc3339(one.ended_at),
@@ -64,7 +64,7 @@ def _probe(one: Probe) -> JsonValue:
 
 
 def quarantine_view(one: Quarantine) -> serializers.Item:
-    """A version that is, or was, set aside."""
+    """Serialise a quarantine."""
     return {
         "id": one.id,
         "at": rfc3339(one.at),
@@ -81,7 +81,7 @@ def quarantine_view(one: Quarantine) -> serializers.Item:
 
 
 class QuarantineOperations:
-    """Clears quarantines.  `fleet`: what is declared now."""
+    """Clears quarantines. `fleet` returns the current registry."""
 
     def __init__(self, store: Store, fleet: Callable[[], Fleet], wakes: Wakeups) -> None:
         self._store = store
@@ -89,9 +89,9 @@ class QuarantineOperations:
         self._wakes = wakes
 
     def clear(self, caller: Caller, service: str, *, reason: str) -> dict[str, JsonValue]:
-        """Clear every quarantine of a service: its versions may be deployed again.
+        """Clear all of a service's quarantines so that its versions can be deployed again.
 
-        Raises Forbidden, NotFound (none stands), Misconfigured (no reason, or one that is too long).
+        Raises Forbidden, NotFound (none is active) or Misconfigured (missing or overlong reason).
         """
         declared = self._fleet().services.get(service)
         require(caller, Role.OPERATOR, "" if declared is None else declared.group)
@@ -101,22 +101,22 @@ class QuarantineOperations:
             raise Misconfigured(f"a reason of {len(reason)} characters is too long", hint=f"at most {REASON_MAX}")
 
         def run(tx: Tx) -> list[JsonValue]:
-            standing = [one for one in tx.quarantines.standing() if one.service == service]
-            if not standing:
+            active = [quarantine for quarantine in tx.quarantines.standing() if quarantine.service == service]
+            if not active:
                 raise NotFound(
                     f"no version of {service!r} is in quarantine", hint="fleetwarden quarantine list names those"
                 )
-            cleared = [tx.quarantines.clear(one.seq, by=caller.person, note=reason) for one in standing]
-            named = ", ".join(one.version for one in cleared)
+            cleared = [tx.quarantines.clear(quarantine.seq, by=caller.person, note=reason) for quarantine in active]
+            named = ", ".join(quarantine.version for quarantine in cleared)
             tx.journal.write(
                 topic="notice",
                 actor=caller.person,
                 subject=service,
                 severity="warning",
                 summary=f"{caller.person} cleared version {named} of {service}: {reason}",
-                detail={"quarantines": [one.id for one in cleared]},
+                detail={"quarantines": [quarantine.id for quarantine in cleared]},
             )
             tx.after_commit(self._wakes.waker("fleet_reconciler"))
-            return [quarantine_view(one) for one in cleared]
+            return [quarantine_view(quarantine) for quarantine in cleared]
 
         return {"items": self._store.transact("quarantine_clear", run)}

@@ -1,4 +1,4 @@
-"""Putting the watches together: who looks at a service after something was done to it.  Nothing is decided here."""
+"""Wiring for the watches that monitor a service after an action."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from fleetwarden.domain.actions import LeaseFence
 
 __all__ = ["Rollouts"]
 
-STEP_S = 1.0  # how often due steps are looked for
+STEP_S = 1.0  # poll interval for due steps
 
 
 class Rollouts(Component):
@@ -52,7 +52,6 @@ class Rollouts(Component):
         )
 
     def subscriptions(self) -> Sequence[Subscription]:
-        """What runs."""
 
         def run(fence: LeaseFence | None) -> int:
             assert fence is not None

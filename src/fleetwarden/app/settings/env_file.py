@@ -1,9 +1,8 @@
-"""The `.env` file of a configuration folder: names and values with their lines, read strictly.
+"""Strict parser for the `.env` file.
 
-The file is also read by shells, systemd and Compose, which disagree about its corners.  So only the part that all of
-them read alike is accepted: `NAME=value`, quotes around a whole value, comments.  Variables are not filled in; where a
-shell would do so, the line is refused rather than read in another way.  No value is ever shown in a message, because
-any of them may be a secret.
+Shells, systemd and Compose also read it and disagree on edge cases, so only their common subset is accepted:
+`NAME=value`, quotes around a whole value, and comments. A line that a shell would expand is rejected. Messages never
+include values, which may be secrets.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ class Assignment(msgspec.Struct, frozen=True):
 
 
 def parse_env(text: str, file: str) -> tuple[list[Assignment], list[Problem]]:
-    """Every assignment that can be read, and a finding for each line that cannot, and for each doubled name."""
+    """Return the valid assignments, and a problem for each invalid line or duplicate name."""
     assignments: list[Assignment] = []
     problems: list[Problem] = []
     first: dict[str, int] = {}
@@ -58,7 +57,7 @@ def parse_env(text: str, file: str) -> tuple[list[Assignment], list[Problem]]:
 
 
 def _value(rest: str) -> tuple[str, str]:
-    """The value that is written after the '=', or "" and what is wrong with it."""
+    """Parse the text after '=' and return (value, error)."""
     if rest[:1] in (" ", "\t"):
         return "", "a space after '=': write NAME=value"
     for quote, pattern in (("'", _SINGLE), ('"', _DOUBLE)):
@@ -80,7 +79,7 @@ def _unescaped(text: str) -> tuple[str, str]:
     place = 0
     while place < len(text):
         if text[place] == "\\":
-            escape = text[place + 1]  # the pattern lets no backslash stand last
+            escape = text[place + 1]  # the pattern excludes a trailing backslash
             if escape not in _ESCAPES:
                 return "", f'unknown \\{escape} in a "…" value: write \\\\ for one backslash'
             plain.append(_ESCAPES[escape])

@@ -1,8 +1,7 @@
-"""Secrets that lie in files of their own, as secret managers and containers hand them over.
+"""Secrets loaded from files, as provided by secret managers and containers.
 
-Every secret setting NAME can be given as NAME_FILE.  A file is read when it is needed and again when it has changed, so
-that a secret is exchanged without a restart.  A message names the file and never what is in it; a file that cannot be
-read leaves the last good secret in force and says so.
+Every secret setting NAME can be given as NAME_FILE. Changed files are re-read, so rotation needs no restart. An
+unreadable file is reported by name, never by content, and the last valid secret stays in use.
 """
 
 from __future__ import annotations
@@ -42,10 +41,9 @@ def read_secret(file: Path) -> str:
 
 
 class StoreAddress:
-    """The store's address for each new connection: as its file says then, if it still names the same database.
+    """Re-reads the store URL for each new connection, accepting it only if it names the same database.
 
-    `first`: what it said at the start.  `normal` brings an address into its usual form, `place` names its database
-    without the password.
+    `first` is the URL at startup. `normal` normalises a URL, and `place` returns its database without the password.
     """
 
     def __init__(self, file: Path, first: str, *, normal: Callable[[str], str], place: Callable[[str], str]) -> None:
@@ -71,7 +69,7 @@ class StoreAddress:
 
 
 class AdminTokenFile:
-    """Looks whether the admin token's file has changed.  `apply` makes a secret the valid one; `first` is that now."""
+    """Watches the admin token file. `apply` activates a secret, and `first` is the current one."""
 
     def __init__(self, file: Path, first: str, apply: Callable[[str], object]) -> None:
         self._file = file
@@ -80,7 +78,7 @@ class AdminTokenFile:
         self._told = ""
 
     def look(self) -> bool:
-        """Whether another secret was made valid now.  Raises what `apply` raises, and is then tried again."""
+        """Apply the secret if it changed, and return whether it did. If `apply` raises, the next call retries."""
         try:
             fresh = read_secret(self._file)
         except ValueError as error:

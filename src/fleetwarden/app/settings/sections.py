@@ -33,7 +33,7 @@ class ApprovalSettings(BaseModel):
 
 
 class EventSettings(BaseModel):
-    """Limits of what senders may send, how long it is kept, and which installed playbooks answer it."""
+    """Event ingestion limits, retention and enabled playbook plugins."""
 
     fleet_playbooks: Annotated[tuple[str, ...], BeforeValidator(validators.words)] = Field(
         default=(),
@@ -170,7 +170,7 @@ class ScalingSettings(BaseModel):
 
 
 class CircuitBreakerSettings(BaseModel):
-    """From how much sickness on nothing is repaired automatically: the larger of both counts."""
+    """Thresholds of unhealthy services at which automatic repair stops. The larger of the two applies."""
 
     fleet_storm_min: int = Field(
         default=3, ge=1, le=100_000, alias="FLEET_STORM_MIN", description="Sick services that open the storm breaker."

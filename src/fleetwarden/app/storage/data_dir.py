@@ -1,8 +1,7 @@
-"""The data folder of a plane: who answers for it now, and the admin token that lies in it.
+"""The data folder: discovery of the running plane, and the admin token file.
 
-Commands find the plane that they talk to here.  The kernel's lock says whether one runs, never the existence of a file.
-The folder belongs to one person: it is made 0700, and a secret is written whole or not at all, 0600 from its first
-byte.  Nothing here starts, stops or asks a plane.
+The kernel lock, not a file's existence, shows whether a plane is running. The folder is created with mode 0700, and
+secrets are written atomically with mode 0600.
 """
 
 from __future__ import annotations
@@ -43,8 +42,11 @@ TOKEN_BYTES_MAX = 4096
 
 
 class RunningPlane(Record):
-    """Who holds the data folder.  `url` is empty while a plane starts, and for a command that has the store open;
-    `config` is the plane's configuration folder, where it says so."""
+    """The process that holds the data folder.
+
+    `url` is empty while a plane starts or if the holder is a command. `config` is its configuration folder, if
+    recorded.
+    """
 
     pid: int
     url: str
@@ -64,7 +66,7 @@ def database_file(settings: Settings) -> Path | None:
 
 
 def _lock_of(settings: Settings) -> Path:
-    """What is locked: the SQLite file itself, else a name in the data folder."""
+    """Return the path to lock: the SQLite file, or else a name in the data folder."""
     return database_file(settings) or settings.fleet_data_dir / "plane"
 
 
@@ -77,12 +79,12 @@ def running_plane(settings: Settings) -> RunningPlane | None:
 
 
 def refuse_another_folder(settings: Settings, running: RunningPlane) -> None:
-    """Raises Misconfigured if that plane runs another configuration folder than these settings are about.
+    """Raise Misconfigured if the running plane uses a different configuration folder.
 
-    Only where nothing says which data folder is meant: the default is the same for every configuration folder.
+    This applies only to the default data folder, which all configuration folders share.
     """
-    told = settings.sources
-    if "FLEET_DATA_DIR" in told or (database_file(settings) is not None and "FLEET_STORE_URL" in told):
+    sources = settings.sources
+    if "FLEET_DATA_DIR" in sources or (database_file(settings) is not None and "FLEET_STORE_URL" in sources):
         return
     if running.config and Path(running.config) != settings.config_dir.resolve():
         raise Misconfigured(
@@ -94,10 +96,10 @@ def refuse_another_folder(settings: Settings, running: RunningPlane) -> None:
 
 
 class Announcement:
-    """Says where a plane answers, for those who look for it in the data folder.
+    """Publishes a plane's URL in the data folder, for commands to find.
 
-    A SQLite store says it in its own lock.  Where the store is a server, a lock in the data folder is held for it from
-    here on; `taken` is false if another plane holds that already, which then stays the one that commands find.
+    SQLite uses the store's lock file. With a database server, a separate lock is taken. `taken` is false if another
+    plane holds it, and commands then keep finding that plane.
     """
 
     def __init__(self, settings: Settings, store: object, clock: Clock) -> None:
@@ -123,7 +125,7 @@ class Announcement:
             self._announce(url, self._config)
 
     def release(self) -> None:
-        """Give up a lock that was taken here.  A store's own ends with the store."""
+        """Release the separate lock, if any. The store releases its own."""
         if self._ownership is not None:
             self._ownership.release()
             self._ownership = None
@@ -147,7 +149,7 @@ def prepare_data_folder(settings: Settings) -> Path:
 
 
 def ledger_key_file(settings: Settings) -> Path:
-    """Where the key of the ledger's checkpoints lies, once one was written."""
+    """Return the path of the ledger's checkpoint signing key."""
     return settings.fleet_data_dir / KEY_FILE
 
 
@@ -156,7 +158,7 @@ def token_file(settings: Settings) -> Path:
 
 
 def kept_token(settings: Settings) -> str | None:
-    """The admin token that lies in the data folder, or None if there is none.  Raises Misconfigured (unreadable)."""
+    """Read the admin token from the data folder, or return None. Raises Misconfigured if it is unreadable."""
     file = token_file(settings)
     try:
         with file.open("rb") as opened:
@@ -176,7 +178,7 @@ def keep_token(settings: Settings, secret: str) -> Path:
 
 
 def write_secret(file: Path, secret: str) -> Path:
-    """One line that only its owner can read, in one step in the place of what is there.  Raises Misconfigured."""
+    """Atomically replace `file` with a one-line secret, mode 0600. Raises Misconfigured."""
     fresh = file.with_name(f"{file.name}.{os.getpid()}.new")
     try:
         descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
@@ -193,5 +195,5 @@ def write_secret(file: Path, secret: str) -> Path:
 
 
 def forget_token(settings: Settings) -> None:
-    """Remove the file again; that it is gone already is fine."""
+    """Delete the admin token file if it exists."""
     token_file(settings).unlink(missing_ok=True)

@@ -1,8 +1,7 @@
-"""The store as a whole: backed up, put back, moved to today's schema, moved to PostgreSQL, and let go again.
+"""Store maintenance: backup, restore, schema migration, copy to PostgreSQL and epoch release.
 
-Everything here works on the store itself, without a plane; only a backup is taken while one runs.  What happened after
-a backup is unknown: a restored store begins frozen, in a new epoch, until an admin releases it.  A schema is never
-changed before what was there is backed up.
+These work directly on the store, and of the file operations only backup can run alongside a plane. A restored store
+starts frozen in a new epoch until an admin releases it. Every migration takes a backup first.
 """
 
 from __future__ import annotations
@@ -40,22 +39,22 @@ Item = dict[str, JsonValue]
 
 
 class EpochOperations:
-    """Beginnings of a store, and an admin's word that it may go on."""
+    """Lists and releases store epochs."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
 
     def epochs(self, caller: Caller) -> Item:
-        """All of them, newest first."""
+        """List all epochs, newest first."""
         require(caller, Role.VIEWER)
         rows = self._store.read(lambda tx: tx.epochs.all())
-        return {"items": [_epoch(one) for one in reversed(rows)], "next": None}
+        return {"items": [_epoch(epoch) for epoch in reversed(rows)], "next": None}
 
     def release(self, caller: Caller, *, reason: str) -> Item:
-        """End the freeze of a restore.  Raises Forbidden, Misconfigured (no reason), Conflict (nothing is held)."""
+        """Lift a restore's freeze. Raises Forbidden, Misconfigured (no reason) or Conflict (not frozen)."""
         require(caller, Role.ADMIN)
         released = self._store.transact("release_epoch", lambda tx: epochs.release(tx, by=caller.person, reason=reason))
-        return {"items": [_epoch(one) for one in released], "next": None}
+        return {"items": [_epoch(epoch) for epoch in released], "next": None}
 
 
 def _epoch(one: Epoch) -> Item:
@@ -72,7 +71,7 @@ def _epoch(one: Epoch) -> Item:
 
 
 class Storage:
-    """What is done with the whole store that these settings name."""
+    """Maintenance operations on the configured store."""
 
     def __init__(self, settings: Settings, clock: Clock) -> None:
         self._settings = settings
@@ -128,7 +127,7 @@ class Storage:
         return {**before, "migrated": before["outdated"], "backup": None if backup is None else str(backup)}
 
     def open(self) -> tuple[SqliteStore | PostgresqlStore, Path | None]:
-        """The store, moved to today's schema, and the backup that was made before that, if it had to be."""
+        """Open and migrate the store. Also return the pre-migration backup, if one was needed."""
         backup = None
         if self._database is None or self._database.is_file():
             known = self.schema()
@@ -146,9 +145,9 @@ class Storage:
         return folder / f"{name}-{_stamp(self._clock.now())}.backup"
 
     def restore(self, file: Path, *, replace: bool) -> Item:
-        """Put a backup in the place of the store; what is there is kept beside it.
+        """Replace the store with a backup, keeping a copy of the old one.
 
-        Raises Conflict (not empty and `replace` is not said, a plane is at work), Misconfigured, StoreUnavailable.
+        Raises Conflict (not empty without `replace`, or a plane is active), Misconfigured or StoreUnavailable.
         """
         from fleetwarden.app.storage.data_dir import prepare_data_folder
 
@@ -170,7 +169,7 @@ class Storage:
                     hint="--replace puts the backup in its place and keeps what is there in the data folder",
                 ) from error
             raise
-        # What was signed of the replaced ledger goes with it: its newest seals are in no backup.
+        # Archive the old ledger's checkpoints too, since its latest seals are not in the backup.
         CheckpointFile(self._settings.fleet_data_dir).set_aside(self._beside("replaced-ledger").with_suffix(".jsonl"))
         replaced = str(kept) if kept is not None and kept.exists() else None
         return {**_told(file, manifest), "replaced": replaced, "frozen": True}
@@ -203,18 +202,20 @@ class Storage:
             epochs.begin_copied(tx, origin, by=LOCAL_ADMIN)
 
         if not backup_restore.moved_away(self._database):
-            self.open()[0].close()  # of today's schema, and sound
+            self.open()[0].close()  # migrate and check it first
         found = backup_restore.move_to_postgresql(self._database, url, self._clock, begin, there=there)
         return {
             "from": str(self._database),
             "to": there,
-            "rows": sum(one.rows for one in found.values()),
-            "tables": {name: {"rows": one.rows, "digest": one.digest} for name, one in sorted(found.items())},
+            "rows": sum(checksum.rows for checksum in found.values()),
+            "tables": {
+                name: {"rows": checksum.rows, "digest": checksum.digest} for name, checksum in sorted(found.items())
+            },
             "ledger": self._proven(url),
         }
 
     def _proven(self, url: str) -> Item:
-        """The verifier's judgement on the sealed ledger that stands there now.  Raises StoreUnavailable (not sound)."""
+        """Verify the ledger at `url` and return the report. Raises StoreUnavailable if verification fails."""
         verifier, cursor = Verifier(), None
         store = open_store(url, self._clock)
         try:
@@ -255,7 +256,7 @@ class _Restored:
 
 
 def open_migrated(settings: Settings, clock: Clock) -> SqliteStore | PostgresqlStore:
-    """The store of these settings, for whoever goes on with it; an older schema is backed up, then moved up."""
+    """Open the configured store, first backing up and migrating an older schema."""
     return Storage(settings, clock).open()[0]
 
 
@@ -266,7 +267,10 @@ def _told(file: Path, manifest: Manifest) -> Item:
         "schema": manifest.revision,
         "source": manifest.source,
         "rows": manifest.rows,
-        "tables": {name: {"rows": one.rows, "digest": one.digest} for name, one in sorted(manifest.tables.items())},
+        "tables": {
+            name: {"rows": checksum.rows, "digest": checksum.digest}
+            for name, checksum in sorted(manifest.tables.items())
+        },
     }
 
 

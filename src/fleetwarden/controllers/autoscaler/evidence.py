@@ -1,8 +1,7 @@
-"""What a proposal rests on: which queries were asked, of which moment, over which window, and what came of them.
+"""Signal evidence for a scale proposal: the queries, their time and window, and a summary of the results.
 
-The exact text of the queries is kept once in the store, by its digest; what travels with a decision is a projection of
-bounded size.  Services that share their definitions share one text and one query, so that a fleet that wants to move at
-once costs little more than one service.  Nothing here reads a signal or judges one.
+Query text is stored once, by digest, and a decision carries only a bounded summary. Services with the same definitions
+share one text and query, which keeps fleet-wide scaling cheap.
 """
 
 from __future__ import annotations
@@ -19,12 +18,12 @@ from fleetwarden.ports.stores import Tx
 __all__ = ["EvidenceBuilder", "QuerySnapshots"]
 
 Declared = Callable[[str, str], Definition | None]
-KEPT_MAX = 4_096  # digests that are remembered; a text that is kept again costs one statement
+KEPT_MAX = 4_096  # cache size; a miss costs one statement
 _UNREAD = (SampleFault.NOT_ASKED, SampleFault.SOURCE_FAILED, SampleFault.TIMED_OUT)
 
 
 class EvidenceBuilder:
-    """Makes the evidence of one tick.  `at`: the moment to which its signals were read."""
+    """Builds the evidence for one tick, whose signals were read at `at`."""
 
     def __init__(self, declared: Declared, at: Micros) -> None:
         self._declared = declared
@@ -32,16 +31,16 @@ class EvidenceBuilder:
         self._queries: dict[tuple[tuple[str, Definition | None], ...], tuple[SignalQuery, str]] = {}
 
     def of(self, service: str, readings: Sequence[Reading], digest: str) -> SignalDecisionEvidence:
-        """The evidence of one service's readings.  `digest`: of what they said, as the intent names it."""
-        declared = tuple((one.signal, self._declared(service, one.signal)) for one in readings)
+        """Summarise a service's readings. `digest` is their digest as cited in the intent."""
+        declared = tuple((reading.signal, self._declared(service, reading.signal)) for reading in readings)
         if declared not in self._queries:
             query = self._query(declared)
             self._queries[declared] = query, query.digest()
         query, query_digest = self._queries[declared]
-        samples = [one for one in readings if isinstance(one, Sample)]
-        faults = [one.fault for one in readings if isinstance(one, NoSample)]
-        times = [one.observed_at for one in samples]
-        by_name = {name: one.kind.value for name, one in declared if one is not None}
+        samples = [reading for reading in readings if isinstance(reading, Sample)]
+        faults = [reading.fault for reading in readings if isinstance(reading, NoSample)]
+        times = [sample.observed_at for sample in samples]
+        by_name = {name: definition.kind.value for name, definition in declared if definition is not None}
         summary = SignalSummary(
             query_digest=query_digest,
             snapshot=query.snapshot,
@@ -49,12 +48,12 @@ class EvidenceBuilder:
             window_end=query.window_end,
             pages=1,
             samples=len(samples),
-            kinds=_counted([by_name[one.signal] for one in samples if one.signal in by_name]),
-            rejected=_counted([one.value for one in faults]),
+            kinds=_counted([by_name[sample.signal] for sample in samples if sample.signal in by_name]),
+            rejected=_counted([fault.value for fault in faults]),
             oldest=min(times, default=None),
             newest=max(times, default=None),
             digest=digest,
-            complete=not any(one in _UNREAD for one in faults),
+            complete=not any(fault in _UNREAD for fault in faults),
         )
         return SignalDecisionEvidence(
             text=query.text,
@@ -67,7 +66,7 @@ class EvidenceBuilder:
 
     def _query(self, declared: Sequence[tuple[str, Definition | None]]) -> SignalQuery:
         return SignalQuery(
-            text=canonical_json([_asked(name, one) for name, one in declared]).decode(),
+            text=canonical_json([_asked(name, definition) for name, definition in declared]).decode(),
             window_start=max(0, self._at - int(AGE_MAX_S * SECOND)),
             window_end=self._at,
             snapshot=str(rfc3339(self._at)),
@@ -75,36 +74,36 @@ class EvidenceBuilder:
 
 
 def _asked(name: str, definition: Definition | None) -> dict[str, JsonValue]:
-    """What was asked for one signal: its definition's own words, or the symbol alone where nothing is declared."""
+    """Describe a signal's query from its definition, or by name alone if it has none."""
     if definition is None:
         return {"signal": name}
     fields = ("source", "query", "by", "age_of", "unit")
-    told: dict[str, JsonValue] = {one: getattr(definition, one) for one in fields if getattr(definition, one)}
+    values: dict[str, JsonValue] = {field: getattr(definition, field) for field in fields if getattr(definition, field)}
     return {
         "signal": name,
         "kind": definition.kind.value,
         "aggregation": definition.aggregation.value,
         "scope": definition.scope.value,
-        **told,
+        **values,
     }
 
 
 def _counted(words: Sequence[str]) -> Mapping[str, int]:
-    return {one: words.count(one) for one in words}
+    return {word: words.count(word) for word in words}
 
 
 class QuerySnapshots:
-    """Keeps the texts of queries that decisions name by digest, each once.  Safe to call from several threads."""
+    """Stores each query text that decisions cite, once. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = Lock()
         self._kept: set[str] = set()
 
     def keep(self, tx: Tx, texts: Sequence[str]) -> None:
-        """Keep these texts.  Part of the caller's transaction, which writes what names them."""
-        fresh = [one for one in dict.fromkeys(texts) if one and one not in self._kept]
-        for one in fresh:
-            tx.texts.keep(kind="query", name="signals", body=one)
+        """Store these texts in the caller's transaction, along with the decisions that cite them."""
+        fresh = [text for text in dict.fromkeys(texts) if text and text not in self._kept]
+        for text in fresh:
+            tx.texts.keep(kind="query", name="signals", body=text)
         if fresh:
             tx.after_commit(lambda: self._remember(fresh))
 

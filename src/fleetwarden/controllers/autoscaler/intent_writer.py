@@ -1,8 +1,8 @@
-"""The intent desk: where the autoscaler's proposals become revisions, and the only place that puts them.
+"""The only writer that turns autoscaler proposals into intent revisions.
 
-One transaction under the admission lock holds all of it: the latest revision is read again, policy decides, and
-decision, filed approval and intent are written together, or nothing is.  The desk has no actuator and writes no
-authorisation: an accepted intent is a proposal that the reconciler may carry out.
+One transaction under the admission lock re-reads the latest revision, evaluates policy, and writes the decision,
+approval request and intent. It writes no authorisation: an accepted intent is a proposal that the reconciler may
+execute.
 """
 
 from __future__ import annotations
@@ -28,12 +28,15 @@ from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["INTENT_MAX_AGE_S", "IntentWriter", "ScaleProposal", "WriteResult", "WriteStatus"]
 
-INTENT_MAX_AGE_S = 300.0  # the setting's default: how long an accepted intent may wait to be carried out
+INTENT_MAX_AGE_S = 300.0  # default limit on how long an accepted intent may wait for execution
 
 
 class IntentWriter:
-    """Puts intents.  `skew_s`: how far ahead a ledger's time may lie before the cooldown counts as unknown;
-    `patience`: how often people are asked anew."""
+    """Writes intents.
+
+    A ledger time more than `skew_s` in the future makes the cooldown unknown. `patience` limits how often approval is
+    requested again.
+    """
 
     def __init__(
         self,
@@ -81,26 +84,26 @@ class IntentWriter:
                     one_by_one.defer(proposal, "this pass has done enough")
                     continue
                 spent += one_by_one.put(proposal) in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED)
-            answers = one_by_one.answers()
+            results = one_by_one.answers()
             decided = [
                 proposal.query_text
-                for proposal, one in zip(proposals, answers, strict=True)
-                if one.decision is not None and one.answer is not WriteStatus.REPEATED
+                for proposal, result in zip(proposals, results, strict=True)
+                if result.decision is not None and result.answer is not WriteStatus.REPEATED
             ]
             self._queries.keep(tx, decided)
-            if any(one.answer is WriteStatus.ACCEPTED for one in answers):
+            if any(result.answer is WriteStatus.ACCEPTED for result in results):
                 tx.after_commit(self._wakes.waker("fleet_reconciler"))
-            return answers
+            return results
 
         return self._store.transact("put_intents", run)
 
     def expire(self, fence: LeaseFence, *, max_age_s: float) -> int:
-        """Accept what only waited for its unit's window, and end what nobody carried out in time; returns how many.
+        """Accept intents whose maintenance window has opened, expire stale ones, and return the count.
 
-        An accepted intent that is older than `max_age_s` seconds rests on signals that say nothing about now: it is
-        rejected, unless its side effect has begun.  One that waited longer than that for its window is superseded by
-        whatever the tick that follows wants, nothing included.  What waits for a person or a window is withdrawn at
-        once where nothing follows load any more; a registry that cannot be read withdraws nothing.
+        An accepted intent older than `max_age_s` is based on stale signals and is rejected, unless its side effect has
+        started. One that waited that long for its window is superseded by the next tick's recommendation, even if that
+        is no change. Waiting intents of a service that is no longer autoscaled are withdrawn at once. An unreadable
+        registry withdraws nothing.
         """
         rows = self._store.read(lambda tx: _to_tend(tx, max_age_s))
 
@@ -118,8 +121,8 @@ class IntentWriter:
             row.state is IntentState.INTENT_ACCEPTED and row.approval_seq is not None
         )
         if waits and not configuration.fleet.error:
-            why = closed(configuration.fleet.services.get(row.intent.service))
-            if why is not None and withdraw(tx, row, why):
+            reason = closed(configuration.fleet.services.get(row.intent.service))
+            if reason is not None and withdraw(tx, row, reason):
                 return 1
         if row.state is IntentState.INTENT_ACCEPTED:
             return _end_if_old(tx, row, max_age_s)
@@ -129,11 +132,11 @@ class IntentWriter:
         refused = unit_refusal(tx, configuration.fleet, request, current=row.intent.observed_replicas)
         age = tx.now() - row.intent.created_at
         if refused is None and age >= int(max_age_s * SECOND):
-            why = f"its window is open, {seconds(age):.0f} s after its signals: what is wanted now is asked for anew"
-            supersede(tx, row, why)
+            reason = f"its window is open, {seconds(age):.0f} s after its signals: what is wanted now is asked for anew"
+            supersede(tx, row, reason)
             return 1
         if refused is None and unfit(want_of(row), tx.now(), self.patience) is not None:
-            return 0  # the tick that asks for it again lets it go, or ticks withdraw it
+            return 0  # a later tick either confirms or withdraws it
         if refused is None:
             tx.intents.move(row, IntentState.INTENT_ACCEPTED, note="its maintenance window is open")
             tx.after_commit(self._wakes.waker("fleet_reconciler"))
@@ -145,7 +148,7 @@ class IntentWriter:
 
 
 def _to_tend(tx: Tx, max_age_s: float) -> list[IntentRow]:
-    """What waits for a person or a window, or is too old; not what only waits for its turn."""
+    """Return intents that await approval or a window, or are too old. Those merely queued are skipped."""
     oldest = tx.now() - int(max_age_s * SECOND)
     return [
         row

@@ -1,8 +1,8 @@
-"""Replicas that were asked for and are not there: held against more of them elsewhere, and told to people here, once.
+"""Detects persistent replica shortfalls and notifies once for each.
 
-What lasts a moment, as every change does, is only remembered; what lasts is written down, so that neither the time nor
-the telling begins anew with a restart.  A look that shows nothing neither begins nor ends it.  Where an executed intent
-is still being watched, that watch tells; nobody hears of one thing twice.
+Brief shortfalls, as in any normal change, are tracked in memory. Longer ones are stored, so a restart neither resets
+the timer nor repeats the notification. A missing observation neither starts nor ends one. While an executed intent is
+being watched, that watch notifies instead.
 """
 
 from __future__ import annotations
@@ -30,56 +30,56 @@ __all__ = ["MissingReplicaDetector"]
 
 KEPT_AFTER: Micros = 60 * SECOND  # an ordinary change is over by then, and writes nothing
 TOLD_AFTER: Micros = 600 * SECOND
-AT_ONCE: Final = 64  # services that are written in one transaction, and told of in one tick
+AT_ONCE: Final = 64  # services written per transaction and notified per tick
 
-_OTHERS = (Reason.SKIP_STOPPED, Reason.SKIP_ROLLOUT, Reason.SKIP_INVALID)  # nothing is missing, or somebody is at it
+_OTHERS = (Reason.SKIP_STOPPED, Reason.SKIP_ROLLOUT, Reason.SKIP_INVALID)  # no shortfall, or handled elsewhere
 _WATCHED = (IntentState.EXECUTED, IntentState.OBSERVED)
 Bools = NDArray[np.bool_]
 
 
 class MissingReplicaDetector:
-    """Looks at each tick's columns, under the autoscaler's lease."""
+    """Checks each tick's observations, under the autoscaler's lease."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
         self._table: BlockTable | None = None
-        self._since: Ints = np.zeros(0, np.int64)  # by row; 0: all are there
-        self._ours: Bools = np.zeros(0, np.bool_)  # rows whose count is ours to bring about
-        self._after = ""  # the last service that was served: the next tick begins behind it
-        self._kept: dict[str, MissingRow] | None = None  # what is stored; None: not read yet
+        self._since: Ints = np.zeros(0, np.int64)  # shortfall start per row; 0 for none
+        self._ours: Bools = np.zeros(0, np.bool_)  # rows that this plane scales
+        self._after = ""  # round-robin cursor: the last service handled
+        self._kept: dict[str, MissingRow] | None = None  # cache of the stored rows; None until loaded
 
     def forget(self) -> None:
-        """Another plane ticked meanwhile: what is stored is read anew."""
+        """Drop cached state, after another plane has run a tick."""
         self._table, self._kept = None, None
 
     def note(
         self, table: BlockTable, services: Mapping[str, Service], columns: Seen, at: Micros, fence: LeaseFence
     ) -> int:
-        """Judge one tick's look; returns how many services people were told of.  Raises Fenced, StoreUnavailable."""
+        """Check one tick and return the number of services notified. Raises Fenced or StoreUnavailable."""
         try:
             if table is not self._table:
                 self._compile(table, services)
             gone, due = self._judge(table, columns, at)
             return self._write(table, columns, gone, due, at, fence) if gone or due else 0
         except FleetError:
-            self.forget()  # what is remembered and what is stored may differ now
+            self.forget()  # the cache may now differ from the store
             raise
 
     def _compile(self, table: BlockTable, services: Mapping[str, Service]) -> None:
-        """The rows of this table; what is remembered is carried over by name, else it is what is stored."""
+        """Rebuild per-row state for a new table, by service name, from memory or else from the store."""
         before = {} if self._table is None else {
             self._table.names[int(row)]: int(self._since[row]) for row in np.flatnonzero(self._since)
         }  # fmt: skip
         if self._kept is None:
             self._kept = dict(self._store.read(lambda tx: tx.missing_replicas.all()))
-        before = {name: one.since for name, one in self._kept.items()} | before
+        before = {name: stored.since for name, stored in self._kept.items()} | before
         self._since = np.array([before.get(name, 0) for name in table.names], np.int64)
         self._ours = np.array(
             [
-                (one := services.get(name)) is not None
-                and one.mode is Mode.LIVE
-                and one.scaling is not None
-                and one.scaling.controller_mode == NATIVE
+                (service := services.get(name)) is not None
+                and service.mode is Mode.LIVE
+                and service.scaling is not None
+                and service.scaling.controller_mode == NATIVE
                 for name in table.names
             ],
             np.bool_,
@@ -87,7 +87,7 @@ class MissingReplicaDetector:
         self._table = table
 
     def _judge(self, table: BlockTable, columns: Seen, at: Micros) -> tuple[list[str], list[int]]:
-        """Whose rows are over, and the rows that are due to be written or told of."""
+        """Return the services whose shortfall ended, and the rows due to be stored or notified."""
         assert self._kept is not None
         watched = self._ours & ~np.isin(columns.reason, _OTHERS)
         seen = (columns.status != Words.UNOBSERVED) & (columns.status != Words.UNKNOWN)
@@ -98,8 +98,8 @@ class MissingReplicaDetector:
         self._since[over] = 0
         names = table.index
         gone = [name for name in self._kept if name not in names or self._since[names[name]] == 0]
-        lasting = np.flatnonzero((self._since > 0) & (self._since <= at - KEPT_AFTER) & seen)
-        due = [int(row) for row in lasting if self._is_due(table.names[int(row)], int(self._since[row]), at)]
+        persistent = np.flatnonzero((self._since > 0) & (self._since <= at - KEPT_AFTER) & seen)
+        due = [int(row) for row in persistent if self._is_due(table.names[int(row)], int(self._since[row]), at)]
         due.sort(key=lambda row: (table.names[row] <= self._after, row))  # rows are in the order of their names
         due = due[:AT_ONCE]
         if due:
@@ -114,7 +114,7 @@ class MissingReplicaDetector:
     def _write(
         self, table: BlockTable, columns: Seen, gone: Sequence[str], due: Sequence[int], at: Micros, fence: LeaseFence
     ) -> int:
-        shorts = [
+        shortfalls = [
             _Shortfall(
                 row=MissingRow(service=table.names[row], since=int(self._since[row])),
                 ready=int(columns.ready[row]),
@@ -123,16 +123,16 @@ class MissingReplicaDetector:
             )
             for row in due
         ]
-        kept, told = self._store.transact("missing_replicas", partial(_keep, fence, gone, shorts, at))
+        kept, notified = self._store.transact("missing_replicas", partial(_keep, fence, gone, shortfalls, at))
         assert self._kept is not None
         for name in gone:
             self._kept.pop(name, None)
-        self._kept |= {one.service: one for one in kept}
-        return told
+        self._kept |= {stored.service: stored for stored in kept}
+        return notified
 
 
 class _Shortfall:
-    """One service with fewer replicas than were asked for."""
+    """A service with fewer replicas than desired."""
 
     __slots__ = ("existing", "ready", "row", "wanted")
 
@@ -146,28 +146,28 @@ class _Shortfall:
 def _keep(
     fence: LeaseFence, gone: Sequence[str], shorts: Sequence[_Shortfall], at: Micros, tx: Tx
 ) -> tuple[list[MissingRow], int]:
-    """Write it; returns the rows as they are now, and how many services people were told of."""
+    """Store shortfalls. Return the updated rows and the number of services notified."""
     tx.leases.check(fence)
     tx.missing_replicas.forget(gone)
-    latest = tx.intents.latest_of([one.row.service for one in shorts])
-    kept, told = [], 0
-    for one in shorts:
-        row, intent = one.row, latest.get(one.row.service)
+    latest = tx.intents.latest_of([shortfall.row.service for shortfall in shorts])
+    kept, notified = [], 0
+    for shortfall in shorts:
+        row, intent = shortfall.row, latest.get(shortfall.row.service)
         late = at - row.since >= TOLD_AFTER
         if late and intent is not None and intent.state in _WATCHED:
-            late = False  # its own watch tells, if it comes to that
+            late = False  # its watch will notify if needed
         if late:
             row = MissingRow(service=row.service, since=row.since, told_at=at)
             if not _told_already(intent, row.since):
-                _tell(tx, one, at)
-                told += 1
+                _tell(tx, shortfall, at)
+                notified += 1
         tx.missing_replicas.put(row)
         kept.append(row)
-    return kept, told
+    return kept, notified
 
 
 def _told_already(intent: IntentRow | None, since: Micros) -> bool:
-    """Whether the watch of the last change has said so: it ended at its deadline, unseen, in this very time."""
+    """Whether the last intent already reported this shortfall by missing its convergence deadline."""
     if intent is None or intent.state is not IntentState.FAILED:
         return False
     deadline = intent.convergence.deadline

@@ -1,7 +1,6 @@
-"""What a tick of the autoscaler came to: one compact record, and the words for every reason.
+"""The autoscaler's tick report, and the message for each reason.
 
-The record holds counts by reason, and verdicts only of services for which something was asked or refused; a quiet tick
-has none, and is not written down.
+A report has counts by reason, and verdicts only for services with a proposal or refusal. Quiet ticks are not stored.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ __all__ = ["AutoscaleEvaluation", "AutoscaleVerdict", "ServiceEvaluation", "desc
 
 
 class AutoscaleVerdict(Record):
-    """One service for which a tick asked, or was refused."""
+    """The result of a service's proposal in one tick."""
 
     service: str
     answer: str
@@ -48,15 +47,15 @@ class AutoscaleEvaluation(Record):
 
     @property
     def quiet(self) -> bool:
-        """Whether nothing happened that somebody may want to read later."""
+        """Whether the tick has nothing worth recording."""
         return not self.verdicts and self.status == "ok"
 
 
 class ServiceEvaluation(Record):
-    """Where one service stands: what people and `explain` read.
+    """A service's autoscaling status, as shown by `status` and `explain`.
 
-    `code`: a reason's code; `raw`: the equation's own answer; `signals`: each with value, target, age and what is wrong
-    with it; `until`: when it is asked for again, where that is a matter of time.
+    `code` is the reason code and `raw` the unconstrained recommendation. `signals` lists each value, target, age and
+    fault. `until` is when a time-based block ends.
     """
 
     service: str

@@ -1,7 +1,7 @@
-"""What a tick leaves for others to read: a stored row where something changed, and live columns for the rest.
+"""Autoscaler status: stored rows for changes, and an in-memory snapshot of the last tick.
 
-A row is written when a service's reason, streak or wanted count is another than before, all of a tick's in one
-transaction; a fleet at rest writes nothing.  What people read of a service is made when they ask.
+A row is written only when a service's reason, streak or recommended count changes, in one transaction per tick.
+Human-readable evaluations are built on demand.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _STREAKS = {-1: "down", 0: "", 1: "up"}
 
 
 class TickSnapshot:
-    """One tick, kept so that any service's evaluation can be told on demand."""
+    """One tick's results, from which any service's evaluation can be built."""
 
     def __init__(
         self,
@@ -62,12 +62,12 @@ class TickSnapshot:
         self.verdicts = verdicts
         self.puts = puts
         needed = np.where(verdicts.streak > 0, table.up_samples, table.down_samples)
-        self.samples = np.minimum(verdicts.count, needed)  # more than are needed say nothing new
+        self.samples = np.minimum(verdicts.count, needed)  # cap at the required count
         self._cooling = cooling
         self.wanting = wanting
 
     def code(self, row: int) -> str:
-        """The reason's code, or what the desk answered."""
+        """Return the row's reason code, or the intent writer's result."""
         name = self.table.names[row]
         put = self.puts.get(name)
         if put is not None:
@@ -77,11 +77,11 @@ class TickSnapshot:
         return Reason(int(self.verdicts.reason[row])).code
 
     def used(self, row: int) -> dict[str, Micros]:
-        """By signal, when the newest sample that was ever used was measured."""
+        """Return the time of the last consumed sample of each signal."""
         return self._sight.used_of(self.table, row)
 
     def of(self, name: str) -> ServiceEvaluation | None:
-        """Where that service stood, in numbers and words."""
+        """Build the service's evaluation for this tick."""
         row = self.table.index.get(name)
         if row is None:
             return None
@@ -99,18 +99,18 @@ class TickSnapshot:
             "needed": needed,
         }
         until = None if put is None else put.until
-        words = describe_reason(reason, numbers, self._detail(row, name, reason, readings))
+        description = describe_reason(reason, numbers, self._detail(row, name, reason, readings))
         if put is not None:
-            words = put.reason
+            description = put.reason
         elif name in self.wanting:
-            words = f"{words}; other services come first in this pass"
+            description = f"{description}; other services come first in this pass"
         if (pause := self._cooling.get(name)) is not None:
             until = pause.until
         return ServiceEvaluation(
             service=name,
             at=self.at,
             code=self.code(row),
-            reason=words,
+            reason=description,
             current=numbers["current"],
             desired=numbers["desired"],
             raw=numbers["desired_raw"],
@@ -121,7 +121,8 @@ class TickSnapshot:
             until=until,
             intent="" if put is None or put.row is None else put.row.id,
             signals=tuple(
-                _signal(one, target.target, self.at) for one, target in zip(readings, block.signals, strict=True)
+                _signal(reading, target.target, self.at)
+                for reading, target in zip(readings, block.signals, strict=True)
             ),
             limits={"min": block.min, "max": block.max},
         )
@@ -130,10 +131,10 @@ class TickSnapshot:
         if (pause := self._cooling.get(name)) is not None:
             return pause.reason
         if reason in (Reason.SKIP_METRICS, Reason.BLOCKED_DOWN):
-            told = [f"{one.signal}: {one.reason}" for one in readings if isinstance(one, NoSample)]
+            faults = [f"{reading.signal}: {reading.reason}" for reading in readings if isinstance(reading, NoSample)]
             pairs = self.table.pairs_of(row)
             return "; ".join(
-                [*told, *(self._sight.thin[n] for n in range(pairs.start, pairs.stop) if n in self._sight.thin)]
+                [*faults, *(self._sight.thin[n] for n in range(pairs.start, pairs.stop) if n in self._sight.thin)]
             )
         if reason is Reason.EXTERNAL:
             mode = self.table.blocks[row].controller_mode
@@ -155,22 +156,26 @@ class StatusWriter:
         self.told: TickSnapshot | None = None
 
     def load(self, table: BlockTable, memory: TrackingState) -> None:
-        """What another life of the autoscaler left: streaks go on, unless a change was made since, and no sample that
-        was counted is counted again."""
+        """Restore state after a restart.
+
+        Streaks continue unless the service has scaled since, and no sample is counted twice.
+        """
         rows, last = self._store.read(
             lambda tx: (rows := tx.autoscale_rows.all(), tx.cooldowns.last_scales(list(rows)))
         )
-        self._known = {name: (one.reason, one.streak, one.count, one.desired) for name, one in rows.items()}
-        for name, one in rows.items():
+        self._known = {
+            name: (stored.reason, stored.streak, stored.count, stored.desired) for name, stored in rows.items()
+        }
+        for name, stored in rows.items():
             if (row := table.index.get(name)) is None:
                 continue
             memory.changed_at[row] = last.get(name, 0)
-            if last.get(name, 0) <= one.at:
-                memory.streak[row], memory.count[row] = one.streak, one.count
+            if last.get(name, 0) <= stored.at:
+                memory.streak[row], memory.count[row] = stored.streak, stored.count
             pairs = table.pairs_of(row)
-            memory.last_used[pairs] = [one.used.get(signal, 0) for signal in table.pair_signal[pairs]]
-            memory.series.usual[pairs] = [_series(one, signal) for signal in table.pair_signal[pairs]]
-            memory.total[row] = one.current
+            memory.last_used[pairs] = [stored.used.get(signal, 0) for signal in table.pair_signal[pairs]]
+            memory.series.usual[pairs] = [_series(stored, signal) for signal in table.pair_signal[pairs]]
+            memory.total[row] = stored.current
 
     def forget_others(self, names: Collection[str]) -> None:
         """Remove rows of services that are not evaluated any more."""
@@ -196,12 +201,12 @@ class StatusWriter:
                 told.code(row), int(verdicts.streak[row]), int(told.samples[row]), int(verdicts.desired[row])
             )  # fmt: skip
             if state[0] == Reason.NO_NEWS.code and name in self._known:
-                continue  # between samples, what the last one said still stands
+                continue  # no new sample, so the stored status is still valid
             if self._known.get(name) != state or (before is not None and _said_otherwise(before, told, row)):
-                one = told.of(name)
-                assert one is not None
-                fresh.append(_row(one, state, told.used(row)))
-                self._known.pop(name, None)  # after a failed commit nobody knows what is stored
+                evaluation = told.of(name)
+                assert evaluation is not None
+                fresh.append(_row(evaluation, state, told.used(row)))
+                self._known.pop(name, None)  # the stored state is unknown after a failed commit
 
         def write(tx: Tx) -> None:
             tx.leases.check(fence)
@@ -209,17 +214,19 @@ class StatusWriter:
 
         if fresh:
             self._store.transact("autoscale_rows", write)
-        self._known |= {one.service: (one.reason, one.streak, one.count, one.desired) for one in fresh}
+        self._known |= {
+            stored.service: (stored.reason, stored.streak, stored.count, stored.desired) for stored in fresh
+        }
         self._stored = told
         return len(fresh)
 
     @staticmethod
     def counted(told: TickSnapshot, verdicts: Verdicts) -> dict[str, int]:
-        """Services by code."""
+        """Count services by reason code."""
         numbers = np.bincount(verdicts.reason, minlength=len(Reason))
         found: Counter[str] = Counter()
         for code, number in enumerate(numbers):
-            found[Reason(code).code] += int(number)  # two reasons may share a word
+            found[Reason(code).code] += int(number)  # two reasons may share a code
         for name in told.puts.keys() | set(told.wanting):
             row = told.table.index[name]
             found[Reason(int(verdicts.reason[row])).code] -= 1
@@ -228,7 +235,7 @@ class StatusWriter:
 
 
 def _differing(before: TickSnapshot, now: TickSnapshot) -> list[int]:
-    """Rows whose columns are not as in the tick before, or that the desk answered in either."""
+    """Return the rows that changed since the previous tick, or that had a proposal in either tick."""
     old, new = before.verdicts, now.verdicts
     differs = (
         (old.reason != new.reason)
@@ -241,11 +248,11 @@ def _differing(before: TickSnapshot, now: TickSnapshot) -> list[int]:
 
 
 def _said_otherwise(before: TickSnapshot, now: TickSnapshot, row: int) -> bool:
-    """Whether the word is the same and another reason is behind it, so that what is told of it is another."""
-    was = row if before.table is now.table else before.table.index.get(now.table.names[row])
-    if was is None:
+    """Whether the underlying reason changed although its code did not."""
+    previous_row = row if before.table is now.table else before.table.index.get(now.table.names[row])
+    if previous_row is None:
         return False
-    old, new = int(before.verdicts.reason[was]), int(now.verdicts.reason[row])
+    old, new = int(before.verdicts.reason[previous_row]), int(now.verdicts.reason[row])
     return old != new and Reason(old).code == Reason(new).code == now.code(row)
 
 
@@ -273,10 +280,10 @@ def _row(one: ServiceEvaluation, state: tuple[str, int, int, int], used: Mapping
 
 
 def _series(row: AutoscaleRow, signal: str) -> int:
-    """How many series that signal was made of when the row was written, 0 if nobody counted them."""
-    told = row.numbers.get("signals")
-    for one in told if isinstance(told, list) else ():
-        if isinstance(one, Mapping) and one.get("signal") == signal and type(found := one.get("series")) is int:
+    """Return the signal's series count in a stored row, or 0 if unknown."""
+    signals = row.numbers.get("signals")
+    for entry in signals if isinstance(signals, list) else ():
+        if isinstance(entry, Mapping) and entry.get("signal") == signal and type(found := entry.get("series")) is int:
             return found
     return 0
 

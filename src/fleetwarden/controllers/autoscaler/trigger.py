@@ -1,8 +1,8 @@
-"""The reactive path: changes of the work queue wake an ordinary tick, at most every few seconds.
+"""Event-driven autoscaling: work queue changes trigger a normal tick, at most every few seconds.
 
-A cursor over the feed of work says what is new; nothing new costs one small read.  Whatever is new wakes one pass with
-all its gates, however much it is.  The cursor is stored and moves on when a pass has run, so that neither a restart nor
-a change of leader loses a change.  A pushed sample is rung in every plane, and is never written down for it.
+A cursor detects changes with one small read, and any number of them triggers a single pass. The cursor is stored and
+advances only after that pass, so restarts and leader changes lose nothing. Pushed samples trigger a tick through a
+broadcast wake-up that is not stored.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ __all__ = ["CADENCE", "NEWS", "AutoscaleTrigger"]
 
 CADENCE = "fleet_autoscale_reactive"
 AUTOSCALER = "fleet_autoscaler"
-NEWS = "fleet_signal_pushed"  # what is rung for a pushed sample
+NEWS = "fleet_signal_pushed"  # wake-up name for a pushed sample
 CURSOR = "autoscaler.reactive_cursor"  # the fact that keeps the cursor
 PACE: Micros = 5 * SECOND
 LONG_TICKS_APART = 5  # so that ticks woken by the work queue take a fifth of the time at most
@@ -39,24 +39,24 @@ class AutoscaleTrigger:
         self._lock = Lock()
         self._woken_at: Micros = 0
         self._pushed = False
-        self._asked: tuple[Mark, int] | None = None  # the changes that a tick was woken for, and the ticks before it
+        self._asked: tuple[Mark, int] | None = None  # cursor and tick count at the last trigger
 
     def pushed(self) -> None:
-        """A sample came in: the next run wakes a tick, in the plane that leads.  In memory only."""
+        """Signal a pushed sample, so that the leader's next run triggers a tick. Not durable."""
         self._wakes.everywhere(NEWS)
         self._wakes.wake(CADENCE)
 
     def run(self, tick_s: float = 0.0) -> bool:
-        """Whether a tick was woken.  Raises StoreUnavailable.
+        """Trigger a tick if needed and return whether it did. Raises StoreUnavailable.
 
-        `tick_s`: how long a tick takes now.  Every action adds work (its watch), so in a large wave long ticks would
-        follow each other without a pause and starve the very actions that they asked for.
+        `tick_s` is the current tick duration, used to space ticks out. Every action enqueues a watch, so in a large
+        wave, back-to-back ticks would otherwise starve the actions that they requested.
         """
         mark, kept, now = self._store.read(lambda tx: (tx.work.mark(), _mark(tx.facts.get(CURSOR)), tx.now()))
-        news = self._wakes.event(NEWS)
+        pushed = self._wakes.event(NEWS)
         with self._lock:
-            if news.is_set():
-                news.clear()
+            if pushed.is_set():
+                pushed.clear()
                 self._pushed = True
             done = kept if kept is not None else mark  # a store that never had a cursor begins where its queue is
             if self._asked is not None and (self._ticks is None or self._ticks() > self._asked[1]):

@@ -1,7 +1,7 @@
-"""Giving each event its service, by the registry as it is now.
+"""Matches events to services using the registry's `match:` entries.
 
-The arrangement of all `match:` entries is made once for each reading of the files.  While the registry cannot be read,
-its last good reading decides: an event must not lose its service because of a typing mistake elsewhere.
+The index is built once per configuration snapshot. If the registry is invalid, the last valid one is used, so an
+unrelated typo does not break matching.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ class EventMatcher:
     def placed(self, events: Sequence[FleetEvent]) -> list[FleetEvent]:
         """The events, each with its service or None."""
         matcher = self._current()
-        return [msgspec.structs.replace(one, service=matcher.service_of(one)) for one in events]
+        return [msgspec.structs.replace(event, service=matcher.service_of(event)) for event in events]
 
     def _current(self) -> Matcher:
         fleet = self._configuration.current().last_good_fleet
         with self._lock:
             if fleet is not self._fleet:
-                self._matcher = Matcher((name, one.match) for name, one in fleet.services.items())
+                self._matcher = Matcher((name, service.match) for name, service in fleet.services.items())
                 self._fleet = fleet
             return self._matcher

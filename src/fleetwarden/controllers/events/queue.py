@@ -1,8 +1,7 @@
-"""Admission of events: a bounded queue in front of the store, emptied in turns, many bodies in one transaction.
+"""Bounded, fair ingest queue that commits many request bodies per transaction.
 
-A body is taken whole or not at all, and whoever sent it hears of it only after the commit.  Sources take turns, so that
-one that floods waits for itself and keeps nobody else waiting.  What does not fit is told to come again; nothing that
-was told it is kept is ever dropped.
+A body is stored atomically and acknowledged only after the commit. Sources are served round-robin, so a flooding source
+delays only itself. When the queue is full, senders are asked to retry; acknowledged events are never dropped.
 """
 
 from __future__ import annotations
@@ -25,13 +24,13 @@ __all__ = ["IngestQueue", "Ticket"]
 log = structlog.get_logger(__name__)
 BATCH_BODIES: Final = 64
 BATCH_EVENTS: Final = 500
-COUNTED_MAX: Final = 200  # pairs of source and severity; names of senders are not ours to bound
+COUNTED_MAX: Final = 200  # limit on (source, severity) metric labels, since senders choose their names
 OTHER: Final = "other"
 SHARE: Final = 2  # one source may hold half of the queue
 
 
 class Ticket:
-    """One body in the queue.  `done` has the receipts once it is committed, or why it is not; then `told` is called."""
+    """A queued body. `done` resolves to its receipts or error, after which `told` is called."""
 
     __slots__ = ("done", "events", "source", "told")
 
@@ -40,13 +39,13 @@ class Ticket:
         self.events = events
         self.told = told
         self.done: Future[Sequence[Receipt]] = Future()
-        self.done.set_running_or_notify_cancel()  # who goes away meanwhile cannot take it back
+        self.done.set_running_or_notify_cancel()  # prevents cancellation if the sender disconnects
 
 
 class IngestQueue:
-    """`placed` says which service an event is about; `taken` is called with every commit's new events.
+    """Queues up to `waiting_max` events.
 
-    `waiting_max`: events that may wait at once.
+    `placed` matches events to services, and `taken` is called with each commit's new events.
     """
 
     def __init__(
@@ -73,11 +72,11 @@ class IngestQueue:
 
     @property
     def waiting(self) -> int:
-        """Events that wait now."""
+        """The number of queued events."""
         return self._waiting
 
     def take(self, source: str, events: Sequence[FleetEvent]) -> Sequence[Receipt]:
-        """Keep a body's events and return when they are committed.  Raises as `submit` does, and StoreUnavailable."""
+        """Queue a body's events and wait for the commit. Raises like `submit`, and StoreUnavailable."""
         ticket, leads = self.submit(source, events)
         if leads:
             self.lead()
@@ -86,19 +85,20 @@ class IngestQueue:
     def submit(
         self, source: str, events: Sequence[FleetEvent], told: Callable[[], None] | None = None
     ) -> tuple[Ticket, bool]:
-        """Put a body into the queue; with True, whoever calls has to see to it that `lead` runs.
+        """Queue a body. If the returned flag is true, the caller must arrange for `lead` to run.
 
-        `told` is called when the body is done, once for all bodies of one commit that have the same; it should not
-        raise.  An empty queue takes any body, however large.  Raises Retryable (`busy`).
+        `told` is called on completion, once per commit for bodies that share it, and should not raise. An empty queue
+        accepts a body of any size. Raises Retryable (`busy`).
         """
         ticket = Ticket(source, events, told)
         with self._lock:
-            held, most = self._held[source], self._waiting_max // SHARE
+            queued, source_max = self._held[source], self._waiting_max // SHARE
             full = self._waiting and self._waiting + len(events) > self._waiting_max
-            if full or (held and held + len(events) > most):
+            if full or (queued and queued + len(events) > source_max):
                 self.refused["busy"] += 1
                 raise Retryable(
-                    f"{self._waiting:,} events wait to be kept, {held:,} of them of this source: no more are taken now",
+                    f"{self._waiting:,} events wait to be kept, "
+                    f"{queued:,} of them of this source: no more are taken now",
                     code="busy",
                     hint="send it again in a second",
                 )
@@ -112,27 +112,27 @@ class IngestQueue:
         return ticket, leads
 
     def lead(self) -> None:
-        """Commit what waits, until nothing does.  One thread at a time; the one that `submit` told to."""
+        """Drain the queue. Only the caller that `submit` selected may run this."""
         while batch := self._next():
             try:
                 self._commit(batch)
-            except BaseException as error:  # whoever waits must hear of it, whatever it is
+            except BaseException as error:  # every error must reach the waiters
                 log.exception("admission failed")
-                for one in batch:
-                    if not one.done.done():
-                        one.done.set_exception(error)
+                for ticket in batch:
+                    if not ticket.done.done():
+                        ticket.done.set_exception(error)
             finally:
                 with self._lock:
-                    for one in batch:
-                        self._waiting -= len(one.events)
-                        self._held[one.source] -= len(one.events)
-                        if not self._held[one.source]:
-                            del self._held[one.source]
-                for told in {one.told for one in batch if one.told is not None}:
-                    told()
+                    for ticket in batch:
+                        self._waiting -= len(ticket.events)
+                        self._held[ticket.source] -= len(ticket.events)
+                        if not self._held[ticket.source]:
+                            del self._held[ticket.source]
+                for callback in {ticket.told for ticket in batch if ticket.told is not None}:
+                    callback()
 
     def _next(self) -> list[Ticket]:
-        """One body of each source in turn, up to a batch; empty: nothing waits, and the lead is given up."""
+        """Take the next batch, round-robin by source. If it is empty, the caller stops being the drainer."""
         batch: list[Ticket] = []
         events = 0
         with self._lock:
@@ -162,27 +162,27 @@ class IngestQueue:
             if len(batch) == 1:
                 self._failed(batch, error)
                 return
-            for one in batch:  # one of them cannot be kept: each has to answer for itself
-                self._commit([one])
+            for ticket in batch:  # one body was refused, so retry each separately
+                self._commit([ticket])
 
     def _together(self, batch: Sequence[Ticket]) -> None:
         events = self._placed([event for one in batch for event in one.events])
 
         def run(tx: Tx) -> Sequence[Receipt]:
-            made = tx.events.put(events)
-            self._taken(tx, [one for one in made if not one.duplicate])
-            return made
+            stored = tx.events.put(events)
+            self._taken(tx, [receipt for receipt in stored if not receipt.duplicate])
+            return stored
 
-        made = self._store.transact("events", run)
-        self._count(made)
-        self.duplicates += sum(one.duplicate for one in made)
+        receipts = self._store.transact("events", run)
+        self._count(receipts)
+        self.duplicates += sum(receipt.duplicate for receipt in receipts)
         at = 0
         for ticket in batch:
-            ticket.done.set_result(list(made[at : at + len(ticket.events)]))
+            ticket.done.set_result(list(receipts[at : at + len(ticket.events)]))
             at += len(ticket.events)
 
     def _count(self, made: Sequence[Receipt]) -> None:
-        found = Counter((one.event.source, one.event.severity) for one in made if not one.duplicate)
+        found = Counter((receipt.event.source, receipt.event.severity) for receipt in made if not receipt.duplicate)
         for (source, severity), number in found.items():
             key = (source, severity.value)
             known = key in self.accepted or len(self.accepted) < COUNTED_MAX
@@ -190,5 +190,5 @@ class IngestQueue:
 
     def _failed(self, batch: Sequence[Ticket], error: FleetError) -> None:
         self.refused[error.code] += len(batch)
-        for one in batch:
-            one.done.set_exception(error)
+        for ticket in batch:
+            ticket.done.set_exception(error)

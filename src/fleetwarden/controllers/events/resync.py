@@ -1,9 +1,8 @@
-"""Healing of gaps: a source that can be asked is asked, and what it says is put beside what is known.
+"""Resync: polls alert sources to recover missed webhooks.
 
-Senders lose things: Uptime Kuma never tries again, and Alertmanager leaves alerts out of large groups.  Only
-differences become events, by the way that every event goes.  A source that cannot be asked changes nothing.  What a
-source has not known for a while has ended, but only what that very source said: after its own restart a source knows
-nothing at first.
+Uptime Kuma never retries, and Alertmanager truncates large groups. Differences from the stored state become events
+through the normal ingest path. An unreachable source changes nothing. An alert is resolved only after it has been
+absent from its own source for a while, because a restarted source is initially empty.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ ABSENT_S: Final = 300.0
 
 
 class EventResync:
-    """Asks sources, each at its own pace."""
+    """Polls each source at its own interval."""
 
     def __init__(self, clock: Clock, store: Store, sources: AlertSources, admission: IngestQueue) -> None:
         self._clock = clock
@@ -41,16 +40,16 @@ class EventResync:
         self._admission = admission
         self._lock = Lock()
         self._due: dict[str, float] = {}
-        self._absent: dict[str, dict[str, float]] = {}  # by source: alerts that it does not know, and since when
-        self.failures: dict[str, str] = {}  # by source: why it could not be asked the last time
+        self._absent: dict[str, dict[str, float]] = {}  # by source: when each missing alert was first absent
+        self.failures: dict[str, str] = {}  # last poll error by source
 
     def hurry(self, name: str) -> None:
-        """A source said that it left something out: ask it on the next pass."""
+        """Poll a source on the next pass, because it sent a truncated notification."""
         with self._lock:
             self._due[name] = 0.0
 
     def run(self, _: LeaseFence | None = None) -> int:
-        """Ask what is due; returns how many events that made."""
+        """Poll the due sources and return the number of new events."""
         healed = 0
         for source in self._sources.known():
             assert source.poll is not None
@@ -69,23 +68,25 @@ class EventResync:
         return healed
 
     def _ask(self, source: EventSource) -> int:
-        standing = self._sources.ask(source)
-        wanted = [one.alert for one in standing.events]
+        current = self._sources.ask(source)
+        wanted = [event.alert for event in current.events]
         known, firing = self._store.read(lambda tx: (tx.events.standing(wanted), tx.events.firing(source.name)))
-        events = [one for event in standing.events if (one := _difference(event, known.get(event.alert))) is not None]
-        told = {one.alert for one in events}
+        events = [
+            update for event in current.events if (update := _difference(event, known.get(event.alert))) is not None
+        ]
+        updated = {event.alert for event in events}
         now, before = self._clock.monotonic(), self._absent.get(source.name, {})
-        gone = [one for one in firing if one.alert not in standing.present and one.alert not in told]
-        self._absent[source.name] = {one.alert: before.get(one.alert, now) for one in gone}
-        ended = [one for one in gone if now - self._absent[source.name][one.alert] >= ABSENT_S]
+        gone = [state for state in firing if state.alert not in current.present and state.alert not in updated]
+        self._absent[source.name] = {state.alert: before.get(state.alert, now) for state in gone}
+        ended = [state for state in gone if now - self._absent[source.name][state.alert] >= ABSENT_S]
         events += self._store.read(lambda tx: _ends(tx, ended))
         if not events:
             return 0
-        return sum(not one.duplicate for one in self._admission.take(f"asked {source.name}", events))
+        return sum(not receipt.duplicate for receipt in self._admission.take(f"asked {source.name}", events))
 
 
 def _difference(event: FleetEvent, known: AlertState | None) -> FleetEvent | None:
-    """What has to be said, or None.  Of what is known to last its last delivery is now."""
+    """Return the event needed to bring the stored alert state up to date, or None."""
     if event.phase is Phase.RESOLVED:
         return event if known is not None and known.firing else None
     if known is None or not known.firing:
@@ -94,14 +95,14 @@ def _difference(event: FleetEvent, known: AlertState | None) -> FleetEvent | Non
 
 
 def _ends(tx: Tx, alerts: Sequence[AlertState]) -> list[FleetEvent]:
-    """That these have ended, in the words of their beginnings."""
+    """Build resolved events for these alerts from their original firing events."""
     found = []
-    for one in alerts:
+    for state in alerts:
         try:
-            begun = tx.events.get(one.event_seq).event
+            original = tx.events.get(state.event_seq).event
         except NotFound:  # it was pruned
             continue
         over = {"phase": Phase.RESOLVED, "status": "resolved", "severity": Severity.INFO, "ends_at": None}
-        starts_at = None if begun.repeating else begun.starts_at
-        found.append(msgspec.structs.replace(begun, **over, starts_at=starts_at))
+        starts_at = None if original.repeating else original.starts_at
+        found.append(msgspec.structs.replace(original, **over, starts_at=starts_at))
     return found

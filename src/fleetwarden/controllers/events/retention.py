@@ -1,7 +1,6 @@
-"""How long events are kept: a number of days after their last delivery, and never more than a number of them.
+"""Event retention, by age since last delivery and by total count.
 
-A little at a time, so that a pass never holds the writer for long.  The steps that events led to are records of their
-own and are not touched.
+Deletes in small batches to avoid holding the writer. Work items created by events are left alone.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ PASSES_MAX: Final = 20  # transactions of one pass
 
 
 class EventRetention:
-    """Prunes events.  `kept`: how long; `events_max`: how many."""
+    """Prunes events older than `kept` or in excess of `events_max`."""
 
     def __init__(self, store: Store, *, kept: Micros, events_max: int) -> None:
         self._store = store
@@ -28,7 +27,7 @@ class EventRetention:
         self._events_max = events_max
 
     def run(self, fence: LeaseFence | None = None) -> int:
-        """Delete what is too old or too much, at most PASSES_MAX times AT_ONCE; returns how many events went."""
+        """Delete up to PASSES_MAX batches of AT_ONCE events and return the count."""
         gone = 0
         for _ in range(PASSES_MAX):
             oldest, now, number = self._store.read(lambda tx: (tx.events.oldest(), tx.now(), tx.events.number()))
@@ -36,16 +35,16 @@ class EventRetention:
             before = now - self._kept
             if oldest is None or (oldest >= before and not over):
                 break
-            went = self._store.transact("prune_events", lambda tx, over=over: self._prune(tx, fence, over))  # type: ignore[misc]
-            gone += went
-            if went < AT_ONCE:
+            deleted = self._store.transact("prune_events", lambda tx, over=over: self._prune(tx, fence, over))  # type: ignore[misc]
+            gone += deleted
+            if deleted < AT_ONCE:
                 break
         return gone
 
     def _prune(self, tx: Tx, fence: LeaseFence | None, over: int) -> int:
         if fence is not None:
             tx.leases.check(fence)
-        went = tx.events.prune(tx.now() - self._kept, limit=AT_ONCE)
-        if went == 0 and over:
-            went = tx.events.prune(tx.now(), limit=min(over, AT_ONCE))
-        return went
+        deleted = tx.events.prune(tx.now() - self._kept, limit=AT_ONCE)
+        if deleted == 0 and over:
+            deleted = tx.events.prune(tx.now(), limit=min(over, AT_ONCE))
+        return deleted

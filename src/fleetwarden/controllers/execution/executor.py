@@ -1,8 +1,8 @@
-"""The executor: the one place that changes the world.
+"""The executor: the only caller of actuators.
 
-It takes only `prepared` records, and for each: looks at the target, fences (commit 1), calls the actuator once, and
-writes the outcome (commit 2).  No transaction is open during a call.  It never decides, never retries a call, and
-never turns an unknown outcome into a failure.  What stops between the two commits is the recovery's, by evidence.
+For each `prepared` record it observes the target, fences (commit 1), calls the actuator once and records the outcome
+(commit 2). No transaction is open during the call. It never decides, retries a call or treats an unknown outcome as a
+failure. Recovery handles interruptions between the two commits.
 """
 
 from __future__ import annotations
@@ -38,28 +38,30 @@ log = structlog.get_logger(__name__)
 CADENCE = "action_executor"
 SHARD = "0"
 COMMIT_TWO_TRIES = 5
-WAIT_S = 1.0  # before a record that could not be begun is tried again
+WAIT_S = 1.0  # retry delay for a record that could not start
 
 Runner = Callable[[Callable[[], None]], None]
 
 
 class ExecutorLimits(msgspec.Struct, frozen=True, kw_only=True):
-    """`fence_gap_max_s`: start window after commit 1 was sent; `lease_ttl_s`: how long the executor's lease lives
-    without being extended; `watch_window_s`: how long a watch lasts that follows an action; `parallel_max`: calls in
-    flight at once."""
+    """Executor limits.
+
+    `fence_gap_max_s` is the start window after commit 1 was sent. `lease_ttl_s` is the lease's lifetime without
+    renewal. `watch_window_s` is the duration of the watch after an action. `parallel_max` limits concurrent calls.
+    """
 
     fence_gap_max_s: float = 2.0
     lease_ttl_s: float = 15.0
     watch_window_s: float = 300.0
     parallel_max: int = 8
-    converge_s: float = 600.0  # how long an executed intent has until observers saw it hold
+    converge_s: float = 600.0  # deadline for verifying an executed intent
     intents: IntentLimits = IntentLimits()
 
 
 class Executor:
-    """Carries out prepared records.  `runner` runs one record's work: a thread pool, or inline in a simulation.
+    """Executes prepared records through `runner`, which is a thread pool, or inline in a simulation.
 
-    `host`: only its records, and those that belong to no host, are taken; "" takes all.
+    It takes only records of `host` or of no host; "" takes all.
     """
 
     def __init__(
@@ -91,22 +93,22 @@ class Executor:
         self._capturing = capturing or CaptureCollector({})
         self._holder = holder
         self._host = host
-        self.only_stops = False  # while this host's services are being stopped: another plane may ask to start them
+        self.only_stops = False  # set during `down --services`, since another plane may still request starts
         self._limits = limits
         self._lock = Lock()
         self._busy: set[int] = set()
-        self._not_before: dict[int, float] = {}  # records that had to wait, and when each is tried again (monotonic)
-        self._backlog = False  # the last pass left records waiting for a place
+        self._not_before: dict[int, float] = {}  # monotonic retry time of each deferred record
+        self._backlog = False  # the last pass had more records than free slots
         self._news = False  # an action has succeeded, and the reconciler was not woken for it yet
         self._lost_token = 0  # the newest token under which a write was refused
 
     def executing(self) -> frozenset[int]:
-        """Records that a thread of this plane is carrying out right now."""
+        """Return the records that this plane is executing now."""
         with self._lock:
             return frozenset(self._busy)
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
-        """Why no actuator of this plane would ever carry this out, or None; asked before anything is proposed."""
+        """Return why no actuator here could ever execute the request, or None. Checked before proposing."""
         actuator = self._actuators.get(service.substrate)
         if isinstance(request.params.get("replica"), str) and not service.capabilities.replica_restart:
             return f"bad_params: replicas of {service.name} are addressed by index, such as replica=0"
@@ -117,10 +119,10 @@ class Executor:
         return actuator.refusal(request, service)
 
     def run_prepared(self, fence: LeaseFence) -> int:
-        """Begin prepared records that no thread has yet, oldest first; returns how many were handed to the runner.
+        """Dispatch prepared records to the runner, oldest first, and return the count.
 
-        One that could not be begun is tried again after a second, so that it neither spins nor keeps the others from
-        their turn.  Raises Fenced if a thread has found this very lease to be lost.
+        A record that could not start is retried after a second, so it neither spins nor starves others. Raises Fenced
+        if a thread found that this lease was lost.
         """
         if fence.token <= self._lost_token:
             raise Fenced(f"the {fence.cadence} lease has moved on")
@@ -143,20 +145,22 @@ class Executor:
         return len(chosen)
 
     def _next(self, tx: Tx, taken: set[int]) -> list[OutboxRecord]:
-        """The oldest records beside `taken`: one more than there are places, however many wait behind them."""
+        """Return the oldest records not in `taken`, up to one more than the number of slots."""
         ready: list[OutboxRecord] = []
         after, limit = 0, self._limits.parallel_max + 1 + len(taken)
         while True:
             page = tx.outbox.prepared(self._host, after=after, limit=limit)
             ready += [
-                one for one in page if one.seq not in taken and (one.request.kind == Kind.STOP or not self.only_stops)
+                record
+                for record in page
+                if record.seq not in taken and (record.request.kind == Kind.STOP or not self.only_stops)
             ]
             if len(page) < limit or len(ready) > self._limits.parallel_max:
                 return ready
             after = page[-1].seq
 
     def _wake_reconciler(self, *, news: bool) -> None:
-        """Once for a whole backlog: a pass over the fleet after each action would starve the actions that wait."""
+        """Wake the reconciler once per backlog. A fleet pass after each action would starve the queued ones."""
         with self._lock:
             owed = self._news or news
             self._news = owed and self._backlog
@@ -165,7 +169,7 @@ class Executor:
             self._wakes.everywhere("fleet_reconciler")
 
     def _guarded(self, record: OutboxRecord, fence: LeaseFence) -> None:
-        """Nothing that goes wrong with one record may disturb another."""
+        """Execute a record, isolating its errors from other records."""
         waits = True
         try:
             waits = self.execute(record, fence).fate is PreflightResult.WAITS
@@ -174,7 +178,7 @@ class Executor:
             log.warning("lease lost", action=record.id, error=str(error))
         except FleetError as error:
             log.error("action stopped", action=record.id, error=str(error))
-        except Exception:  # an adapter's fault before commit 1: the record waits, and lapses if it goes on
+        except Exception:  # adapter error before commit 1: the record is retried until it expires
             log.exception("action stopped", action=record.id)
         finally:
             with self._lock:
@@ -182,26 +186,26 @@ class Executor:
                 self._busy.discard(record.seq)
                 if waits:
                     self._not_before[record.seq] = self._clock.monotonic() + WAIT_S
-            if was_full:  # others may have been left waiting for this place
+            if was_full:  # other records may be waiting for this slot
                 self._wakes.wake(CADENCE)
 
     def execute(self, record: OutboxRecord, fence: LeaseFence) -> Preflight:
-        """One record, from the last look to commit 2."""
-        asked = self._store.read(
+        """Execute one record, from the final observation to commit 2."""
+        effective = self._store.read(
             lambda tx: effective_configuration(tx, self._configuration.current(), [record.request.target])
         )
-        service = asked.fleet.services.get(record.request.target)
+        service = effective.fleet.services.get(record.request.target)
         actuator = self._actuator(record, service)
         plan = self._plan(record, service, actuator)
-        beside = {} if service is None else self._look_beside(service, asked.fleet.services)
+        dependencies = {} if service is None else self._look_beside(service, effective.fleet.services)
         observed = None if service is None else self._sightings.look_at(service)
         captured = self._capturing.before(record, service)
         freeze_file = self._configuration.freeze_file()  # and once more right before the call
         sent = self._clock.monotonic()
 
         def check(tx: Tx) -> Preflight:
-            tx.lock_admission(exclusive=True)  # before anything is read: what people asked for counts up to here
-            begun = commit_one(
+            tx.lock_admission(exclusive=True)  # lock first, so that all earlier operator changes are seen
+            preflight = commit_one(
                 tx,
                 record.seq,
                 fence=fence,
@@ -211,11 +215,11 @@ class Executor:
                 configuration=effective_configuration(tx, self._configuration.current(), [record.request.target]),
                 freeze_file=freeze_file,
                 limits=self._limits.intents,
-                beside=beside,
+                beside=dependencies,
             )
-            if begun.fate is PreflightResult.RUNNING:
+            if preflight.fate is PreflightResult.RUNNING:
                 keep(tx, record.seq, captured)
-            return begun
+            return preflight
 
         checked = self._store.transact("commit_1", check)
         if checked.fate is not PreflightResult.RUNNING:
@@ -228,13 +232,13 @@ class Executor:
         return checked
 
     def _unless_late(self, plan: CallPlan, sent: float) -> CallPlan:
-        """Where the start window has passed before commit 1 has its turn, the action waits: fenced, it must fail."""
+        """Defer the action if the start window passed while waiting for commit 1. Once fenced, it would fail."""
         if self._clock.monotonic() - sent < self._limits.fence_gap_max_s:
             return plan
         return msgspec.structs.replace(plan, unready="the store was busy for the whole start window")
 
     def _look_beside(self, service: Service, fleet: Mapping[str, Service]) -> Mapping[str, ObservedService]:
-        """What the service depends on, as it is now; looked at first, so that the target's own look is the fresher."""
+        """Observe the service's dependencies. This runs first so that the target's observation is fresher."""
         needed = dependencies_of(service, fleet)
         return self._sightings.look(needed).seen if needed else {}
 
@@ -290,8 +294,8 @@ class Executor:
             return _not_called(str(error))
         except Exception as error:  # whatever it was, the effect may have happened
             log.exception("outcome unknown", action=record.id)
-            told = f"{type(error).__name__}: {error}"
-            return Outcome(ok=False, unknown_outcome=True, code="exception", detail=told[:2000])
+            detail = f"{type(error).__name__}: {error}"
+            return Outcome(ok=False, unknown_outcome=True, code="exception", detail=detail[:2000])
 
     def _commit_two(self, record: OutboxRecord, fence: LeaseFence, outcome: Outcome) -> None:
         """Write the outcome.  If it cannot be written the record stays running, and the recovery marks it."""

@@ -1,8 +1,8 @@
-"""Recover actions with an unknown outcome from evidence, with backoff.  They are never replayed.
+"""Recover actions with an unknown outcome from evidence, with backoff. They are never replayed.
 
-A running record that no thread executes under the current lease is marked `recovery_pending`.  The holder of the newest
-lease settles it from a fresh observation, or leaves it for manual settlement.  Such records are rechecked with in-
-memory exponential backoff up to WAIT_MAX_S, and at once when the registry changes.
+A running record that no thread executes under the current lease is marked `recovery_pending`. The holder of the newest
+lease settles it from a fresh observation, or leaves it for manual settlement. Such records are rechecked with in-memory
+exponential backoff up to WAIT_MAX_S, and at once when the registry changes.
 """
 
 from __future__ import annotations
@@ -33,25 +33,25 @@ WAIT_MAX_S = 60.0
 
 
 class RecoveryBackoff:
-    """When each record is looked at again.  `declared` names what the last look went by, such as a digest."""
+    """Per-record exponential backoff, reset when `declared` (such as the registry digest) changes."""
 
     def __init__(self) -> None:
-        self._waits: dict[int, tuple[float, Micros, str]] = {}  # how long it waits, until when, and what was declared
+        self._waits: dict[int, tuple[float, Micros, str]] = {}  # (delay, due time, declared)
 
     def is_due(self, seq: int, now: Micros, declared: str) -> bool:
-        """Whether it should be looked at now; times are the store's."""
+        """Whether the record is due for a recheck at the store's time `now`."""
         known = self._waits.get(seq)
         return known is None or now >= known[1] or declared != known[2]
 
     def wait(self, seq: int, now: Micros, declared: str) -> float:
-        """It was looked at in vain: wait twice as long as before; returns for how many seconds."""
+        """Double the record's delay after an inconclusive check, and return it in seconds."""
         known = self._waits.get(seq)
         wait_s = WAIT_FIRST_S if known is None or known[2] != declared else min(2 * known[0], WAIT_MAX_S)
         self._waits[seq] = (wait_s, now + int(wait_s * SECOND), declared)
         return wait_s
 
     def forget_others(self, seqs: Collection[int]) -> None:
-        """What is not among these has ended."""
+        """Drop the state of records not in `seqs`."""
         for seq in self._waits.keys() - set(seqs):
             del self._waits[seq]
 
@@ -60,11 +60,11 @@ log = structlog.get_logger(__name__)
 
 
 class Recovery:
-    """Marks and settles.  `executing` tells which records a thread of this plane carries out right now.
+    """Marks and settles interrupted actions. `executing` returns the records that this plane is running.
 
-    `host`: where several planes share the fleet, this one's.  What other hosts' planes began is marked once their lease
-    has lapsed, and left to them to settle, since only they can look; what they never began and let lapse is abandoned,
-    so that its target is free again.  "" looks after everything.
+    `host` is this plane's host in a shared fleet, or "" to handle everything. Another host's running records are marked
+    once their lease expires, but only that host can observe and settle them. Its expired prepared records are abandoned
+    to free their targets.
     """
 
     def __init__(
@@ -94,8 +94,9 @@ class Recovery:
     def run(self, fence: LeaseFence) -> int:
         """Mark, then settle what can be settled; returns how many records it settled."""
         found, now = self._store.read(lambda tx: (self._open(tx), tx.now()))
-        pending = [one for one in found if not executed_externally(one.request)]  # whose claimant says how it ended
-        self._patience.forget_others([one.seq for one in pending])
+        # claimants report external results
+        pending = [candidate for candidate in found if not executed_externally(candidate.request)]
+        self._patience.forget_others([candidate.seq for candidate in pending])
         settled = 0
         for record in pending:
             if record.state is OutboxState.PREPARED:
@@ -109,28 +110,30 @@ class Recovery:
         return settled
 
     def _open(self, tx: Tx) -> list[OutboxRecord]:
-        """A prepared record of our own is the executor's; others' are looked at only where there are others."""
-        begun = tx.outbox.in_state(OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
-        return [*(tx.outbox.lapsed() if self._host else ()), *begun]
+        """Return started records and, in a shared fleet, expired prepared ones."""
+        started = tx.outbox.in_state(OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
+        return [*(tx.outbox.lapsed() if self._host else ()), *started]
 
     def _ours(self, record: OutboxRecord) -> bool:
         return not self._host or record.host in ("", self._host)
 
     def _drop(self, record: OutboxRecord, fence: LeaseFence) -> None:
-        """Another host's authorisation that lapsed: it was never begun, and nobody there may be left to say so."""
+        """Abandon another host's expired authorisation, since that host may have no plane left to do so."""
 
         def run(tx: Tx) -> None:
             tx.lock_admission(exclusive=True)
             tx.leases.check(fence)
             now = tx.outbox.get(record.seq)
             if now.state is OutboxState.PREPARED and tx.now() > now.expires_at:
-                lapsed = tx.outbox.abandon(now.seq, f"the authorisation lapsed: no plane of host {now.host} began it")
-                retry_follow_up(tx, lapsed)
+                abandoned = tx.outbox.abandon(
+                    now.seq, f"the authorisation lapsed: no plane of host {now.host} began it"
+                )
+                retry_follow_up(tx, abandoned)
 
         self._store.transact("drop_lapsed", run)
 
     def _mark(self, record: OutboxRecord, fence: LeaseFence) -> bool:
-        """running → recovery_pending, if nobody is carrying it out any more."""
+        """Move a running record to recovery_pending if nothing is executing it."""
         same = self._same_lease(record, fence)
         if record.seq in self._executing() or (same and not self._orphan(record, fence)):
             return False
@@ -142,24 +145,26 @@ class Recovery:
             now = tx.outbox.get(record.seq)
             if now.state is not OutboxState.RUNNING:
                 return now.state is OutboxState.RECOVERY_PENDING
-            told = Outcome(
+            outcome = Outcome(
                 ok=False, unknown_outcome=True, code="interrupted", detail="the plane stopped during the call"
             )
-            end_record(tx, now, OutboxState.RECOVERY_PENDING, told, watch_window_s=self._watch_window_s)
+            end_record(tx, now, OutboxState.RECOVERY_PENDING, outcome, watch_window_s=self._watch_window_s)
             return True
 
         return self._store.transact("mark_unknown", run)
 
     def _same_lease(self, record: OutboxRecord, fence: LeaseFence) -> bool:
-        """Whether it was begun under this lease; it may be another only where each host has one of its own."""
-        theirs = record.fence
-        return not self._host or (theirs is not None and (theirs.cadence, theirs.shard) == (fence.cadence, fence.shard))
+        """Whether the record started under this lease. Leases differ only when each host has its own."""
+        record_fence = record.fence
+        return not self._host or (
+            record_fence is not None and (record_fence.cadence, record_fence.shard) == (fence.cadence, fence.shard)
+        )
 
     @staticmethod
     def _orphan(record: OutboxRecord, fence: LeaseFence) -> bool:
-        theirs = record.fence
-        same = theirs is not None and (theirs.cadence, theirs.shard) == (fence.cadence, fence.shard)
-        return theirs is not None and same and theirs.token <= fence.token
+        record_fence = record.fence
+        same = record_fence is not None and (record_fence.cadence, record_fence.shard) == (fence.cadence, fence.shard)
+        return record_fence is not None and same and record_fence.token <= fence.token
 
     def _declared(self) -> str:
         return self._configuration.current().fleet.digest
@@ -191,8 +196,8 @@ class Recovery:
         if service is None and fleet.error:
             return Judgement(done=None, reason=f"the registry cannot be read: {fleet.error}")
         if service is None and not record.request.dry_run:
-            told = f"{record.request.target} is no longer in the registry: a person settles it"
-            return Judgement(done=None, reason=told, by_person=True)
+            reason = f"{record.request.target} is no longer in the registry: a person settles it"
+            return Judgement(done=None, reason=reason, by_person=True)
         observed = None if service is None else self._sightings.seen(service)
         if service is None or observed is None:
             return judge(record, None)
@@ -200,9 +205,10 @@ class Recovery:
         return judge(record, observed, service.capabilities) if own is None else own(record, observed)
 
     def settle_by_person(self, seq: int, *, succeeded: bool, reason: str, by: str) -> OutboxRecord:
-        """A person's word ends an unknown outcome.
+        """Settle an unknown outcome manually.
 
-        Raises NotFound, Conflict (not recovery_pending), Refused (as failed before the horizon: it may still land).
+        Raises NotFound, Conflict (not recovery_pending) or Refused (settling as failed before the horizon, when it may
+        still take effect).
         """
 
         def run(tx: Tx) -> OutboxRecord:
@@ -215,8 +221,8 @@ class Recovery:
                     code="before_horizon",
                     hint=f"after {rfc3339(record.horizon_at)}",
                 )
-            told = Judgement(done=succeeded, reason=reason, code="" if succeeded else "settled_failed")
-            return self._write(tx, record, told, by=by)
+            judgement = Judgement(done=succeeded, reason=reason, code="" if succeeded else "settled_failed")
+            return self._write(tx, record, judgement, by=by)
 
         return self._store.transact("settle_by_person", run)
 
@@ -248,9 +254,10 @@ class Recovery:
 
 
 def _lapsed(tx: Tx, record: OutboxRecord) -> bool:
-    """Whether nobody can be carrying it out any more: the lease under which it was begun has ended or moved on.
+    """Whether the lease that the record started under has expired or changed hands.
 
-    A lease outlives the calls under it.  The row stays locked, so that it cannot be extended beside us.
+    A lease outlives its calls, so nothing can still be executing the record. The lease row stays locked to prevent a
+    concurrent renewal.
     """
     if record.fence is None:
         return True

@@ -1,7 +1,7 @@
-"""Commit 2 and every other end of a begun action, so that all of them leave the same traces.
+"""Completion of started actions, shared by commit 2 and recovery.
 
-Outcome, ledger row, the approval behind it, the watch that follows and the notice all belong to one transaction.  An
-execution carries the time of its outcome, evidence or settlement, never of the call's start.
+The outcome, ledger row, approval update, follow-up watch and notice are written in one transaction. An execution is
+dated by its outcome, evidence or settlement, never by the start of the call.
 """
 
 from __future__ import annotations
@@ -100,18 +100,18 @@ def end_record(
 
 
 def _evidence(tx: Tx, record: OutboxRecord, outcome: Outcome, settled_by: str) -> Mapping[str, JsonValue]:
-    told: dict[str, JsonValue] = {"before": dict(record.request.evidence.facts), **outcome.evidence}
+    evidence: dict[str, JsonValue] = {"before": dict(record.request.evidence.facts), **outcome.evidence}
     captured = tx.captures.digest_of(record.seq) if record.request.kind in CAPTURED else None
     if captured is not None:
-        told["captured"] = captured
+        evidence["captured"] = captured
     if settled_by:
-        told["settled_by"] = settled_by
-    return told
+        evidence["settled_by"] = settled_by
+    return evidence
 
 
 def _tell(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, settled_by: str) -> None:
     request = record.request
-    severity, words = {
+    severity, label = {
         OutboxState.SUCCEEDED: ("info", "done"),
         OutboxState.SIMULATED: ("info", "simulated: nothing was changed"),
         OutboxState.FAILED: ("error", "failed"),
@@ -120,12 +120,12 @@ def _tell(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, settl
             "outcome unknown: it is not repeated, evidence or a person settles it",
         ),
     }[to]
-    told = f" ({outcome.detail})" if outcome.detail else ""
+    detail = f" ({outcome.detail})" if outcome.detail else ""
     tx.journal.write(
         topic="recovery" if settled_by else "notice",
         actor=settled_by or request.asked_by,
         subject=request.target,
         severity=severity,
-        summary=f"{request.kind} {request.target} ({record.id}): {words}{told}",
+        summary=f"{request.kind} {request.target} ({record.id}): {label}{detail}",
         detail={"action": record.id, "code": outcome.code, "state": to.value},
     )

@@ -1,7 +1,7 @@
-"""What ends by itself: approvals that nobody answered, freezes whose end has come, evidence that was kept long enough.
+"""Expiry of approvals, freezes and retained evidence.
 
-Runs whatever the fleet's health, since time passes for a fleet that cannot be seen, too.  An end is told before it
-comes, where a person could still act on it, and written down when it has come; it never rejects and never grants.
+It runs regardless of fleet health. It warns before an approval expires and records each expiry, but never grants or
+rejects.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from fleetwarden.ports.stores import Store, Tx
 __all__ = ["CADENCE", "Expiry", "warns_at"]
 
 CADENCE = "expiry"
-SHARE = 4  # a warning comes in the last quarter of an approval's time at the earliest
+SHARE = 4  # warn no earlier than the last quarter of an approval's lifetime
 
 
 class Expiry:
-    """Tells of ends: `run` is one pass under a lease; each end is told once even where several planes run it."""
+    """Records expiries under a lease. Each is notified once, even with several planes."""
 
     def __init__(self, store: Store, configuration: ConfigurationSource, desk: ApprovalService, wakes: Wakeups) -> None:
         self._store = store
@@ -34,7 +34,7 @@ class Expiry:
         self._wakes = wakes
 
     def run(self, fence: LeaseFence | None = None) -> int:
-        """Expire, warn, tell; returns how much of it there was.  Raises Fenced, StoreUnavailable."""
+        """Prune, expire and notify, and return the number of items handled. Raises Fenced or StoreUnavailable."""
         kept_long_enough = prune(self._store) + prune_shadows(self._store)
         return self._desk.expire_due(fence) + self._warn(fence) + self._tell_ended(fence) + kept_long_enough
 
@@ -43,26 +43,34 @@ class Expiry:
         if warns_s == 0:
             return 0
         now, pending = self._store.read(lambda tx: (tx.now(), tx.approvals.in_state(ApprovalState.PENDING)))
-        due = [one for one in pending if one.warned_at is None and warns_at(one, warns_s) <= now < one.expires_at]
-        return sum(self._warn_of(one.seq, fence) for one in due)
+        due = [
+            approval
+            for approval in pending
+            if approval.warned_at is None and warns_at(approval, warns_s) <= now < approval.expires_at
+        ]
+        return sum(self._warn_of(approval.seq, fence) for approval in due)
 
     def _warn_of(self, seq: int, fence: LeaseFence | None) -> int:
         def run(tx: Tx) -> int:
             if fence is not None:
                 tx.leases.check(fence)
-            one = tx.approvals.get(seq)
-            if one.status is not ApprovalState.PENDING or one.warned_at is not None or one.expires_at <= tx.now():
+            approval = tx.approvals.get(seq)
+            if (
+                approval.status is not ApprovalState.PENDING
+                or approval.warned_at is not None
+                or approval.expires_at <= tx.now()
+            ):
                 return 0
             tx.approvals.warned(seq)
-            yes = sum(vote.decision == "approved" for vote in one.votes)
+            in_favour = sum(vote.decision == "approved" for vote in approval.votes)
             tx.journal.write(
                 topic="notice",
                 actor="gate",
-                subject=one.request.target,
+                subject=approval.request.target,
                 severity="warning",
-                summary=f"approval {one.id} ({one.request.kind} {one.request.target}) expires at "
-                f"{rfc3339(one.expires_at)}: {yes} of {one.needed.count} needed have granted it",
-                detail={"approval": one.id},
+                summary=f"approval {approval.id} ({approval.request.kind} {approval.request.target}) expires at "
+                f"{rfc3339(approval.expires_at)}: {in_favour} of {approval.needed.count} needed have granted it",
+                detail={"approval": approval.id},
             )
             return 1
 
@@ -70,33 +78,33 @@ class Expiry:
 
     def _tell_ended(self, fence: LeaseFence | None) -> int:
         ended = self._store.read(lambda tx: tx.freezes.ended())
-        return sum(self._tell(one.seq, fence) for one in ended)
+        return sum(self._tell(freeze.seq, fence) for freeze in ended)
 
     def _tell(self, seq: int, fence: LeaseFence | None) -> int:
         def run(tx: Tx) -> int:
             if fence is not None:
                 tx.leases.check(fence)
-            one = tx.freezes.told(seq)
+            freeze = tx.freezes.told(seq)
             tx.journal.write(
                 topic="notice",
                 actor="gate",
-                subject=one.value,
+                subject=freeze.value,
                 severity="warning",
-                summary=f"the freeze of {freezes.describe_freeze(one.scope, one.value)} by {one.owner} "
+                summary=f"the freeze of {freezes.describe_freeze(freeze.scope, freeze.value)} by {freeze.owner} "
                 "ended by itself at "
-                f"{rfc3339(one.until)}: what is needed is decided anew",
-                detail={"freeze": one.seq},
+                f"{rfc3339(freeze.until)}: what is needed is decided anew",
+                detail={"freeze": freeze.seq},
             )
             tx.after_commit(self._wakes.waker("fleet_reconciler"))
             return 1
 
         try:
             return self._store.transact("tell_thaw", run)
-        except Conflict:  # another plane told it, or it was lifted
+        except Conflict:  # already recorded by another plane, or lifted
             return 0
 
 
 def warns_at(approval: ActionApproval, warns_s: int) -> Micros:
-    """When people are told that it will expire: `warns_s` before, but not before the last quarter of its time."""
+    """Return the warning time: `warns_s` before expiry, but within the last quarter of the lifetime."""
     lifetime = approval.expires_at - approval.created_at
     return approval.expires_at - min(warns_s * SECOND, lifetime // SHARE)

@@ -1,8 +1,8 @@
-"""The sealer: puts finished ranges of the ledger under seal, and signs the newest seal every hour.
+"""Seals completed ledger ranges and signs a checkpoint every hour.
 
-Only the leader seals, under its lease; should two do it at once, the number of the seal lets one through.  It changes
-no row and holds up no writer: what is written while it runs is sealed on a later pass.  A pass that finds nothing new
-writes nothing.  A checkpoint that cannot be written is told and tried again, and stops no sealing.
+Only the lease holder seals, and the unique seal number resolves any race. Sealing changes no row and blocks no writer;
+concurrent writes are sealed on a later pass. An idle pass writes nothing. A failed checkpoint is reported and retried
+without stopping sealing.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ CHECKPOINT_EVERY: Micros = 3600 * SECOND
 
 
 class Sealer:
-    """`run` is one pass.  `checkpoints` None: seals are signed nowhere."""
+    """Seals the ledger. If `checkpoints` is None, no checkpoints are written."""
 
     def __init__(self, store: Store, checkpoints: CheckpointLog | None) -> None:
         self._store = store
@@ -38,10 +38,10 @@ class Sealer:
         for _ in range(RANGES_MAX):
             if not self._store.read(lambda tx: tx.ledger.due()):
                 break
-            made = self._seal(fence)
-            if made is None:
+            seal = self._seal(fence)
+            if seal is None:
                 break
-            rows += made.count
+            rows += seal.count
         self._checkpoint()
         return rows
 

@@ -1,8 +1,8 @@
-"""Delivering: sends the messages that are due, each target's on a thread of its own, in their order.
+"""At-least-once notification delivery, in order, with one thread per target.
 
-A message is claimed in one transaction, sent outside of any, and settled in another: whatever stops in between, the
-claim lapses and it is sent again.  So a message arrives at least once, and now and then twice.  A target that fails is
-tried again later and later and holds up nobody else's messages; its own critical ones do not wait behind others.
+A message is claimed in one transaction, sent outside any, and settled in another. After a crash the claim expires and
+it is sent again. A failing target gets exponential backoff and does not delay others. Critical messages do not queue
+behind non-critical ones.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ SUMMARY_CHARACTERS_MAX = 1000
 
 
 class NotificationSender:
-    """`dispatch` runs a job beside others; `sender`: how this plane calls itself in a message."""
+    """Sends due messages. `dispatch` runs a job concurrently, and `sender` is the plane's name in messages."""
 
     def __init__(
         self,
@@ -55,23 +55,23 @@ class NotificationSender:
         self._pruned_at: Micros | None = None
 
     def run(self, fence: LeaseFence | None = None) -> int:
-        """Begin with every target that has messages and is not being served; returns how many those are."""
+        """Start a job for each idle target that has messages, and return the count."""
         if self._source.unreadable:
             return 0
         targets, now = self._store.read(lambda tx: (tx.deliveries.open_targets(), tx.now()))
-        begun = 0
+        started = 0
         for name in targets:
             with self._lock:
                 if name in self._busy:
                     continue
                 self._busy.add(name)
-            begun += 1
+            started += 1
             try:
                 self._dispatch(partial(self._serve, name, fence))
-            except RuntimeError:  # the plane ends
+            except RuntimeError:  # shutting down
                 self._leave(name)
         self._prune(now)
-        return begun
+        return started
 
     def _prune(self, now: Micros) -> None:
         if self._pruned_at is not None and 0 <= now - self._pruned_at < PRUNE_EVERY:
@@ -89,7 +89,7 @@ class NotificationSender:
                 claimed = self._store.transact("claim_message", partial(self._claim, name, fence))
                 if claimed is None or not self._send(claimed):
                     return
-        except FleetError as error:  # the lease is lost or the store away: whoever leads next goes on
+        except FleetError as error:  # lease lost or store unavailable: the next leader continues
             log.warning("messages wait", target=name, error=str(error))
         finally:
             self._leave(name)
@@ -103,7 +103,7 @@ class NotificationSender:
         return None if due is None else tx.deliveries.claim(due.seq, until=now + CLAIM)
 
     def _send(self, claimed: Delivery) -> bool:
-        """Whether the next one may follow."""
+        """Send a claimed message and return whether to continue with the next."""
         target = self._source.current().targets.get(claimed.target)
         if target is None:
             gone = f"{claimed.target} is no target of notify.yml any more"
@@ -112,9 +112,9 @@ class NotificationSender:
         error = ""
         try:
             self._channel.send(target, message_of(claimed, self._sender))
-        except Exception as raised:  # noqa: BLE001 - anybody's code may be behind it
-            said = str(raised) if isinstance(raised, FleetError) else f"{type(raised).__name__}: {raised}"
-            error = redact(" ".join(said.split()))[:ERROR_CHARACTERS_MAX]
+        except Exception as raised:  # noqa: BLE001 - may be third-party code
+            detail = str(raised) if isinstance(raised, FleetError) else f"{type(raised).__name__}: {raised}"
+            error = redact(" ".join(detail.split()))[:ERROR_CHARACTERS_MAX]
             log.warning("message not delivered", target=target.name, message=claimed.id, error=error)
         self._store.transact("settle_message", partial(_settle, claimed, error))
         return not error
@@ -129,12 +129,12 @@ def _settle(claimed: Delivery, error: str, tx: Tx) -> None:
         else:
             later = tx.now() + retry_after(claimed.attempts)
             tx.deliveries.finish(claimed, state=DeliveryState.WAITING, not_before=later, error=error)
-    except Conflict as conflict:  # it took longer than its claim, and somebody else sends it
+    except Conflict as conflict:  # the claim expired and another sender took over
         log.warning("message was taken over", message=claimed.id, error=str(conflict))
 
 
 def _bury(claimed: Delivery, error: str, tx: Tx) -> None:
-    """Given up.  Written into the journal, but not told: it would be told through the very targets that fail."""
+    """Dead-letter a message. This is journalled but not notified, since that would use the failing targets."""
     tx.deliveries.finish(claimed, state=DeliveryState.DEAD, not_before=claimed.not_before, error=error)
     tx.journal.write(
         topic="notification",
@@ -147,33 +147,33 @@ def _bury(claimed: Delivery, error: str, tx: Tx) -> None:
 
 
 def _next(waiting: Sequence[Delivery], now: Micros) -> Delivery | None:
-    """The message that goes next: the oldest one that is due, and not behind one that is to be tried again first."""
-    held: set[bool] = set()  # by whether critical: those that failed hold up only their own kind
-    for one in waiting:
-        claimed = one.claimed_until is not None and one.claimed_until > now
-        if one.critical in held:
+    """Return the oldest due message that is not queued behind a retry."""
+    blocked: set[bool] = set()  # keyed by criticality: a retry blocks only its own class
+    for delivery in waiting:
+        claimed = delivery.claimed_until is not None and delivery.claimed_until > now
+        if delivery.critical in blocked:
             continue
-        if claimed or (one.attempts and one.not_before > now):
-            held.add(one.critical)
-        elif one.not_before <= now:
-            return one
+        if claimed or (delivery.attempts and delivery.not_before > now):
+            blocked.add(delivery.critical)
+        elif delivery.not_before <= now:
+            return delivery
     return None
 
 
 def message_of(delivery: Delivery, sender: str) -> Message:
-    """What people read."""
+    """Format a delivery's title and body."""
     first, *others = delivery.lines
-    about = f"{delivery.subject}: " if delivery.subject and not first.summary.startswith(delivery.subject) else ""
+    prefix = f"{delivery.subject}: " if delivery.subject and not first.summary.startswith(delivery.subject) else ""
     more = f" (and {delivery.count - 1} more)" if delivery.count > 1 else ""
     lines = [
-        f"{rfc3339(one.at)}  {_short(one.summary)}" + (f"  ({one.count} times)" if one.count > 1 else "")
-        for one in (first, *others)
+        f"{rfc3339(line.at)}  {_short(line.summary)}" + (f"  ({line.count} times)" if line.count > 1 else "")
+        for line in (first, *others)
     ]
-    beyond = delivery.count - sum(one.count for one in delivery.lines)
+    beyond = delivery.count - sum(line.count for line in delivery.lines)
     if beyond:
         lines.append(f"and {beyond} more notices: fleetwarden journal list --kind notice")
     lines.append(f"-- fleetwarden on {sender}, message {delivery.id}")
-    title = f"[{delivery.severity}] {about}{_short(first.summary)[:200]}{more}"
+    title = f"[{delivery.severity}] {prefix}{_short(first.summary)[:200]}{more}"
     return Message(severity=delivery.severity, title=title, body="\n".join(lines))
 
 

@@ -1,8 +1,7 @@
-"""The messenger: carries notices from the journal to the notifier.
+"""Relays notices from the journal to the notifier, at least once.
 
-A notice is written in the transaction that made the news, so it is never lost and never invented; telling people comes
-afterwards, here.  A notice is told at least once: after a crash the newest ones may be told again, which is better than
-not at all.  A notifier that fails is tried again on a later pass, and never holds up anything else.
+A notice is journalled in the transaction that caused it, and delivered here afterwards. The latest ones may be repeated
+after a crash. A failing notifier is retried on a later pass and blocks nothing else.
 """
 
 from __future__ import annotations
@@ -25,17 +24,17 @@ BATCH_MAX = 100
 
 
 class NotificationRelay:
-    """Delivers notices in the order in which they became visible for good."""
+    """Delivers notices in journal feed order."""
 
     def __init__(self, store: Store, notifier: Notifier) -> None:
         self._store = store
         self._notifier = notifier
 
     def run(self, fence: LeaseFence | None = None) -> int:
-        """Deliver what is new, at most one batch; returns how many were delivered.
+        """Deliver up to one batch of new notices and return the count.
 
-        `fence`: the lease under which it runs, None where nobody else can.  Raises Fenced once the lease is lost: then
-        another plane may tell the last batch again.
+        `fence` is the lease, or None for a single plane. Raises Fenced if it is lost; another plane may then repeat the
+        batch.
         """
         delivered: list[JournalEntry] = []
         for entry in self._store.read(self._new):
@@ -71,7 +70,7 @@ class NotificationRelay:
 
 
 def mark_of(known: JsonValue) -> FeedMark:
-    """The stored cursor.  An earlier version kept the number of an entry, all of which come before any transaction."""
+    """Parse the stored cursor. The legacy form is a bare sequence number, which sorts before all transactions."""
     if isinstance(known, dict):
         xact, seq = known.get("xact"), known.get("seq")
         return FeedMark(xact=xact if isinstance(xact, int) else 0, seq=seq if isinstance(seq, int) else 0)

@@ -1,8 +1,7 @@
 """Route notifications from the journal to the targets of notify.yml.
 
-One transaction reads a batch of notices, writes the messages, and moves the mark up to which the journal was read, so
-that a crash between any two of its steps repeats all of it or nothing.  Nothing is sent here, and a notice is never
-made here: what is told stands in the journal.
+One transaction reads a batch of notices, queues the messages and advances the cursor, so a crash neither loses nor
+duplicates any. Sending happens in `delivery`.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ BATCHES_MAX = 40  # 20,000 notices in one pass
 
 
 class NotificationRouter:
-    """`group_of`: the group of a service, "" for what is none or has none."""
+    """Routes notices. `group_of` returns a subject's service group, or ""."""
 
     def __init__(self, store: Store, source: NotifySource, group_of: Callable[[str], str]) -> None:
         self._store = store
@@ -34,7 +33,7 @@ class NotificationRouter:
         self._group_of = group_of
 
     def run(self, fence: LeaseFence | None = None) -> int:
-        """Spread what is new; returns how many notices that were.  Raises Fenced once the lease is lost."""
+        """Route new notices and return the count. Raises Fenced if the lease is lost."""
         if self._source.unreadable:
             return 0
         total = 0
@@ -51,13 +50,13 @@ class NotificationRouter:
         if fence is not None:
             tx.leases.check(fence)
         document, entries = self._source.current(), _new(tx, BATCH_MAX)
-        news: dict[str, list[RoutedNotice]] = {}
-        for one in entries:
-            told = _told(one)
-            for name in document.told(self._group(one), told.severity):
-                news.setdefault(name, []).append(told)
-        for name, each in news.items():
-            self._put(tx, name, each, tx.now())
+        by_target: dict[str, list[RoutedNotice]] = {}
+        for entry in entries:
+            notice = _told(entry)
+            for name in document.told(self._group(entry), notice.severity):
+                by_target.setdefault(name, []).append(notice)
+        for name, notices in by_target.items():
+            self._put(tx, name, notices, tx.now())
         if entries:
             mark = entries[-1].mark
             tx.facts.put(SPREAD_TO, {"xact": mark.xact, "seq": mark.seq})
@@ -66,7 +65,7 @@ class NotificationRouter:
     @staticmethod
     def _put(tx: Tx, name: str, news: Sequence[RoutedNotice], now: Micros) -> None:
         tx.deliveries.put(fold(name, tx.deliveries.recent(name, now - WINDOW), news, now))
-        if any(one.severity == CRITICAL for one in news):
+        if any(notice.severity == CRITICAL for notice in news):
             tx.deliveries.hasten(name, now)
 
     def _group(self, entry: JournalEntry) -> str:
@@ -76,7 +75,7 @@ class NotificationRouter:
 
 def _new(tx: Tx, limit: int) -> Sequence[JournalEntry]:
     known = tx.facts.get(SPREAD_TO)
-    if known is None:  # a store from before there were messages: what was told then is not told again
+    if known is None:  # upgraded store: do not resend old notices
         known = tx.facts.get(TOLD_TO)
     return tx.journal.after(mark_of(known), topic="notice", limit=limit)
 

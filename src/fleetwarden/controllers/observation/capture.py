@@ -1,8 +1,8 @@
-"""Reading what an action is about to destroy, right before it: never a reason not to act.
+"""Best-effort capture of logs and replica status before a destructive action.
 
-The executor asks here between its last look and the fence, and keeps the answer in the transaction of the fence; so it
-is there whatever becomes of the plane during the call.  Secrets are taken out before anything is kept.  Whatever goes
-wrong here is noted in what is kept, and stops nothing.
+The executor captures between its final observation and the fence, and stores the result in the fence transaction so
+that it survives a crash during the call. Secrets are redacted first. Errors are recorded in the capture and never block
+the action.
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ log = structlog.get_logger(__name__)
 CAPTURED = frozenset({Kind.RESTART, Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK})
 LINES_MAX = 100  # of one replica
 BYTES_MAX = 16 * 1024  # of one replica
-TOTAL_BYTES_MAX = 96 * 1024  # of the lines of all of them; twice that as JSON at the most
+TOTAL_BYTES_MAX = 96 * 1024  # for all replicas; at most twice this as JSON
 INSTANCES_MAX = 32
 KEPT_FOR: Micros = 30 * 86_400 * SECOND
 
 
 class CaptureCollector:
-    """Reads evidence by substrate; one without a source has none."""
+    """Captures evidence from the substrates that have a source."""
 
     def __init__(self, sources: Mapping[str, EvidenceSource]) -> None:
         self._sources = dict(sources)
 
     def before(self, record: OutboxRecord, service: Service | None) -> Mapping[str, JsonValue] | None:
-        """What is to be kept of this action's target, or None where nothing is destroyed.  Never raises."""
+        """Capture the action's target, or return None if the action is not destructive. Never raises."""
         request = record.request
         if request.kind not in CAPTURED or request.dry_run or service is None:
             return None
@@ -51,14 +51,14 @@ class CaptureCollector:
         except FleetError as error:
             log.warning("evidence not captured", action=record.id, error=str(error))
             return {"instances": [], "problem": redact(f"not captured: {error}")}
-        except Exception as error:  # a source may be anybody's code
+        except Exception as error:  # may be third-party code
             log.exception("evidence not captured", action=record.id)
             return {"instances": [], "problem": redact(f"not captured: {type(error).__name__}: {error}")}
 
     def last_lines(self, service: Service) -> Mapping[str, JsonValue]:
-        """What its replicas wrote last, as it stands: the same bounded and scrubbed lines that an action keeps.
+        """Return current log tails as `{instances, problem?}`, limited and redacted like a capture.
 
-        `{instances, problem?}`.  Raises Refused where the substrate gives none, Retryable if nothing could be read.
+        Raises Refused if the substrate has no logs, or Retryable if nothing could be read.
         """
         source = self._sources.get(service.substrate)
         if source is None:
@@ -67,18 +67,18 @@ class CaptureCollector:
 
 
 def _body(service: Service, found: Sequence[InstanceEvidence]) -> Mapping[str, JsonValue]:
-    """Clean and small enough to be stored: of many replicas, each has fewer of its last lines."""
+    """Build a redacted capture, dividing the size limit among the replicas."""
     kept = found[:INSTANCES_MAX]
     share = min(BYTES_MAX, TOTAL_BYTES_MAX // max(1, len(kept)))
     environment = {} if service.spec is None else service.spec.env
-    body: dict[str, JsonValue] = {"instances": [_clean(one, share, environment) for one in kept]}
+    body: dict[str, JsonValue] = {"instances": [_clean(instance, share, environment) for instance in kept]}
     if len(found) > len(kept):
         body["problem"] = f"{len(found) - len(kept)} more replicas are not captured"
     return body
 
 
 def _clean(one: InstanceEvidence, bytes_max: int, environment: Mapping[str, str]) -> dict[str, JsonValue]:
-    """From the last line backwards, so that only what is kept is looked at."""
+    """Redact a replica's log from the end, stopping at the size limit."""
     kept: list[str] = []
     left = bytes_max
     for line in redact_output(one.lines[-LINES_MAX:], environment):
@@ -96,7 +96,7 @@ def _clean(one: InstanceEvidence, bytes_max: int, environment: Mapping[str, str]
 
 
 def keep(tx: Tx, action_seq: int, body: Mapping[str, JsonValue] | None) -> None:
-    """Keep it, in the transaction of the fence.  What the store refuses is left out, and nothing is stopped by it."""
+    """Store a capture in the fence transaction. If the store refuses it, continue without it."""
     if body is None:
         return
     try:
@@ -106,7 +106,7 @@ def keep(tx: Tx, action_seq: int, body: Mapping[str, JsonValue] | None) -> None:
 
 
 def prune(store: Store) -> int:
-    """Delete what has been kept for its time; an idle pass only reads.  Raises StoreUnavailable."""
+    """Delete expired captures. Writes nothing if there are none. Raises StoreUnavailable."""
     due = store.read(_due)
     return store.transact("prune_evidence", lambda tx: tx.captures.prune(tx.now() - KEPT_FOR)) if due else 0
 
