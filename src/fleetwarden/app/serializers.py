@@ -282,8 +282,8 @@ def health(one: FleetHealthEvidence) -> Item:
 def capture_view(one: StoredCapture) -> Item:
     """`{at, digest, instances: [{id, status, pid, version, started_at, ended, lines, cut}], problem?}`."""
     instances = [
-        {**each, "started_at": rfc3339(each.get("started_at"))}
-        for each in one.body.get("instances", ())
-        if isinstance(each, dict)
+        {**replica, "started_at": rfc3339(replica.get("started_at"))}
+        for replica in one.body.get("instances", ())
+        if isinstance(replica, dict)
     ]
     return {"at": rfc3339(one.at), "digest": one.digest, **one.body, "instances": instances}

@@ -1,6 +1,5 @@
-"""What is true and what should happen: values, rules and pure decisions.
+"""The domain layer: values, rules and pure decision functions.
 
-Nothing in this package may read a clock, a file, a socket or a random number, or write a log line.  Whatever a rule
-needs to know is an argument, whatever it decides is a return value.  That is what lets the simulation, the replay and
-the live plane share one decision.
+Nothing here may use a clock, file, socket, random number or logger. Inputs are arguments and decisions are return
+values, so simulations, backtests and the live plane share the same logic.
 """

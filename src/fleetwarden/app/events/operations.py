@@ -75,9 +75,9 @@ class EventOperations:
             self._check(source, delivery)
             sender = f"source {source.name}"
         else:
-            asks = caller()
-            require(asks, Role.INGEST)
-            sender = f"token {asks.token} {delivery.name}"
+            authenticated = caller()
+            require(authenticated, Role.INGEST)
+            sender = f"token {authenticated.token} {delivery.name}"
         try:
             events = self._read(source, delivery)
         except FleetError as error:

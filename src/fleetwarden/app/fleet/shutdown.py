@@ -80,9 +80,9 @@ class FleetShutdown:
         self._until = self._clock.monotonic() + PAUSE_S
         self._reconciler.paused = True
         services = [
-            one
-            for one in self._configuration.current().last_good_fleet.services.values()
-            if one.spec is not None and self._here(one)
+            candidate
+            for candidate in self._configuration.current().last_good_fleet.services.values()
+            if candidate.spec is not None and self._here(candidate)
         ]
         observation = self._sightings.look(services)
         requests = []

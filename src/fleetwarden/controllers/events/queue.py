@@ -166,7 +166,7 @@ class IngestQueue:
                 self._commit([ticket])
 
     def _together(self, batch: Sequence[Ticket]) -> None:
-        events = self._placed([event for one in batch for event in one.events])
+        events = self._placed([event for queued in batch for event in queued.events])
 
         def run(tx: Tx) -> Sequence[Receipt]:
             stored = tx.events.put(events)

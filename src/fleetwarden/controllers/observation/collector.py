@@ -30,8 +30,8 @@ SOURCE: Final = "events"
 
 
 def observed_from_events(tx: Tx, services: Sequence[Service], since: Micros) -> Mapping[str, ObservedService]:
-    """What alerts that were delivered at or after `since` say of these services; one without any is left out."""
-    named = {one.name: one for one in services}
+    """Derive observations from alerts delivered at or after `since`. Services without any are omitted."""
+    named = {service.name: service for service in services}
     alerts: dict[str, list[AlertState]] = {}
     for alert in tx.events.alerts(list(named)):
         if alert.seen_at >= since:
@@ -43,33 +43,33 @@ def observed_from_events(tx: Tx, services: Sequence[Service], since: Micros) -> 
 
 
 def _observed(service: Service, alerts: Sequence[AlertState], flaps: int) -> ObservedService:
-    firing = [one for one in alerts if one.firing]
-    newest = max(firing or alerts, key=lambda one: (one.seen_at, one.event_seq))
-    told = f"{len(firing)} alert{'s' if len(firing) != 1 else ''} of it firing" if firing else "its alerts have ended"
+    firing = [alert for alert in alerts if alert.firing]
+    newest = max(firing or alerts, key=lambda alert: (alert.seen_at, alert.event_seq))
+    detail = f"{len(firing)} alert{'s' if len(firing) != 1 else ''} of it firing" if firing else "its alerts have ended"
     if flaps:
-        told += f"; it began again {flaps} time{'s' if flaps != 1 else ''} within {FLAP_WINDOW // SECOND // 60} min"
+        detail += f"; it began again {flaps} time{'s' if flaps != 1 else ''} within {FLAP_WINDOW // SECOND // 60} min"
     return ObservedService(
         name=service.name,
         observed_at=newest.seen_at,
         source=SOURCE,
         status=ServiceStatus.DOWN if firing else ServiceStatus.UP,
         ready=0 if firing else service.replicas,
-        total=service.replicas,  # nobody counted: as declared, so that it asks for no other count
+        total=service.replicas,  # alerts have no counts; the declared one avoids triggering a scale
         version=service.version,
-        detail=told,
-        since=min(one.changed_at for one in firing) if firing else newest.changed_at,
+        detail=detail,
+        since=min(alert.changed_at for alert in firing) if firing else newest.changed_at,
     )
 
 
 log = structlog.get_logger(__name__)
-SLOW_MIN_S = 10.0  # an observer that took no longer is not slow, however short the interval
+SLOW_MIN_S = 10.0  # minimum threshold for a slow observer, however short the interval
 
 
 class Observation:
-    """One look: when it began (store time), what was seen, which observers failed, why, and with what error, and which
-    answered too slowly, in words.
+    """One round of observation: its start time (store clock), results, and failed or slow observers.
 
-    `told` is what events say of services that were not seen: a status, and no evidence of counts or versions.
+    `told` holds the status derived from alerts for services without an observer. It is not evidence of counts or
+    versions.
     """
 
     def __init__(
@@ -89,16 +89,16 @@ class Observation:
         self.slow = slow
 
     def of(self, name: str) -> ObservedService | None:
-        """What is known of a service's state: as it was seen, else as events tell."""
+        """Return the service's observed state, falling back to its alert-derived state."""
         return self.seen.get(name) or self.told.get(name)
 
 
 class ObservationCollector:
-    """All observers of this plane behind one bulk call.
+    """Queries all of this plane's observers in one call.
 
-    `max_age_s`: an answer older than this is no evidence, however it came to be so old (a cache, a stuck probe).
-    `clock`, `slow_s`: an observer that takes longer for one answer is slow; without a clock nobody is timed.
-    `published`: what planes of other hosts have published of these services, in the transaction that tells the time.
+    Results older than `max_age_s` are discarded, whatever the cause (a cache, a stuck probe). An observer that takes
+    longer than `slow_s` is reported as slow, if a `clock` is given. `published` reads other hosts' observations, in the
+    transaction that supplies the time.
     """
 
     def __init__(
@@ -121,49 +121,53 @@ class ObservationCollector:
         self._last: dict[str, ObservedService] = {}
 
     def look(self, services: Sequence[Service]) -> Observation:
-        """Observe these services now.  Where several observers answer, the freshest answer counts.
+        """Observe these services. If several observers report one, the freshest result wins.
 
         Raises StoreUnavailable if the store's time cannot be read.
         """
         at, elsewhere = self._store.read(lambda tx: (tx.now(), self._of_others(tx, services)))
-        seen = {name: one for name, one in elsewhere.items() if at - self._max_age <= one.observed_at <= at}
+        seen = {
+            name: observed for name, observed in elsewhere.items() if at - self._max_age <= observed.observed_at <= at
+        }
         failed: dict[str, str] = {}
         errors: dict[str, str] = {}
         slow: dict[str, str] = {}
         for observer in self.observers:
-            mine = [one for one in services if one.substrate in observer.substrates]
-            if not mine:
+            covered = [service for service in services if service.substrate in observer.substrates]
+            if not covered:
                 continue
             began = self._monotonic()
             try:
-                answers = observer.observe(mine, at)
+                results = observer.observe(covered, at)
             except FleetError as error:
                 failed[observer.name], errors[observer.name] = str(error), type(error).__name__
                 continue
-            except Exception as error:  # an observer may be anybody's code, and must not blind the others
+            except Exception as error:  # a third-party observer must not break the others
                 log.exception("observer failed", observer=observer.name)
                 failed[observer.name] = f"{type(error).__name__}: {error}"
                 errors[observer.name] = type(error).__name__
                 continue
             if (took := self._monotonic() - began) > self._slow_s:
                 slow[observer.name] = f"its last answer took {took:.0f} s, more than {self._slow_s:.0f} s"
-            for name, answer in self._evidence(observer.name, mine, answers, at).items():
+            for name, observed in self._evidence(observer.name, covered, results, at).items():
                 known = seen.get(name)
-                if known is None or answer.observed_at > known.observed_at:
-                    seen[name] = answer
+                if known is None or observed.observed_at > known.observed_at:
+                    seen[name] = observed
         served = {substrate for observer in self.observers for substrate in observer.substrates}
-        told = self._told_of([one for one in services if one.name not in seen and one.substrate not in served], at)
+        from_alerts = self._told_of(
+            [service for service in services if service.name not in seen and service.substrate not in served], at
+        )
         blind = {name for observer in self.observers if observer.name in failed for name in observer.substrates}
         with self._lock:
-            for one in services:
-                if (known := seen.get(one.name) or told.get(one.name)) is not None:
-                    self._last[one.name] = known
-                elif one.substrate in blind:  # `status` must not go on showing it as up
-                    self._last.pop(one.name, None)
-        return Observation(at, seen, failed, errors, told, slow)
+            for service in services:
+                if (known := seen.get(service.name) or from_alerts.get(service.name)) is not None:
+                    self._last[service.name] = known
+                elif service.substrate in blind:  # `status` must not go on showing it as up
+                    self._last.pop(service.name, None)
+        return Observation(at, seen, failed, errors, from_alerts, slow)
 
     def _told_of(self, unseen: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
-        """What events say of services that nothing looks at; where an observer is blind, nothing else fills in.
+        """Derive state from alerts for services with no observer, not those whose observer failed.
 
         Raises StoreUnavailable.
         """
@@ -180,33 +184,33 @@ class ObservationCollector:
     def _evidence(
         self, observer: str, asked: Sequence[Service], answers: Mapping[str, ObservedService], at: Micros
     ) -> Mapping[str, ObservedService]:
-        """The answers that are evidence: about what was asked, dated no later than the question, and fresh enough.
+        """Keep results that were requested, are fresh and are dated no later than `at`.
 
-        The others leave their services unobserved: an answer that cannot be right proves nothing in either direction.
+        An invalid result proves nothing, so its service stays unobserved.
         """
-        names = {one.name for one in asked}
+        names = {service.name for service in asked}
         kept: dict[str, ObservedService] = {}
-        for name, answer in answers.items():
-            if name in names and answer.name == name and at - self._max_age <= answer.observed_at <= at:
-                kept[name] = answer
+        for name, observed in answers.items():
+            if name in names and observed.name == name and at - self._max_age <= observed.observed_at <= at:
+                kept[name] = observed
             else:
-                log.warning("no evidence", observer=observer, service=name, age_us=at - answer.observed_at)
+                log.warning("no evidence", observer=observer, service=name, age_us=at - observed.observed_at)
         return kept
 
     def asked(self, services: Sequence[Service]) -> dict[str, frozenset[str]]:
-        """The observers that are asked about these services, with the substrates that each serves."""
-        used = {one.substrate for one in services}
-        return {one.name: one.substrates for one in self.observers if one.substrates & used}
+        """Return the observers that cover these services, with their substrates."""
+        used = {service.substrate for service in services}
+        return {observer.name: observer.substrates for observer in self.observers if observer.substrates & used}
 
     def look_at(self, service: Service) -> ObservedService | None:
-        """One service, now: as it is seen or else, where nothing looks at it, as events tell."""
+        """Observe one service, using alerts if it has no observer."""
         return self.look([service]).of(service.name)
 
     def seen(self, service: Service) -> ObservedService | None:
-        """One service, now, by direct evidence alone: what an outcome is settled by."""
+        """Observe one service without using alerts, as required for settling outcomes."""
         return self.look([service]).seen.get(service.name)
 
     def last(self) -> Mapping[str, ObservedService]:
-        """The last answer for each service that was ever seen, for people to read; check its age."""
+        """Return each service's cached observation, for display. It may be stale."""
         with self._lock:
             return dict(self._last)

@@ -1,8 +1,8 @@
-"""How many services of a group are well, for groups that say how many must be (`min_healthy`).
+"""Disruption budgets for groups with `min_healthy`.
 
-A pass writes down who is up; the gate reads that with what is in flight, in its own transaction, on any plane.
-What nobody has looked at lately, what is unknown and what an action is under way with count as not healthy: an action
-that would leave a group with too few waits for a person.  Nothing here asks for, decides or begins an action.
+Each pass stores which members are up. The gate reads that and the in-flight actions in its own transaction, on any
+plane. A service that is stale, unknown or has an open action counts as unhealthy. An action that would leave too few
+healthy requires approval.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _TAKES_DOWN = frozenset({Kind.RESTART, Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK})
 
 
 class _Seen(Record):
-    """When each service of such a group was last seen up, or not up.  `good_for`: how long that counts."""
+    """When each member was last observed up or not up. Entries are valid for `good_for`."""
 
     up: Mapping[str, Micros] = {}
     not_up: Mapping[str, Micros] = {}
@@ -34,18 +34,18 @@ class _Seen(Record):
 
 
 class GroupHealth:
-    """`max_age_s`: how old a look may be and still count."""
+    """Records group members' health. Observations are valid for `max_age_s`."""
 
     def __init__(self, store: Store, *, max_age_s: float) -> None:
         self._store = store
         self._good_for = int(max_age_s * SECOND)
 
     def run(self, fleet: Fleet, look: Observation, fence: LeaseFence) -> None:
-        """Write down a look at some or all of the fleet.  Raises Fenced, StoreUnavailable.
+        """Record a full or partial observation. Raises Fenced or StoreUnavailable.
 
-        Without a group that says how many must be healthy, nothing is read or written.
+        Does nothing if no group sets `min_healthy`.
         """
-        members = {name for name, one in fleet.services.items() if one.group in fleet.min_healthy}
+        members = {name for name, service in fleet.services.items() if service.group in fleet.min_healthy}
         if not members:
             return
 
@@ -55,8 +55,8 @@ class GroupHealth:
             up = {name: at for name, at in known.up.items() if name in members and name not in look.seen}
             not_up = {name: at for name, at in known.not_up.items() if name in members and name not in look.seen}
             for name in members & look.seen.keys():
-                one = look.seen[name]
-                (up if one.status is ServiceStatus.UP else not_up)[name] = one.observed_at
+                observed = look.seen[name]
+                (up if observed.status is ServiceStatus.UP else not_up)[name] = observed.observed_at
             document: JsonValue = msgspec.to_builtins(_Seen(up=up, not_up=not_up, good_for=self._good_for))
             tx.facts.put(FACT, document)
 
@@ -67,13 +67,13 @@ def _stored(tx: Tx) -> _Seen:
     try:
         return msgspec.convert(tx.facts.get(FACT) or {}, _Seen)
     except msgspec.ValidationError:
-        return _Seen()  # nobody is known to be up: fails towards asking
+        return _Seen()  # fail safe: with none known to be up, approval is required
 
 
 def shortfall(tx: Tx, fleet: Fleet, request: ActionRequest) -> str:
-    """Why this action would leave its group with too few healthy services, or "".
+    """Return why this action would leave its group with too few healthy services, or "".
 
-    What is not healthy now is not missed by being repaired: only an action on a healthy one can take a group below.
+    Repairing a service that is already unhealthy is never blocked.
     """
     service = fleet.services.get(request.target)
     least = None if service is None else fleet.min_healthy.get(service.group)
@@ -81,15 +81,17 @@ def shortfall(tx: Tx, fleet: Fleet, request: ActionRequest) -> str:
         return ""
     seen = _stored(tx)
     fresh = tx.now() - seen.good_for
-    flying = {one.request.target for one in tx.outbox.in_state(*OPEN_RECORDS) if one.request.key != request.key}
-    well = {
-        name
-        for name, one in fleet.services.items()
-        if one.group == service.group and name not in flying and seen.up.get(name, fresh - 1) >= fresh
+    in_flight = {
+        record.request.target for record in tx.outbox.in_state(*OPEN_RECORDS) if record.request.key != request.key
     }
-    left = well - {request.target}
-    ill = seen.not_up.get(request.target, fresh - 1) >= fresh
-    if ill or len(left) >= least:
+    healthy = {
+        name
+        for name, member in fleet.services.items()
+        if member.group == service.group and name not in in_flight and seen.up.get(name, fresh - 1) >= fresh
+    }
+    left = healthy - {request.target}
+    unhealthy = seen.not_up.get(request.target, fresh - 1) >= fresh
+    if unhealthy or len(left) >= least:
         return ""
     return f"group {service.group} would have {len(left)} healthy services, and min_healthy is {least}"
 

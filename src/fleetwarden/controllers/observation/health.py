@@ -1,8 +1,8 @@
-"""What the plane last learned of each thing it depends on, as evidence with an age.
+"""Passive health monitoring of the plane's dependencies.
 
-Controllers report what they met; nobody pings for the sake of pinging.  Only `healthy` lets a pass act, and each
-service is judged by what it rests on: an observer of another substrate does not count for it.  A rejected policy file
-with a good one in force is healthy and says so; an unreadable registry is not.
+Controllers report their own results; there are no extra probes. A pass acts on a service only if its dependencies are
+`healthy`, ignoring observers of other substrates. A rejected policy file with a valid fallback is healthy with a
+diagnostic; an unreadable registry is unhealthy.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ Envelope = Callable[[], FleetHealthEvidence]
 
 
 class HealthSnapshot:
-    """The whole fleet's envelope and each substrate's, all of one moment."""
+    """Fleet-wide and per-substrate health at one instant."""
 
     def __init__(self, dependencies: Sequence[DependencyHealth], now: Micros, put: FleetHealthEvidence | None) -> None:
         self._dependencies = dependencies
@@ -38,10 +38,13 @@ class HealthSnapshot:
         self.whole = assess(dependencies, now) if put is None else put
 
     def authorities(self) -> FleetHealthEvidence:
-        """What everything rests on: store, policy, registry, and the controllers; no observer, no signal."""
+        """Return the health of the store, policy, registry and controllers, without observers and signals."""
         if self._put is not None:
             return self._put
-        return assess([one for one in self._dependencies if not one.observer and not one.signals], self._now)
+        return assess(
+            [dependency for dependency in self._dependencies if not dependency.observer and not dependency.signals],
+            self._now,
+        )
 
     def autoscaling_blocked(self) -> str:
         """Why the autoscaler must not evaluate now, or "".  It judges its own signal sources itself."""
@@ -49,7 +52,7 @@ class HealthSnapshot:
         return trouble(self.authorities()) or ("the injected health has autoscaling_ready: false" if vetoed else "")
 
     def of(self, substrate: str) -> FleetHealthEvidence:
-        """What a service on that substrate rests on.  An envelope that was put in from outside covers every scope."""
+        """Return health for services on this substrate. An injected envelope applies to all substrates."""
         if self._put is not None:
             return self._put
         if substrate not in self._known:
@@ -58,10 +61,10 @@ class HealthSnapshot:
 
 
 class DependencyHealthMonitor:
-    """Collects dependency evidence.  `max_age_s`: two intervals of the reconciler.
+    """Collects dependency health. `max_age_s` is two reconciler intervals.
 
-    `envelope`: where a deployment judges the plane's health by itself, it counts instead of what is collected here, for
-    every service; one that raises, or is older than `max_age_s`, counts as unavailable.
+    An injected `envelope` replaces the collected health for all services. If it raises or is older than `max_age_s`,
+    health is unavailable.
     """
 
     def __init__(self, store: Store, *, max_age_s: float, envelope: Envelope | None = None) -> None:
@@ -75,7 +78,7 @@ class DependencyHealthMonitor:
         self._overdue: dict[str, str] = {}
 
     def looked(self, look: Observation, served: Mapping[str, frozenset[str]], *, whole: bool = True) -> None:
-        """Record one look at services; see `observed`."""
+        """Record an observation; see `observed`."""
         self.observed(look.at, served, look.failed, errors=look.errors, slow=look.slow, whole=whole)
 
     def observed(
@@ -88,33 +91,37 @@ class DependencyHealthMonitor:
         slow: Mapping[str, str] = {},
         whole: bool = True,
     ) -> None:
-        """Record one look: observers that were asked with their substrates, and those that failed with their reason
-        (and the class of the error).  `slow`: those that answered too slowly; they are degraded until they do not.
+        """Record which observers were queried, and which failed or were `slow`.
 
-        After a look at the whole fleet, one that was not asked is not in use: what was last known of it is forgotten.
+        A slow observer is degraded until it recovers. After a whole-fleet observation, observers that were not queried
+        are forgotten as unused.
         """
-        asked = {f"observer:{name}" for name in served}
+        queried = {f"observer:{name}" for name in served}
         if whole:
             with self._lock:
-                self._known = {name: one for name, one in self._known.items() if not one.observer or name in asked}
+                self._known = {
+                    name: dependency
+                    for name, dependency in self._known.items()
+                    if not dependency.observer or name in queried
+                }
         for name, substrates in served.items():
-            trouble = failed.get(name)
+            failure = failed.get(name)
             self._put(
                 f"observer:{name}",
                 at,
-                trouble,
+                failure,
                 observer=True,
                 substrates=substrates,
-                error_class=errors.get(name, "error") if trouble is not None else "",
+                error_class=errors.get(name, "error") if failure is not None else "",
                 slow=slow.get(name, ""),
             )
 
     def signals_every(self, interval_s: float) -> None:
-        """They are read so often, which may be less often than the reconciler looks: known for two intervals."""
+        """Set the signal read interval, which may exceed the reconciler's. Signal health is valid for two intervals."""
         self._signals_age = max(self._max_age, int(2 * interval_s * SECOND))
 
     def signals(self, at: Micros, trouble: str, *, error_class: str = "") -> None:
-        """Record one batch of signals: "" if the source answered.  It holds nothing but the autoscaler."""
+        """Record a signal read; `trouble` is "" on success. A failure blocks only the autoscaler."""
         known = self._signals
         self._signals = DependencyHealth(
             name=SIGNALS,
@@ -128,7 +135,7 @@ class DependencyHealthMonitor:
         )
 
     def configured(self, at: Micros, configuration: Configuration) -> None:
-        """Record one reading of the files."""
+        """Record the health of a configuration snapshot."""
         fleet = configuration.fleet
         notes = tuple(str(problem) for problem in fleet.problems)
         self._put(
@@ -139,9 +146,9 @@ class DependencyHealthMonitor:
             notes=notes,
             error_class="unreadable" if fleet.error else "",
         )
-        shipped = configuration.policy.digest == SHIPPED.digest  # no file was ever good
-        stays = "the shipped default is in force" if shipped else "the last good one stays in force"
-        rejected = tuple(f"rejected, {stays}: {one}" for one in configuration.policy_problems)
+        built_in = configuration.policy.digest == SHIPPED.digest  # no valid file was ever loaded
+        fallback = "the shipped default is in force" if built_in else "the last good one stays in force"
+        rejected = tuple(f"rejected, {fallback}: {problem}" for problem in configuration.policy_problems)
         self._put("policy", at, None, authority=True, notes=rejected)
 
     def overdue(self, name: str, why: str) -> None:
@@ -153,14 +160,14 @@ class DependencyHealthMonitor:
                 self._overdue.pop(name, None)
 
     def evidence(self) -> FleetHealthEvidence:
-        """The whole envelope now.  Never raises: an unreadable store is the first thing it says."""
+        """Return the current fleet-wide health. Never raises; an unreadable store is reported in the result."""
         return self.envelopes().whole
 
     def envelopes(self) -> HealthSnapshot:
         """All envelopes of this moment, from one reading of the store's time.  Never raises."""
         now, store = self._store_now()
         with self._lock:
-            known = [one for one in self._known.values() if one.name != "store"]
+            known = [dependency for dependency in self._known.values() if dependency.name != "store"]
             late = [
                 DependencyHealth(
                     name=f"controller:{name}",
@@ -168,9 +175,9 @@ class DependencyHealthMonitor:
                     checked_at=now,
                     max_age_us=self._max_age,
                     error_class="overdue",
-                    diagnostics=(why,),
+                    diagnostics=(reason,),
                 )
-                for name, why in sorted(self._overdue.items())
+                for name, reason in sorted(self._overdue.items())
             ]
         return HealthSnapshot(
             [store, *known, *late, *([] if self._signals is None else [self._signals])],
@@ -179,16 +186,16 @@ class DependencyHealthMonitor:
         )
 
     def _told(self, envelope: Envelope, now: Micros) -> FleetHealthEvidence:
-        """What the deployment says of our health; nothing, if it says nothing now."""
+        """Call the injected health function, treating an error or stale result as unavailable."""
         try:
-            told = envelope()
-        except Exception as error:  # it may be anybody's code; not knowing is not being well
+            injected = envelope()
+        except Exception as error:  # third-party code: fail closed
             log.exception("injected health failed")
             return assess([self._silent(now, type(error).__name__, str(error))], now)
-        age = now - told.generated_at
+        age = now - injected.generated_at
         if age > self._max_age:
             return assess([self._silent(now, "stale", f"the injected envelope is {age / SECOND:.0f} s old")], now)
-        return told
+        return injected
 
     def _silent(self, now: Micros, error_class: str, why: str) -> DependencyHealth:
         return DependencyHealth(
@@ -206,7 +213,7 @@ class DependencyHealthMonitor:
         except FleetError as error:
             with self._lock:
                 last = self._known.get("store")
-                now = max((one.checked_at for one in self._known.values()), default=0)
+                now = max((dependency.checked_at for dependency in self._known.values()), default=0)
             return now, DependencyHealth(
                 name="store",
                 status=HealthStatus.UNAVAILABLE,
@@ -234,13 +241,13 @@ class DependencyHealthMonitor:
         notes: tuple[str, ...] = (),
         slow: str = "",
     ) -> None:
-        well = HealthStatus.DEGRADED if slow else HealthStatus.HEALTHY
-        told = tuple(one for one in (trouble, slow) if one)
+        ok_status = HealthStatus.DEGRADED if slow else HealthStatus.HEALTHY
+        messages = tuple(problem for problem in (trouble, slow) if problem)
         with self._lock:
             before = self._known.get(name)
             self._known[name] = DependencyHealth(
                 name=name,
-                status=well if trouble is None else HealthStatus.UNAVAILABLE,
+                status=ok_status if trouble is None else HealthStatus.UNAVAILABLE,
                 checked_at=at,
                 last_success_at=at if trouble is None else (before.last_success_at if before else None),
                 max_age_us=self._max_age,
@@ -248,5 +255,5 @@ class DependencyHealthMonitor:
                 observer=observer,
                 substrates=substrates,
                 error_class=error_class or ("slow" if slow else ""),
-                diagnostics=(*told, *notes),
+                diagnostics=(*messages, *notes),
             )

@@ -1,8 +1,8 @@
-"""What follows an event: the default playbook first, then the one that answers it, step by step.
+"""Runs playbooks for events: the default playbook first, then the matching one, step by step.
 
-Every step's outcome is a line in the event's remediation log, written in a transaction that the step's own effects
-share or that finds them by their keys; so a plane that dies between two steps goes on with the next one, within the
-event's own times, and does nothing twice.  Nothing is decided here: a playbook asks, policy decides, the executor acts.
+Each step's result is appended to the event's remediation log, either in the same transaction as its effects or after
+finding them by idempotency key. After a crash, the run resumes at the next step, within the event's time limits, and
+repeats nothing. Playbooks only propose actions.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ from fleetwarden.ports.stores import Store, Tx, WorkItem
 __all__ = ["TRIAGE", "PlaybookRunner"]
 
 log = structlog.get_logger(__name__)
-STEPS_AT_ONCE = 8  # then the next event has its turn
-RUN_MAX: Final[Micros] = 86_400 * SECOND  # whatever a playbook waits for, it ends
+STEPS_AT_ONCE = 8  # then yield to the next event
+RUN_MAX: Final[Micros] = 86_400 * SECOND  # overall timeout of a playbook
 OUTAGES_READ = 20
 _NOT_WELL = frozenset({"failed", "escalated"})
 
 
 class PlaybookRunner:
-    """`entries`: this deployment's own playbooks; `written`: those of them that are written in Python, by name."""
+    """Runs playbooks. `entries` lists the custom ones, and `written` maps names to Python playbooks."""
 
     def __init__(
         self,
@@ -88,7 +88,7 @@ class PlaybookRunner:
 
     # -------------------------------------------------------------------------------------------- the default playbook
     def _begin(self, item: WorkItem, event: StoredEvent) -> StoredEvent:
-        """Correlate, count, and choose who answers; in one line, which pins what was chosen."""
+        """Correlate the event, count outages and select a playbook, pinning the choice in one log entry."""
         max_age = self._configuration.current().policy.options.event_max_age_s * SECOND
 
         def run(tx: Tx) -> StoredEvent:
@@ -124,14 +124,14 @@ class PlaybookRunner:
         entry = look_up(self._entries(), event)
         return built_in(event, outages) if entry is None else (entry.name, entry.steps)
 
-    # ------------------------------------------------------------------------------------------------ the one that acts
+    # -------------------------------------------------------------------------------------------- the selected playbook
     def _next(self, item: WorkItem, event: StoredEvent) -> StoredEvent | Step:
-        """One step further: the event as it is then, or when to come again."""
+        """Run one step. Return the updated event, or a `Step` that completes or reschedules the work."""
         if event.remediation_status != "running":
             return Step.done(event.remediation_status, event=event.id, status=event.remediation_status)
-        begun = event.remediation_log[0]
-        name = str(begun["answered_by"])
-        steps = msgspec.convert(begun.get("steps") or (), tuple[PlaybookStep, ...])
+        first_entry = event.remediation_log[0]
+        name = str(first_entry["answered_by"])
+        steps = msgspec.convert(first_entry.get("steps") or (), tuple[PlaybookStep, ...])
         taken = done_by(event.remediation_log, name)
         if (end := self._over(event)) is not None:
             return self._end(item, event, name, end)
@@ -139,8 +139,8 @@ class PlaybookRunner:
         if isinstance(found, End):
             return self._end(item, event, name, found)
         place, step = found
-        doing = PlaybookRun(event=event, playbook=name, log=taken, place=place, waited_s=self._since(event))
-        done = self._steps.take(doing, step, lambda tx: require_claim(tx, item))
+        run = PlaybookRun(event=event, playbook=name, log=taken, place=place, waited_s=self._since(event))
+        done = self._steps.take(run, step, lambda tx: require_claim(tx, item))
         if isinstance(done, End):
             return self._end(item, event, name, done)
         if isinstance(done, Wait):
@@ -154,14 +154,14 @@ class PlaybookRunner:
         return self._store.read(lambda tx: tx.now()) / SECOND - last.timestamp()
 
     def _over(self, event: StoredEvent) -> End | None:
-        """An outage that ended, or a run that lasts too long, ends the playbook before anything new is asked."""
-        asked = any(one.get("kind") == "decide" for one in event.remediation_log)
-        if event.ended_at is not None and not asked:
+        """End the playbook before any new request if the outage is over or the run has timed out."""
+        proposed = any(entry.get("kind") == "decide" for entry in event.remediation_log)
+        if event.ended_at is not None and not proposed:
             return End(status="resolved", reason="it ended before anything was done")
         now, options = self._store.read(lambda tx: tx.now()), self._configuration.current().policy.options
-        if not asked and event.event.class_ is EventClass.DOWN and now - event.at > options.event_max_age_s * SECOND:
-            if (well := self._steps.well(event.event.service or "")) is not None:
-                return End(status="recovered", reason=f"too old to act on, and well by now: {well}")
+        if not proposed and event.event.class_ is EventClass.DOWN and now - event.at > options.event_max_age_s * SECOND:
+            if (recovered := self._steps.well(event.event.service or "")) is not None:
+                return End(status="recovered", reason=f"too old to act on, and well by now: {recovered}")
             return End(status="too_old", reason="too old to act on by now: people are told")
         if now - event.at > RUN_MAX:
             return End(status="failed", reason="it did not end within a day")
@@ -176,13 +176,13 @@ class PlaybookRunner:
         if written is None:
             return End(status="failed", reason=f"the playbook {name} is not registered with this plane")
         try:
-            asked = written(event, self._steps.seen(event.event.service or ""), taken)
-        except Exception as error:  # a playbook may be anybody's code, and must not stop the others
+            next_step = written(event, self._steps.seen(event.event.service or ""), taken)
+        except Exception as error:  # a third-party playbook must not break the others
             log.exception("playbook failed", playbook=name, about=event.id)
             return End(status="failed", reason=f"the playbook {name} raised {type(error).__name__}: {error}")
-        if (problem := asked_problem(asked, taken)) is not None:
+        if (problem := asked_problem(next_step, taken)) is not None:
             return End(status="failed", reason=f"the playbook {name} {problem}")
-        return asked if isinstance(asked, End) else (len(taken), asked)
+        return next_step if isinstance(next_step, End) else (len(taken), next_step)
 
     def _write(
         self, item: WorkItem, event: StoredEvent, name: str, place: int, step: PlaybookStep, done: StepOutcome
@@ -225,14 +225,17 @@ class PlaybookRunner:
         return self._store.transact("playbook_end", run)
 
     def _tell_of(self, tx: Tx, event: StoredEvent, reason: str) -> None:
-        """In a storm as an error: the page has gone out."""
-        told = event.event
-        service = self._configuration.current().last_good_fleet.services.get(told.service or "")
+        """Write a notice about the event. In a storm it is only an error, since the storm has already paged."""
+        fleet_event = event.event
+        service = self._configuration.current().last_good_fleet.services.get(fleet_event.service or "")
         tx.journal.write(
             topic="notice",
             actor="triage",
-            subject=told.service or "",
-            severity=severity_in(tx, told.severity.value, "" if service is None else service.group),
-            summary=f"{told.subject}: {told.summary or told.status} ({event.id}, {told.source}): {reason}",
+            subject=fleet_event.service or "",
+            severity=severity_in(tx, fleet_event.severity.value, "" if service is None else service.group),
+            summary=(
+                f"{fleet_event.subject}: {fleet_event.summary or fleet_event.status} ({event.id}, "
+                f"{fleet_event.source}): {reason}"
+            ),
             detail={"event": event.id},
         )

@@ -1,7 +1,7 @@
-"""The reconciler's half of a native scale: accepted intents become authorisations, each citing its one decision.
+"""Turns accepted scale intents into authorisations that cite their original decision.
 
-Nothing is decided here: the intent is asked whether it may go, in the transaction that writes its outbox record.  The
-record has the intent's identity as its key, so that however often this is done there is one side effect.
+Each intent is revalidated in the transaction that writes its outbox record. The intent id is the idempotency key, so
+there is only one side effect.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ LIST_MAX = 200  # intents in one transaction: commit 1 waits behind it, and its 
 
 
 class DispatchResult(Record):
-    """What became of one accepted intent in a pass.  `record` None: it waits, or has ended."""
+    """The result of dispatching an intent. `record` is None if it was deferred or has ended."""
 
     service: str
     fate: str
@@ -67,9 +67,9 @@ class IntentDispatcher:
         *,
         most: int,
     ) -> list[DispatchResult]:
-        """Authorise at most `most` of the accepted intents of these services; without a fence it is only rehearsed.
+        """Authorise up to `most` accepted intents of these services, or only preview that if there is no fence.
 
-        Raises Fenced, StoreUnavailable.
+        Raises Fenced or StoreUnavailable.
         """
         busy, chosen = self._store.read(lambda tx: _accepted(tx, services))
         if not chosen:
@@ -81,17 +81,17 @@ class IntentDispatcher:
             if fence is not None:
                 tx.leases.check(fence)
             configuration = effective_configuration(
-                tx, self._configuration.current(), [one.intent.service for one in some]
+                tx, self._configuration.current(), [row.intent.service for row in some]
             )
             return self._all(tx, configuration, freeze_file, some, seen, left)
 
         if fence is None:
             return busy + preview_transaction(self._store, partial(run, chosen, most))
         done: list[DispatchResult] = []
-        while most > 0 and (some := chosen[len(done) : len(done) + LIST_MAX]):
-            answers = self._store.transact("authorise_intents", partial(run, some, most))
-            most -= sum(one.record is not None for one in answers)
-            done += answers
+        while most > 0 and (batch := chosen[len(done) : len(done) + LIST_MAX]):
+            results = self._store.transact("authorise_intents", partial(run, batch, most))
+            most -= sum(result.record is not None for result in results)
+            done += results
         return [*busy, *done, *map(_deferred, chosen[len(done) :])]
 
     def _all(
@@ -104,7 +104,7 @@ class IntentDispatcher:
         most: int,
     ) -> list[DispatchResult]:
         done: list[DispatchResult] = []
-        room, standing, authorised = CapacityCache(tx, configuration.fleet), PolicyContext(tx, freeze_file), 0
+        room, context, authorised = CapacityCache(tx, configuration.fleet), PolicyContext(tx, freeze_file), 0
         for row in chosen:
             if authorised >= most:
                 done.append(_deferred(row))
@@ -114,8 +114,8 @@ class IntentDispatcher:
             decision = tx.decisions.get(row.decision_seq)
             observed = seen.get(name)
             request = _seen_now(decision.request, observed)
-            if (why := busy_reason(tx, request) or stale_reason(tx, request)) is not None:
-                done.append(_answer(row, ValidationResult.WAIT, why))
+            if (reason := busy_reason(tx, request) or stale_reason(tx, request)) is not None:
+                done.append(_answer(row, ValidationResult.WAIT, reason))
                 continue
             found = validate_intent(
                 tx,
@@ -127,7 +127,7 @@ class IntentDispatcher:
                 freeze_file=freeze_file,
                 limits=self._limits,
                 room=room,
-                standing=standing,
+                standing=context,
             )
             if found.fate is not ValidationResult.PROCEED:
                 end_intent(tx, row, found)
@@ -136,7 +136,7 @@ class IntentDispatcher:
             done.append(self._authorise(tx, row, decision, request))
             authorised += 1
             if decision.action_seq is not None:
-                standing.forget_uses()
+                context.forget_uses()
         return done
 
     def _authorise(self, tx: Tx, row: IntentRow, decision: ActionDecision, request: ActionRequest) -> DispatchResult:
@@ -149,16 +149,16 @@ class IntentDispatcher:
 
 
 def _accepted(tx: Tx, services: Mapping[str, Service]) -> tuple[list[DispatchResult], list[IntentRow]]:
-    """The accepted intents of these services: answers for those whose target is busy, and the others.
+    """Split accepted intents into results for busy targets and rows still to dispatch.
 
-    Every finished action wakes a pass.  It must not take the admission lock from the executor only to find that the
-    rest of a wave is authorised already.
+    Every finished action wakes a pass. This read avoids competing with the executor for the admission lock when the
+    rest of a wave is already authorised.
     """
-    rows = [one for one in tx.intents.in_state(IntentState.INTENT_ACCEPTED) if one.intent.service in services]
-    busy = {one.request.target: busy_with(one) for one in tx.outbox.in_state(*OPEN_RECORDS)} if rows else {}
+    rows = [row for row in tx.intents.in_state(IntentState.INTENT_ACCEPTED) if row.intent.service in services]
+    busy = {record.request.target: busy_with(record) for record in tx.outbox.in_state(*OPEN_RECORDS)} if rows else {}
     return (
-        [_answer(one, ValidationResult.WAIT, busy[one.intent.service]) for one in rows if one.intent.service in busy],
-        [one for one in rows if one.intent.service not in busy],
+        [_answer(row, ValidationResult.WAIT, busy[row.intent.service]) for row in rows if row.intent.service in busy],
+        [row for row in rows if row.intent.service not in busy],
     )
 
 
@@ -173,7 +173,7 @@ def _answer(
 
 
 def _seen_now(request: ActionRequest, observed: ObservedService | None) -> ActionRequest:
-    """The decided request with this pass's look; what the signals said stays with it."""
+    """Refresh the request's evidence from this pass's observation, keeping the signal data."""
     if observed is None:
         return request
     kept = {name: value for name, value in request.evidence.facts.items() if name == "scaling"}

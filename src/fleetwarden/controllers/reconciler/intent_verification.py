@@ -1,8 +1,7 @@
-"""Whether what was executed holds: two looks that agree, or a deadline.
+"""Verifies executed intents: two matching observations before a deadline.
 
-Only observers' evidence moves an executed intent on.  Looks from before the execution say nothing; a look that
-contradicts makes the next one that agrees the first again.  What was never seen to hold ends as failed, and people are
-told once.  Nothing here acts, proposes, or takes an answer of the actuator for evidence.
+Only observations made after the execution count, never the actuator's response. A contradicting observation restarts
+the count. An intent not verified by its deadline fails, with one notification.
 """
 
 from __future__ import annotations
@@ -25,21 +24,21 @@ _WATCHED = (IntentState.EXECUTED, IntentState.OBSERVED)
 
 
 class IntentVerifier:
-    """Moves executed intents by what a pass has seen."""
+    """Advances executed intents from a pass's observations."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
 
     def run(self, seen: Mapping[str, ObservedService], fence: LeaseFence) -> int:
-        """Judge one look at the fleet; returns how many intents moved.  Raises Fenced, StoreUnavailable."""
+        """Apply an observation and return how many intents changed state. Raises Fenced or StoreUnavailable."""
         rows, now = self._store.read(lambda tx: (tx.intents.in_state(*_WATCHED), tx.now()))
-        due = [one for one in rows if _says_something(one, seen.get(one.intent.service), now)]
+        due = [row for row in rows if _says_something(row, seen.get(row.intent.service), now)]
         if not due:
             return 0
 
         def run(tx: Tx) -> int:
             tx.leases.check(fence)
-            return sum(self._judge(tx, one.seq, seen.get(one.intent.service)) for one in due)
+            return sum(self._judge(tx, row.seq, seen.get(row.intent.service)) for row in due)
 
         return self._store.transact("convergence", run)
 
@@ -50,31 +49,31 @@ class IntentVerifier:
         if (newer := _overtaken(tx, row, observed)) is not None:
             self._ended_by(tx, row, newer)
             return 1
-        told = row.convergence
+        convergence = row.convergence
         if _newer(row, observed):
             assert observed is not None
             if observed.ready == observed.total == row.intent.desired_replicas:
                 return self._agreed(tx, row, observed)
-            told = _contradicted(told, observed)
-        if told.deadline is not None and tx.now() >= told.deadline:
-            return self._never(tx, row, told)
-        if told != row.convergence:
-            tx.intents.note_convergence(row, told)
+            convergence = _contradicted(convergence, observed)
+        if convergence.deadline is not None and tx.now() >= convergence.deadline:
+            return self._never(tx, row, convergence)
+        if convergence != row.convergence:
+            tx.intents.note_convergence(row, convergence)
         return 0
 
     @staticmethod
     def _ended_by(tx: Tx, row: IntentRow, newer: IntentRow) -> None:
-        """It was carried out and can no longer be seen to hold: no fault of anybody's, so nobody is told.
+        """End an executed intent that a newer one overtook, without notifying.
 
-        An executed one is never superseded; it ends as one that never converged, and by what is kept with it.
+        An executed intent cannot be superseded, so it ends as failed with `overtaken_by` set.
         """
-        told = msgspec.structs.replace(row.convergence, overtaken_by=newer.seq)
+        convergence = msgspec.structs.replace(row.convergence, overtaken_by=newer.seq)
         note = f"carried out, and overtaken by {newer.id} before it was seen to hold"
-        tx.intents.move(row, IntentState.FAILED, note=note, convergence=told)
+        tx.intents.move(row, IntentState.FAILED, note=note, convergence=convergence)
 
     @staticmethod
     def _agreed(tx: Tx, row: IntentRow, observed: ObservedService) -> int:
-        """The first look makes it observed; a strictly later one, with none against it between, verified."""
+        """Move to observed on the first match, and to verified on a later one with no contradiction between."""
         known, evidence = row.convergence, _evidence(observed)
         first = known.observed_at is None
         seen = msgspec.structs.replace(known, evidence=evidence)
@@ -92,27 +91,27 @@ class IntentVerifier:
     @staticmethod
     def _never(tx: Tx, row: IntentRow, told: Convergence) -> int:
         name, wanted = row.intent.service, row.intent.desired_replicas
-        why = f"{wanted} ready replicas were not seen to hold by {rfc3339(told.deadline)}"
-        tx.intents.move(row, IntentState.FAILED, note=why, convergence=told)
+        reason = f"{wanted} ready replicas were not seen to hold by {rfc3339(told.deadline)}"
+        tx.intents.move(row, IntentState.FAILED, note=reason, convergence=told)
         tx.journal.write(
             topic="notice",
             actor="autoscaler",
             subject=name,
             severity="error",
-            summary=f"{name} was scaled to {wanted} and did not get there ({row.id}): {why}",
+            summary=f"{name} was scaled to {wanted} and did not get there ({row.id}): {reason}",
             detail={"incident": "not_converged", "intent": row.id, "evidence": dict(told.evidence)},
         )
         return 1
 
 
 def _says_something(row: IntentRow, observed: ObservedService | None, now: Micros) -> bool:
-    """Whether a transaction is worth its while: a look that is news to this intent, or its deadline."""
+    """Whether there is a new observation for this intent or its deadline has passed."""
     deadline = row.convergence.deadline
     return _newer(row, observed) or (deadline is not None and now >= deadline)
 
 
 def _newer(row: IntentRow, observed: ObservedService | None) -> bool:
-    """A look that began after the execution, and after the last one that counted."""
+    """Whether the observation began after both the execution and the last one counted."""
     if observed is None:
         return False
     known = row.convergence
@@ -121,20 +120,20 @@ def _newer(row: IntentRow, observed: ObservedService | None) -> bool:
 
 
 def _executed_at(row: IntentRow) -> Micros:
-    """An observed intent has a look of its own; before that, the move to executed is what a look has to follow."""
+    """Return the execution time, which the first observation must follow."""
     return row.moved_at
 
 
 def _overtaken(tx: Tx, row: IntentRow, observed: ObservedService | None) -> IntentRow | None:
-    """A newer revision whose change has been made: this one can no longer be seen to hold."""
+    """Return a newer revision that has been applied, making this one unverifiable, or None."""
     latest = tx.intents.latest(row.intent.service)
     if latest is None or latest.seq == row.seq:
         return None
-    if latest.intent.operation is IntentOperation.OVERRIDE:  # its revision never moves: the look tells what it did
+    if latest.intent.operation is IntentOperation.OVERRIDE:  # overrides never change state, so use the observation
         changed = observed is not None and _newer(row, observed) and observed.total != row.intent.desired_replicas
         return latest if changed else None
-    made = (IntentState.EXECUTED, IntentState.OBSERVED, IntentState.VERIFIED)
-    return latest if latest.state in made else None
+    applied = (IntentState.EXECUTED, IntentState.OBSERVED, IntentState.VERIFIED)
+    return latest if latest.state in applied else None
 
 
 def _contradicted(known: Convergence, observed: ObservedService) -> Convergence:

@@ -1,7 +1,7 @@
-"""What a failed watch leads to: a rollback or the count from before, each proposed once through its own gate.
+"""Follow-up of a failed watch: propose a rollback to the previous version or replica count.
 
-The key of a proposal is the watch's, so that whoever does this step again after a crash asks for the same thing.  Where
-there is nothing to go back to, or policy says no, people are told and nothing else is done.  It holds no actuator.
+The proposal goes through its normal gate and is keyed by the watch, so it is idempotent after a crash. If there is
+nothing to roll back to, or policy denies it, only a notification is sent.
 """
 
 from __future__ import annotations
@@ -34,19 +34,22 @@ from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["AGAIN_S", "PATIENCE_S", "Refusal", "WatchFollowUp"]
 
-AGAIN_S = 5.0  # how soon what cannot be asked for now is tried again
-BUSY_S = 1.0  # the same for a target with an open action: what it waits for is repaired over and over meanwhile
-PATIENCE_S = 3_600.0  # after the verdict: then what was not proposed is left to people
-HELD_S = 10.0  # how soon what a freeze or a storm holds is asked for again
-HELD_MAX: Micros = 86_400 * SECOND  # after the verdict, as long as such a hold lasts
+AGAIN_S = 5.0  # retry delay when a proposal is not yet possible
+BUSY_S = 1.0  # shorter for a busy target, which may be under continual repair
+PATIENCE_S = 3_600.0  # time from the verdict until the follow-up is left to operators
+HELD_S = 10.0  # retry delay during a freeze or storm
+HELD_MAX: Micros = 86_400 * SECOND  # time limit from the verdict while a freeze or storm blocks it
 
 
 Refusal = Callable[[ActionRequest, Service], str | None]
 
 
 class WatchFollowUp:
-    """`acting`: substrates that may act; elsewhere what is proposed is simulated.  `refusal`: why no actuator would
-    ever carry a request out, or None."""
+    """Proposes rollbacks.
+
+    `acting` lists the substrates with actuation enabled; on the others, proposals are simulated. `refusal` returns why
+    no actuator could ever execute a request, or None.
+    """
 
     def __init__(
         self,
@@ -68,7 +71,7 @@ class WatchFollowUp:
         self._refusal = refusal
 
     def step(self, watch: DeployWatch, fence: LeaseFence) -> Step:
-        """Do what this failed watch leads to, or say when to try again.  Raises StoreUnavailable, Fenced."""
+        """Run a failed watch's follow-up, or reschedule it. Raises StoreUnavailable or Fenced."""
         files = self._store.read(lambda tx: effective_configuration(tx, self._configuration.current()))
         if files.fleet.error:
             return Step.later(AGAIN_S, f"the registry cannot be read: {files.fleet.error}")
@@ -88,7 +91,7 @@ class WatchFollowUp:
         if seen.presence is not Presence.STARTED:
             return self._escalated(watch, f"{watch.service} does not run any more")
         running = list(versions.running(seen))
-        if versions.unclear(seen):  # a replica that is just being started again: it may be of any version
+        if versions.unclear(seen):  # a restarting replica's version is unknown
             return self._later(watch, BUSY_S, f"a replica of {watch.service} does not tell its version yet")
         if running and watch.version not in running:
             return self._escalated(watch, f"version {watch.version} does not run any more", severity="warning")
@@ -112,36 +115,36 @@ class WatchFollowUp:
             by=Source.DEPLOY_WATCH,
             acting=self._acting,
         )
-        if (why := self._refusal(request, service)) is not None:
-            return self._escalated(watch, why)
-        if (held := self._held(request)) is not None:
+        if (refusal := self._refusal(request, service)) is not None:
+            return self._escalated(watch, refusal)
+        if (blocker := self._held(request)) is not None:
             return self._later(
-                watch, HELD_S, f"rollback of {watch.service} to {target.version} waits: {held}", held=True
+                watch, HELD_S, f"rollback of {watch.service} to {target.version} waits: {blocker}", held=True
             )
-        [answer] = self._gate.admit([request], fence=fence)
-        return self._answered(watch, target, answer)
+        [admission] = self._gate.admit([request], fence=fence)
+        return self._answered(watch, target, admission)
 
     def _held(self, request: ActionRequest) -> str | None:
-        """What holds it for now, and ends: denied once, it would never be asked for again."""
+        """Return any temporary block. It is checked first because a recorded denial would be final for this key."""
         files, file = self._configuration.current(), self._configuration.freeze_file()
         ruling = self._store.read(lambda tx: evaluate_policy(tx, effective_configuration(tx, files), file, request))
         return ruling.reason if ruling.verdict is Verdict.DENY and ruling.code in LASTING else None
 
     def _answered(self, watch: DeployWatch, target: Target, answer: Admission) -> Step:
-        what = f"rollback of {watch.service} to {target.version}"
+        description = f"rollback of {watch.service} to {target.version}"
         if answer.answer in (AdmissionResult.BUSY, AdmissionResult.STALE, AdmissionResult.DEFERRED):
             wait_s = BUSY_S if answer.answer is AdmissionResult.BUSY else AGAIN_S
-            return self._later(watch, wait_s, f"{what} waits: {answer.reason}")
+            return self._later(watch, wait_s, f"{description} waits: {answer.reason}")
         if answer.answer in (AdmissionResult.DENIED, AdmissionResult.REPEATED):
-            return self._escalated(watch, f"{what} was not allowed: {answer.reason}")
+            return self._escalated(watch, f"{description} was not allowed: {answer.reason}")
         if answer.approval is not None:
-            return self._told(watch, "warning", f"{what} waits for approval {answer.approval.id}")
+            return self._told(watch, "warning", f"{description} waits for approval {answer.approval.id}")
         if answer.record is None:
-            return self._told(watch, "warning", f"{what} goes ahead (simulated)")
-        return self._told(watch, "warning", f"{what} goes ahead ({answer.record.id})", action=answer.record.seq)
+            return self._told(watch, "warning", f"{description} goes ahead (simulated)")
+        return self._told(watch, "warning", f"{description} goes ahead ({answer.record.id})", action=answer.record.seq)
 
     def _scale_back(self, watch: DeployWatch, service: Service, seen: ObservedService, fence: LeaseFence) -> Step:
-        """The count from before, as an intent, once the cooldown of the failed change is over."""
+        """Propose the previous replica count as an intent, after the failed change's cooldown."""
         block, count = service.scaling, watch.from_replicas
         if block is None or block.controller_mode != "native" or count is None:
             return self._escalated(watch, f"the count of {watch.service} does not follow load here any more")
@@ -158,13 +161,15 @@ class WatchFollowUp:
             return self._escalated(watch, f"{latest.id} came after it", severity="warning")
         revision = 0 if latest is None else latest.intent.revision
         up = count > seen.total
-        told = f"{seen.total} → {count} replicas: watch {watch.id} failed ({watch.reason[:300]})"
-        need = PlannedAction(kind=Kind.SCALE, params={"replicas": count}, reason=told, direction="up" if up else "down")
+        summary = f"{seen.total} → {count} replicas: watch {watch.id} failed ({watch.reason[:300]})"
+        need = PlannedAction(
+            kind=Kind.SCALE, params={"replicas": count}, reason=summary, direction="up" if up else "down"
+        )
         request = request_for(
             need, service, seen, key="", source=Source.DEPLOY_WATCH, by=Source.DEPLOY_WATCH, acting=self._acting
         )
-        if (held := self._held(request)) is not None:
-            return self._later(watch, HELD_S, f"{watch.service} back to {count} replicas waits: {held}", held=True)
+        if (blocker := self._held(request)) is not None:
+            return self._later(watch, HELD_S, f"{watch.service} back to {count} replicas waits: {blocker}", held=True)
         since: Micros = watch.started
         signal = SignalSummaryRef(
             digest=digest(["watch", watch.id, watch.reason]),
@@ -172,7 +177,7 @@ class WatchFollowUp:
             window_end=max(since, watch.ended_at or since),
             signals=0,
         )
-        wish = ScaleProposal(
+        proposal = ScaleProposal(
             service=service,
             expected_revision=revision,
             desired=count,
@@ -182,25 +187,25 @@ class WatchFollowUp:
             cooldown_s=block.cooldown_s(up=up),
             operation=IntentOperation.ROLLBACK,
         )
-        [put] = self._desk.put([wish], fence=fence)
+        [put] = self._desk.put([proposal], fence=fence)
         return self._put(watch, count, put)
 
     def _put(self, watch: DeployWatch, count: int, put: WriteResult) -> Step:
-        what = f"{watch.service} back to {count} replicas"
+        description = f"{watch.service} back to {count} replicas"
         if put.answer in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED, WriteStatus.SAME):
             waits = f", waits for approval {put.approval.id}" if put.approval is not None else ""
             row = "" if put.row is None else f" ({put.row.id})"
-            return self._told(watch, "warning", f"{what} is asked for{row}{waits}")
+            return self._told(watch, "warning", f"{description} is asked for{row}{waits}")
         if put.answer in (WriteStatus.DENIED, WriteStatus.REPEATED, WriteStatus.UNIT, WriteStatus.SUSPENDED):
-            return self._escalated(watch, f"{what}: {put.reason}")
+            return self._escalated(watch, f"{description}: {put.reason}")
         wait = AGAIN_S
         if put.until is not None:
             now = self._store.read(lambda tx: tx.now())
             wait = max(1.0, seconds(put.until - now))
-        return self._later(watch, wait, f"{what} waits: {put.reason}")
+        return self._later(watch, wait, f"{description} waits: {put.reason}")
 
     def _later(self, watch: DeployWatch, wait_s: float, why: str, *, held: bool = False) -> Step:
-        """Try again, but not for ever: evidence that old says nothing about now."""
+        """Reschedule, or give up once the watch's evidence is too old."""
         now = self._store.read(lambda tx: tx.now())
         until = (watch.ended_at or now) + int(PATIENCE_S * SECOND)
         if watch.on_fail is OnFail.SCALE_BACK:
@@ -216,12 +221,12 @@ class WatchFollowUp:
         return self._told(watch, severity, f"nothing is done about it: {why}")
 
     def _told(self, watch: DeployWatch, severity: str, what: str, *, action: int = 0) -> Step:
-        told = f"{describe_watch(watch)} failed: {what}"
-        return FollowUpResult(after_s=None, note=what, severity=severity, told=told, action=action)
+        summary = f"{describe_watch(watch)} failed: {what}"
+        return FollowUpResult(after_s=None, note=what, severity=severity, told=summary, action=action)
 
 
 def _target(tx: Tx, watch: DeployWatch, service: Service, running: list[str]) -> tuple[DeployWatch | None, Target]:
-    """A later watch that has taken over, and where to go back to otherwise."""
+    """Return any newer watch that has taken over, and the rollback target."""
     newest = tx.watches.newest_change(watch.service)
     newer = newest if newest is not None and newest.seq > watch.seq else None
     return newer, rollback_target(watch, service, running=running, **known_versions(tx, watch.service))

@@ -1,7 +1,7 @@
-"""Gauges of this process: a value and the moment at which it was read, set together and read together.
+"""In-process gauges, each a value and timestamp that are updated atomically.
 
-Each gauge answers for exactly the services that its definition names, whoever asks; a number of the whole plane is
-never relabelled to the service that wants one.  A gauge that was never set is no data, and never zero.
+A gauge applies only to the services in its definition, so a plane-wide figure is never attributed to another service.
+An unset gauge is no data, never zero.
 """
 
 from __future__ import annotations
@@ -19,15 +19,17 @@ __all__ = ["LocalGauges", "QueueGauges"]
 
 
 class LocalGauges:
-    """A `ScalingSignalProvider` over values that this process sets.  `definitions`: by name, each naming the services
-    that it answers for; they never change."""
+    """A `ScalingSignalProvider` for values set in this process.
+
+    `definitions` are fixed and must name their services.
+    """
 
     name = LOCAL
 
     def __init__(self, definitions: Mapping[str, Definition]) -> None:
         """Raises Misconfigured for a definition that names no service."""
-        for name, one in definitions.items():
-            if not one.services:
+        for name, definition in definitions.items():
+            if not definition.services:
                 raise Misconfigured(f"gauge {name} names no service", hint="services=(…) says whom it answers for")
         self._definitions = dict(definitions)
         self._lock = Lock()
@@ -39,19 +41,19 @@ class LocalGauges:
         self.set_all(service, {signal: value}, observed_at)
 
     def set_all(self, service: str, values: Mapping[str, float], observed_at: Micros) -> None:
-        """Set gauges that were read together; no reader sees some of them new and others old."""
-        made = {Pair(service=service, signal=signal): (value, observed_at) for signal, value in values.items()}
-        for pair in made:
+        """Set several gauges atomically."""
+        updates = {Pair(service=service, signal=signal): (value, observed_at) for signal, value in values.items()}
+        for pair in updates:
             if not self._defines(pair):
                 raise Misconfigured(f"no gauge {pair.signal} of {pair.service} is defined")
         with self._lock:
-            self._kept.update(made)
+            self._kept.update(updates)
 
     def signal_values(self, pairs: Sequence[Pair], at: Micros) -> Mapping[Pair, Reading]:  # noqa: ARG002 -- the port's
-        """See ScalingSignalProvider: one look at all gauges, under one lock."""
+        """See ScalingSignalProvider. Reads all gauges under one lock."""
         with self._lock:
             kept = {pair: self._kept.get(pair) for pair in pairs}
-        return {pair: self._reading(pair, one) for pair, one in kept.items()}
+        return {pair: self._reading(pair, gauge) for pair, gauge in kept.items()}
 
     def _defines(self, pair: Pair) -> bool:
         found = self._definitions.get(pair.signal)
@@ -79,7 +81,7 @@ class LocalGauges:
 
 
 class QueueGauges:
-    """The plane's own queue of work as gauges of one service: the one whose replicas work on it."""
+    """Exposes the plane's work queue depth as gauges of the service that consumes it."""
 
     def __init__(self, store: Store, service: str, definitions: Mapping[str, Definition]) -> None:
         self._store = store

@@ -1,7 +1,7 @@
-"""Taking pushed samples: all of a batch or none of it, each judged before anything is kept.
+"""Atomic ingestion of pushed samples, validated before any is stored.
 
-What is kept replaces what was kept before; only the newest counts.  A taken batch wakes the autoscaler, in memory.  A
-rejected one changes nothing, and is counted by its source and reason for people to see.
+Only the latest sample is kept. An accepted batch wakes the autoscaler. A rejected batch changes nothing and is counted
+by source and reason.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from fleetwarden.ports.stores import Store, Tx
 __all__ = ["Rejected", "SignalIntake"]
 
 SOURCES_COUNTED_MAX = 1000
-DECLARED_SHOWN = 10  # in one sentence
+DECLARED_SHOWN = 10  # signals listed in an error message
 
 
 class Rejected:
-    """One sample that was not taken: its place in the batch, a code, and a sentence."""
+    """A rejected sample: its index in the batch, a code and a reason."""
 
     __slots__ = ("code", "index", "reason")
 
@@ -39,7 +39,7 @@ class Rejected:
 
 
 class SignalIntake:
-    """Takes samples.  `taken`: called after a batch was kept."""
+    """Ingests samples. `taken` is called after a batch is stored."""
 
     def __init__(
         self,
@@ -65,14 +65,14 @@ class SignalIntake:
         self.accepted = 0
 
     def take(self, samples: Sequence[SentSample]) -> list[Rejected]:
-        """Keep the whole batch, or say what is wrong with it and keep nothing.
+        """Store the whole batch, or return its rejections and store nothing.
 
-        Raises Refused if it has more samples than a page may have, StoreUnavailable.
+        Raises Refused if it exceeds the page size, or StoreUnavailable.
         """
-        most = self._document().caps.page_size
-        if len(samples) > most:
+        page_max = self._document().caps.page_size
+        if len(samples) > page_max:
             raise Refused(
-                f"{len(samples):,} samples are more than the {most:,} that one batch may have",
+                f"{len(samples):,} samples are more than the {page_max:,} that one batch may have",
                 code="too_large",
                 hint="push several batches",
             )
@@ -82,10 +82,10 @@ class SignalIntake:
             found = self._judge(tx, samples, tx.now(), fleet)
             if found:
                 return found
-            for one in samples:
-                tx.pushed.put(one)
-                if one.sequence is not None:
-                    tx.pushed.advance(one.source, one.sequence)
+            for sample in samples:
+                tx.pushed.put(sample)
+                if sample.sequence is not None:
+                    tx.pushed.advance(sample.source, sample.sequence)
             tx.after_commit(self._taken)
             return []
 
@@ -93,29 +93,33 @@ class SignalIntake:
         with self._lock:
             if not found:
                 self.accepted += len(samples)
-            for one in found:
-                key = (source_label(samples[one.index].source), one.code.value)
+            for rejection in found:
+                key = (source_label(samples[rejection.index].source), rejection.code.value)
                 if key in self.rejections or len(self.rejections) < SOURCES_COUNTED_MAX:
                     self.rejections[key] += 1
         return found
 
     def _judge(self, tx: Tx, samples: Sequence[SentSample], now: Micros, fleet: Fleet) -> list[Rejected]:
         document = self._document()
-        kinds = {(one.kind, one.unit, one.aggregation) for one in document.definitions.values() if one.source == PUSHED}
-        numbered = list(dict.fromkeys(one.source for one in samples if one.sequence is not None))
+        kinds = {
+            (definition.kind, definition.unit, definition.aggregation)
+            for definition in document.definitions.values()
+            if definition.source == PUSHED
+        }
+        numbered = list(dict.fromkeys(sample.source for sample in samples if sample.sequence is not None))
         marks = dict(tx.pushed.marks(numbered))
-        fresh = [one for one in numbered if one not in marks]
-        most = document.caps.guard_sources
-        fitting = set(fresh[: max(0, most - tx.pushed.sources())] if fresh else ())
+        fresh = [source for source in numbered if source not in marks]
+        sources_max = document.caps.guard_sources
+        fitting = set(fresh[: max(0, sources_max - tx.pushed.sources())] if fresh else ())
         found: list[Rejected] = []
-        for index, one in enumerate(samples):
-            wrong = judge(one, now, fleet.services.keys()) or _scope(one, fleet)
-            if wrong is None and (one.kind, one.unit, one.aggregation) not in kinds:
-                wrong = Rejection.UNDEFINED, _undeclared(one, document.definitions)
-            if wrong is None:
-                wrong = self._attested(one) or _sequence(one, marks, fitting, most)
-            if wrong is not None:
-                found.append(Rejected(index, *wrong))
+        for index, sample in enumerate(samples):
+            problem = judge(sample, now, fleet.services.keys()) or _scope(sample, fleet)
+            if problem is None and (sample.kind, sample.unit, sample.aggregation) not in kinds:
+                problem = Rejection.UNDEFINED, _undeclared(sample, document.definitions)
+            if problem is None:
+                problem = self._attested(sample) or _sequence(sample, marks, fitting, sources_max)
+            if problem is not None:
+                found.append(Rejected(index, *problem))
         return found
 
     def _attested(self, sample: SentSample) -> tuple[Rejection, str] | None:
@@ -126,12 +130,15 @@ class SignalIntake:
 
 
 def _undeclared(sample: SentSample, definitions: Mapping[str, Definition]) -> str:
-    """That no signal is like this one, and which there are."""
-    pushed = sorted((name, one) for name, one in definitions.items() if one.source == PUSHED)
-    known = [f"{name} (kind {one.kind}, unit {one.unit}, {one.aggregation})" for name, one in pushed[:DECLARED_SHOWN]]
+    """Describe a sample that matches no declared signal, listing those that exist."""
+    pushed = sorted((name, definition) for name, definition in definitions.items() if definition.source == PUSHED)
+    known = [
+        f"{name} (kind {definition.kind}, unit {definition.unit}, {definition.aggregation})"
+        for name, definition in pushed[:DECLARED_SHOWN]
+    ]
     more = f" and {len(pushed) - len(known)} more" if len(pushed) > len(known) else ""
-    told = f"no signal of kind {sample.kind}, unit {sample.unit}, {sample.aggregation} with source: {PUSHED}"
-    return f"{told} is declared in signals.yml; declared: {', '.join(known) + more if known else 'none'}"
+    message = f"no signal of kind {sample.kind}, unit {sample.unit}, {sample.aggregation} with source: {PUSHED}"
+    return f"{message} is declared in signals.yml; declared: {', '.join(known) + more if known else 'none'}"
 
 
 def _sequence(sample: SentSample, marks: dict[str, int], fitting: set[str], most: int) -> tuple[Rejection, str] | None:
@@ -147,7 +154,7 @@ def _sequence(sample: SentSample, marks: dict[str, int], fitting: set[str], most
 
 
 def _scope(sample: SentSample, fleet: Fleet) -> tuple[Rejection, str] | None:
-    """Why a sample is about another tenant or unit than its service is of; one that names none is about its own."""
+    """Reject a sample whose tenant or unit is not its service's. Omitted values default to the service's."""
     if sample.scale_unit not in ("", sample.service):
         return Rejection.SCOPE, f"{sample.service} has no unit {sample.scale_unit!r}"
     unit = fleet.catalogue.units.get(sample.service)

@@ -46,9 +46,8 @@ _FAULTS: Mapping[Rejection, SampleFault] = {
 class PagedSignals:
     """A `ScalingSignalProvider` over one page source.
 
-    `definitions`: what each signal is declared as, by name; its services are those that it answers for ((): all).
-    `authenticator`: None only for a source that is not remote.  `monotonic`: seconds of a clock that never goes back.
-    Raises Misconfigured if what is remote would be taken on trust.
+    `definitions` maps signal names to declarations, where empty `services` means all. `monotonic` is a clock in
+    seconds. Raises Misconfigured if a remote source has no real `authenticator`.
     """
 
     def __init__(
@@ -66,9 +65,11 @@ class PagedSignals:
         self._caps = caps
 
     def signal_values(self, pairs: Sequence[Pair], at: Micros) -> Mapping[Pair, Reading]:
-        """See ScalingSignalProvider.  Raises Retryable if the source cannot be read to its end, Refused for a source
-        that breaks its contract; what was read until then counts for nothing."""
-        wanted = {pair: one for pair in pairs if (one := self._declared(pair)) is not None}
+        """See ScalingSignalProvider.
+
+        Raises Retryable for an incomplete read and Refused for a protocol violation. Partial results are discarded.
+        """
+        wanted = {pair: definition for pair in pairs if (definition := self._declared(pair)) is not None}
         undefined = {
             pair: NoSample(
                 service=pair.service,
@@ -93,8 +94,8 @@ class PagedSignals:
 
 
 def query_for(name: str, definitions: Iterable[Definition], at: Micros, caps: SignalCaps) -> SignalQuery:
-    """What is asked of a page source for these definitions: their kinds, over the time in which a sample is fresh."""
-    kinds = sorted({one.kind for one in definitions})
+    """Build a query for these definitions' kinds over the freshness window."""
+    kinds = sorted({definition.kind for definition in definitions})
     window = min(AGE_MAX_S, caps.window_s)
     return SignalQuery(
         text=canonical_json({"source": name, "kinds": kinds}).decode(),
@@ -109,7 +110,7 @@ def query_for(name: str, definitions: Iterable[Definition], at: Micros, caps: Si
 def answers_of(
     pages: Iterable[SignalPage], wanted: Mapping[Pair, Definition], now: Micros, name: str
 ) -> dict[Pair, Reading]:
-    """One reading for each pair that is wanted.  Raises what walking the pages raises."""
+    """Reduce the pages to one reading per wanted pair. Errors from the iterator propagate."""
     by_service: dict[str, list[tuple[Pair, Definition]]] = {}
     for pair, definition in wanted.items():
         by_service.setdefault(pair.service, []).append((pair, definition))
@@ -123,12 +124,12 @@ def answers_of(
                 known = newest[pair].get(sample.source)
                 if _fits(sample, definition) and (known is None or _at(known) < _at(sample)):
                     newest[pair][sample.source] = sample
-        for one in page.rejections:
-            for pair, definition in by_service.get(one.refused.service, ()):
-                if _fits(one.refused, definition) and (
-                    pair not in refused or _at(refused[pair].refused) < _at(one.refused)
+        for rejection in page.rejections:
+            for pair, definition in by_service.get(rejection.refused.service, ()):
+                if _fits(rejection.refused, definition) and (
+                    pair not in refused or _at(refused[pair].refused) < _at(rejection.refused)
                 ):
-                    refused[pair] = one
+                    refused[pair] = rejection
     return {
         pair: _ambiguous(pair, definition, by_service[pair.service], name)
         or _answer(pair, definition, newest[pair].values(), refused.get(pair), now, name, cut=cut)
@@ -137,9 +138,13 @@ def answers_of(
 
 
 def _ambiguous(pair: Pair, own: Definition, asked: Sequence[tuple[Pair, Definition]], name: str) -> NoSample | None:
-    """No sample, where another signal of the service fits the same samples: a sample does not name its signal."""
-    for other, one in asked:
-        if other != pair and (one.kind, one.unit, one.aggregation) == (own.kind, own.unit, own.aggregation):
+    """Return NoSample if another of the service's signals matches the same samples, which carry no signal name."""
+    for other, definition in asked:
+        if other != pair and (definition.kind, definition.unit, definition.aggregation) == (
+            own.kind,
+            own.unit,
+            own.aggregation,
+        ):
             reason = f"its samples cannot be told from those of {other.signal}: declare another kind for one of them"
             return NoSample(
                 service=pair.service, signal=pair.signal, fault=SampleFault.MISMATCH, reason=reason, source=name

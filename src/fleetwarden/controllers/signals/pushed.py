@@ -1,8 +1,7 @@
-"""The provider of pushed samples: what services sent last, read page by page out of the store.
+"""Signal provider for pushed samples, read from the store in pages.
 
-Samples were attested when they were taken, so that reading them asks nobody again; everything else is judged anew, by
-the time that it is now.  A read that has come to its most samples goes on at the next one where it stopped, so that no
-service is left out for good.
+Attestation was checked at ingestion; everything else is revalidated against the current time. A read that reaches the
+sample limit resumes there next time, so no service is starved.
 """
 
 from __future__ import annotations
@@ -27,11 +26,11 @@ from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["PushedPages", "PushedSignals"]
 
-SERVICES_MAX = 500  # that one statement names
+SERVICES_MAX = 500  # per statement
 
 
 class PushedPages:
-    """The samples that a store keeps of some services, as a page source: those of each part before the next one's."""
+    """A page source over stored samples, which reads each list of services in `parts` in turn."""
 
     name = PUSHED
     remote = False
@@ -47,22 +46,22 @@ class PushedPages:
         number, place = _place(after) if after else (0, None)
         found: list[SentSample] = []
         while number < len(self._chunks) and len(found) < limit:
-            chunk, begin, most = self._chunks[number], place, limit - len(found)
-            rows = self._store.read(partial(_rows, chunk, begin, most))
-            # Sequences were judged when the samples were taken, in the order in which they came, which is not this one.
-            found += [msgspec.structs.replace(one, sequence=None) for one in rows]
-            if len(rows) < most:
+            chunk, begin, remaining = self._chunks[number], place, limit - len(found)
+            rows = self._store.read(partial(_rows, chunk, begin, remaining))
+            # Sequences were checked at ingestion in arrival order, which differs from this order.
+            found += [msgspec.structs.replace(sample, sequence=None) for sample in rows]
+            if len(rows) < remaining:
                 number, place = number + 1, None
             else:
                 last = rows[-1]
                 place = (last.service, last.source, last.scale_unit, last.kind.value)
         more = number < len(self._chunks)
-        told = canonical_json([number, place]).decode() if more else ""
-        return SourcePage(query_digest=query_digest, snapshot=PUSHED, samples=tuple(found), next=told)
+        cursor = canonical_json([number, place]).decode() if more else ""
+        return SourcePage(query_digest=query_digest, snapshot=PUSHED, samples=tuple(found), next=cursor)
 
 
 class PushedSignals:
-    """Reads the newest samples.  `caps`: those in force; `monotonic`: seconds of a clock that never goes back."""
+    """Reads the latest pushed samples. `caps` returns the current limits, and `monotonic` is a clock in seconds."""
 
     def __init__(
         self, store: Store, *, monotonic: Callable[[], float], caps: Callable[[], SignalCaps] = lambda: GLOBAL_CAPS
@@ -73,13 +72,13 @@ class PushedSignals:
         self._from = ""  # the service at which the next read begins
 
     def read(self, pairs: Mapping[Pair, Definition]) -> dict[Pair, Reading]:
-        """Answer for these pairs.  Raises StoreUnavailable, Retryable if it takes longer than it may."""
+        """Read these pairs. Raises StoreUnavailable, or Retryable on timeout."""
         if not pairs:
             return {}
         caps = self._caps()
         names = sorted({pair.service for pair in pairs})
         first = self._from
-        parts = [one for one in names if one >= first], [one for one in names if one < first]
+        parts = [name for name in names if name >= first], [name for name in names if name < first]
         now = self._store.read(lambda tx: tx.now())
         source = PushedPages(self._store, *parts)
         reader = SignalReader(source, authenticator=None, monotonic=self._monotonic, caps=caps)
@@ -87,9 +86,9 @@ class PushedSignals:
         return answers_of(self._followed(pages, [*parts[0], *parts[1]]), pairs, now, PUSHED)
 
     def _followed(self, pages: Iterable[SignalPage], ordered: Sequence[str]) -> Iterator[SignalPage]:
-        """The pages; where they end before their time, the next read begins.
+        """Yield pages and, if the read is cut short, remember where to resume.
 
-        What was read before the time was over counts; that more was not read is told by an empty page that is cut.
+        Pages read before a timeout still count, and an empty truncated page marks the remainder.
         """
         last: SignalPage | None = None
         try:
@@ -107,13 +106,13 @@ class PushedSignals:
             yield msgspec.structs.replace(last, samples=(), rejections=(), next_cursor="", cut=True)
 
     def _go_on_at(self, page: SignalPage, ordered: Sequence[str]) -> None:
-        """Begin the next read with the service that this page ended in; with the one after it if this read did."""
+        """Resume at this page's last service, or at the next one if this read also started there."""
         last = _last(page).service
         self._from = last if last != ordered[0] else ordered[1 % len(ordered)]
 
 
 def _last(page: SignalPage) -> SentSample:
-    """The last sample of a page that is not empty, believed or not."""
+    """Return the last sample of a non-empty page, whether accepted or rejected."""
     if page.rejections and page.rejections[-1].index == len(page.samples) + len(page.rejections) - 1:
         return page.rejections[-1].refused
     return page.samples[-1]

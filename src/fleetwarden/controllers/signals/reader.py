@@ -1,8 +1,7 @@
-"""Walking a source of samples page by page, and judging every sample before anybody sees it.
+"""Reads a paginated signal source and validates every sample.
 
-At any moment one page is held and a guard over a bounded number of sources, whatever the catalogue's size.  A page that
-answers another question, is of another state of the source, is too large, or does not get on ends the read with a
-reason; what was yielded before it stays judged as it was.  Nothing that is refused here becomes a number.
+Memory is bounded to one page and the replay guard. The read fails if a page has the wrong query or snapshot, is too
+large or makes no progress; earlier pages remain valid. Rejected samples never yield a value.
 """
 
 from __future__ import annotations
@@ -38,8 +37,8 @@ _SKEW_MAX: Micros = int(SKEW_MAX_S * SECOND)
 class SignalReader:
     """Reads one source.
 
-    `authenticator`: who checks attestations; None only where this process itself has checked them before.
-    `monotonic`: seconds of a clock that never goes back, for the time-out.
+    `authenticator` verifies attestations, and may be None only if this process has already done so. `monotonic` is a
+    clock in seconds, for the timeout.
     """
 
     def __init__(
@@ -50,7 +49,7 @@ class SignalReader:
         monotonic: Callable[[], float],
         caps: SignalCaps = GLOBAL_CAPS,
     ) -> None:
-        """Raises Misconfigured if what is remote would be taken on trust."""
+        """Raises Misconfigured if a remote source has no real authenticator."""
         if source.remote and (authenticator is None or authenticator.fixture):
             raise Misconfigured(
                 f"{source.name} is remote, and nothing would check who its samples are from",
@@ -70,14 +69,14 @@ class SignalReader:
         cursor: str = "",
         guard: ReplayGuard | None = None,
     ) -> Iterator[SignalPage]:
-        """The pages, each judged against `now`; at least one, which may be empty.
+        """Yield at least one page, possibly empty, validated against `now`.
 
-        `services`: those that there are; `cursor`: of an earlier page of the same query, to go on behind it; `guard`:
-        remembered sequences, a new one for this read if None.  Only the time that the source and the judging take
-        counts against the time-out.  Raises Refused (its code a SignalFault) and Retryable.
+        `services` are the known services. `cursor` resumes an earlier read of the same query. `guard` is the replay
+        guard, created if None. Only fetching and validation count towards the timeout. Raises Refused (with a
+        SignalFault code) or Retryable.
         """
-        if (wrong := query_problem(query, self._caps)) is not None:
-            raise _refused(*wrong)
+        if (problem := query_problem(query, self._caps)) is not None:
+            raise _refused(*problem)
         digest = query.digest()
         place = Position(query_digest=digest, snapshot=query.snapshot, after="", number=0, items=0)
         if cursor:
@@ -91,11 +90,11 @@ class SignalReader:
     ) -> Iterator[SignalPage]:
         spent = 0.0
         while True:
-            begun = self._monotonic()
+            started = self._monotonic()
             limit = min(query.page_size, query.max_items - place.items)
             found = self._fetch(query, place, max(limit, 1), query.timeout_s - spent)
             page, place = self._judged(query, place, found, now, services, guard)
-            spent += self._monotonic() - begun
+            spent += self._monotonic() - started
             if spent > query.timeout_s:
                 raise _timed_out(self._source.name, query)
             yield page
@@ -109,15 +108,15 @@ class SignalReader:
             found = self._source.page(query, place.query_digest, place.after, limit, left)
         except FleetError:
             raise
-        except Exception as error:  # a source may be anybody's code
+        except Exception as error:  # may be third-party code
             raise Retryable(f"{self._source.name} failed: {type(error).__name__}: {error}"[:300]) from error
         if found.query_digest != place.query_digest:
             raise _refused(SignalFault.QUERY_DIGEST, f"{self._source.name} answers another query")
         if place.snapshot and found.snapshot != place.snapshot:
             raise _refused(SignalFault.SNAPSHOT_CHANGED, f"{self._source.name} has changed since the first page")
         if len(found.samples) > limit:
-            told = f"{self._source.name} answers {len(found.samples):,} samples, asked for were {limit:,}"
-            raise _refused(SignalFault.PAGE_TOO_LARGE, told)
+            message = f"{self._source.name} answers {len(found.samples):,} samples, asked for were {limit:,}"
+            raise _refused(SignalFault.PAGE_TOO_LARGE, message)
         if len(found.snapshot) > SNAPSHOT_MAX or not found.snapshot.isprintable():
             raise _refused(SignalFault.SNAPSHOT_CHANGED, f"{self._source.name} names no snapshot of its own")
         if found.next == place.after != "" or len(found.next) > POSITION_MAX or not found.next.isprintable():
@@ -135,12 +134,12 @@ class SignalReader:
     ) -> tuple[SignalPage, Position]:
         good: list[SentSample] = []
         bad: list[PageRejection] = []
-        for index, one in enumerate(found.samples):
-            wrong = self._problem(query, one, now, services) or guard.problem(one)
-            if wrong is None:
-                good.append(one)
+        for index, sample in enumerate(found.samples):
+            problem = self._problem(query, sample, now, services) or guard.problem(sample)
+            if problem is None:
+                good.append(sample)
             else:
-                bad.append(PageRejection(index=index, code=wrong[0], reason=wrong[1], refused=one))
+                bad.append(PageRejection(index=index, code=problem[0], reason=problem[1], refused=sample))
         items = place.items + len(found.samples)
         cut = bool(found.next) and items >= query.max_items
         after = Position(
@@ -175,7 +174,7 @@ class SignalReader:
 
 
 def _other_scope(query: SignalQuery, sample: SentSample) -> tuple[Rejection, str] | None:
-    """Why a sample answers something else than was asked for."""
+    """Return why the sample is outside the query's scope, or None."""
     at = sample.sampled_at or 0
     if at < query.window_start:
         return Rejection.STALE, "it was measured before the query's window"

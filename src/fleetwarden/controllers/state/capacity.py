@@ -1,7 +1,7 @@
-"""The scaling contract at the two moments that count: when a count is put, and right before it is set.
+"""Enforces the scaling contract when a count is proposed and again just before it is applied.
 
-It reads what stands inside the caller's transaction, under the admission lock, and answers with a refusal or none.  It
-writes one thing only, and that with a change's success: what the unit takes of its pool from then on.
+Checks run in the caller's transaction, under the admission lock. The only write is the unit's pool allocation after a
+successful change.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _COUNTS = frozenset({Kind.SCALE, Kind.START})
 
 
 class CapacityCache:
-    """What is taken, read at most once in a transaction, whoever asks how often."""
+    """Reads capacity usage at most once per transaction."""
 
     def __init__(self, tx: Tx, fleet: Fleet) -> None:
         self._tx = tx
@@ -29,16 +29,16 @@ class CapacityCache:
 
     def __call__(self) -> Room:
         if self._room is None:
-            begun = self._tx.outbox.in_state(OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
+            started = self._tx.outbox.in_state(OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
             self._room = Room(
                 self._fleet.catalogue,
                 allocated=self._tx.allocations.all(),
                 under_way={
-                    one.request.target: count
-                    for one in begun
-                    if not one.request.dry_run and (count := _count(one.request)) is not None
+                    record.request.target: count
+                    for record in started
+                    if not record.request.dry_run and (count := _count(record.request)) is not None
                 },
-                declared={one.name: one.wanted for one in self._fleet.services.values()},
+                declared={service.name: service.wanted for service in self._fleet.services.values()},
             )
         return self._room
 
@@ -46,9 +46,9 @@ class CapacityCache:
 def unit_refusal(
     tx: Tx, fleet: Fleet, request: ActionRequest, *, current: int, room: Callable[[], Room] | None = None
 ) -> UnitRefusal | None:
-    """Why the scaling contract does not allow this request now, or None; only changes of a count are limited.
+    """Return why the scaling contract refuses this request, or None. Only count changes are limited.
 
-    `current`: the target's wanted count, as seen.  `room`: for many requests of one transaction.
+    `current` is the target's observed desired count. Pass `room` to share capacity data within a transaction.
     """
     desired = _count(request)
     if desired is None:
@@ -57,7 +57,7 @@ def unit_refusal(
     if starts:
         service = fleet.services.get(request.target)
         if service is None or (service.count_wish is None and desired <= service.replicas):
-            return None  # it takes the place that was kept for it
+            return None  # reuses its reserved capacity
         current = tx.allocations.all([request.target]).get(request.target, 0)
     change = CountChange(
         unit=request.target,
@@ -70,9 +70,9 @@ def unit_refusal(
 
 
 def note_allocation(tx: Tx, record: OutboxRecord, to: OutboxState) -> None:
-    """Set what the target takes of its pool, if this end of its record says so.  Part of commit 2 or a settlement.
+    """Update the target's pool allocation after a success, as part of commit 2 or a settlement.
 
-    A stopped unit keeps its place, so that it can be started again.
+    A stopped unit keeps its allocation so that it can be started again.
     """
     request = record.request
     if to is not OutboxState.SUCCEEDED or request.dry_run:

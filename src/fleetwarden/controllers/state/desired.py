@@ -1,7 +1,7 @@
-"""What is asked for now: the files, with overrides and held changes layered over them, read in one transaction.
+"""Effective desired state: the files with overrides and held drift layered on top, read in one transaction.
 
-Whoever compares the fleet with what is wanted takes its services from here and from nowhere else, so that a wish holds
-in every place at the same moment.  It never looks at the fleet, and a wish that is younger answers one that is older.
+Every comparison with observed state uses this module, so an override takes effect everywhere at once. Newer changes
+take precedence over older ones.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ __all__ = ["effective_configuration", "resolve_drift"]
 
 
 def effective_configuration(tx: Tx, configuration: Configuration, about: Sequence[str] | None = None) -> Configuration:
-    """The configuration with every service as it is asked for at `tx.now()`.  Raises StoreUnavailable.
+    """Return the configuration with each service's desired state at `tx.now()`. Raises StoreUnavailable.
 
-    `about`: for actions of these services.  Services that have no bearing on them then stay as the files have them.
+    With `about`, only services that affect actions on those named are resolved; the rest stay as declared.
     """
     only = None if about is None else _bearing_on(about, configuration.last_good_fleet)
-    overrides = {one.service: one for one in tx.service_overrides.standing(only)}
+    overrides = {override.service: override for override in tx.service_overrides.standing(only)}
     changes: dict[str, list[ForeignChange]] = defaultdict(list)
-    for one in tx.foreign.standing(only):
-        changes[one.service].append(one)
+    for change in tx.foreign.standing(only):
+        changes[change.service].append(change)
     undone = rolled_back(tx, only)
     marks = quarantine_state(tx, only, list(undone))
     counts = _left_by_load(tx, configuration, tx.allocations.all(only))
@@ -58,7 +58,7 @@ def effective_configuration(tx: Tx, configuration: Configuration, about: Sequenc
 
 
 def _bearing_on(names: Sequence[str], fleet: Fleet) -> list[str] | None:
-    """Services and what they depend on; None, for all, where one competes with others for capacity."""
+    """Return the services and their dependencies, or None (all) if any competes for capacity."""
     units, services = fleet.catalogue.units, fleet.services
     if any(name in units and units[name].workload not in fleet.catalogue.ample for name in names):
         return None
@@ -66,17 +66,17 @@ def _bearing_on(names: Sequence[str], fleet: Fleet) -> list[str] | None:
 
 
 def _left_by_load(tx: Tx, configuration: Configuration, allocated: Mapping[str, int]) -> Mapping[str, int]:
-    """By service that follows load: the count that its last executed change left, where the files say another.
+    """Return each autoscaled service's last applied count, where it differs from the declared one.
 
-    A start restores it.  It is also kept if the block was invalid when the plane started, so a typo shrinks nothing.
+    A start restores it. It is also kept if the block was invalid when the plane started, so a typo shrinks nothing.
     """
     services = configuration.last_good_fleet.services
     return {
         name: count
         for name, count in allocated.items()
-        if (one := services.get(name)) is not None
-        and one.replicas != count
-        and (one.scaling is not None or (one.scaling_error is not None and tx.intents.latest(name) is not None))
+        if (service := services.get(name)) is not None
+        and service.replicas != count
+        and (service.scaling is not None or (service.scaling_error is not None and tx.intents.latest(name) is not None))
     }
 
 
@@ -89,36 +89,33 @@ def _counted(service: Service, counts: Mapping[str, int]) -> Service:
 
 
 def _held_back(service: Service, last: RanVersion | None, marks: QuarantineState) -> Service:
-    """With the reason why its declared version is not deployed: it failed its watch, or it was rolled back from.
+    """Annotate the service if its declared version is quarantined or was rolled back.
 
-    A person who clears a quarantine answers the rollback before that, too.
+    Clearing a quarantine also lifts the block from an earlier rollback.
     """
     aside = marks.of(service.name)
-    held = aside.get(service.version, "")
-    why = "" if last is None else redeploy_refusal(last, service.version)
-    if why and last is not None and marks.forgiven(service.name, service.version, last.at):
-        why = ""
-    if not (why or aside):
+    blocked = aside.get(service.version, "")
+    refusal = "" if last is None else redeploy_refusal(last, service.version)
+    if refusal and last is not None and marks.forgiven(service.name, service.version, last.at):
+        refusal = ""
+    if not (refusal or aside):
         return service
-    return msgspec.structs.replace(service, rolled_back=why, quarantined=held, aside=aside)
+    return msgspec.structs.replace(service, rolled_back=refusal, quarantined=blocked, aside=aside)
 
 
 def resolve_drift(tx: Tx, override: Override) -> list[str]:
-    """End what somebody else set in the fields that a new override names: it is the answer to that.
-
-    Part of the transaction that writes the override; returns the ids of what it ended.
-    """
+    """End drift in the fields that a new override sets, in the override's transaction. Return the ended ids."""
     fields = {ForeignField.REPLICAS} if override.replicas is not None else set[ForeignField]()
     fields |= {ForeignField.STATE} if override.state is not None else set()
     ended = []
-    for one in tx.foreign.standing():
-        if one.service == override.service and one.field in fields:
+    for change in tx.foreign.standing():
+        if change.service == override.service and change.field in fields:
             tx.foreign.move(
-                one.seq,
-                came_from=one.status,
+                change.seq,
+                came_from=change.status,
                 to=ForeignState.REPLACED,
                 by=override.by,
                 note=f"override {override.id}",
             )
-            ended.append(one.id)
+            ended.append(change.id)
     return ended

@@ -1,7 +1,6 @@
-"""How a scale intent moves when something that it stands beside moves: its approval, its record, a person's override.
+"""Intent transitions that follow from changes to an approval, outbox record or override.
 
-Each function is part of the transaction that makes the other move, so that the two can never be told apart by a crash.
-None of them decides anything; they only keep what belongs together, together.
+Each runs in the same transaction as the change that causes it, so a crash cannot separate them.
 """
 
 from __future__ import annotations
@@ -40,12 +39,12 @@ DEADLINE_S = 600.0
 
 
 def belongs_to_intent(approval: ActionApproval) -> bool:
-    """Whether an intent stands behind this approval: what the autoscaler asks for never becomes work of its own."""
+    """Whether the approval belongs to an intent, in which case a grant creates no work item of its own."""
     return stands_for_intent(approval.request)
 
 
 def under_way(tx: Tx, row: IntentRow) -> bool:
-    """Whether its side effect may be happening, or may have happened: then nothing takes its place."""
+    """Whether the intent's side effect may have started, so that it cannot be superseded."""
     if row.state is IntentState.RECOVERY_PENDING:
         return True
     if row.action_seq is None:
@@ -54,9 +53,9 @@ def under_way(tx: Tx, row: IntentRow) -> bool:
 
 
 def supersede(tx: Tx, row: IntentRow, why: str) -> IntentRow:
-    """End a proposed or accepted intent because another wish takes its place, with its approval and its authorisation.
+    """Supersede a proposed or accepted intent, ending its approval and authorisation.
 
-    The caller has made sure that it is not under way.
+    The caller must have checked `under_way`.
     """
     _drop_authorisation(tx, row, why)
     if row.approval_seq is not None:
@@ -67,7 +66,7 @@ def supersede(tx: Tx, row: IntentRow, why: str) -> IntentRow:
 
 
 def reject(tx: Tx, row: IntentRow, why: str) -> IntentRow:
-    """End a proposed or accepted intent that is refused for good; a grant for it is voided with it."""
+    """Reject a proposed or accepted intent and void any grant for it."""
     _drop_authorisation(tx, row, why)
     if row.approval_seq is not None:
         approval = tx.approvals.get(row.approval_seq)
@@ -100,7 +99,7 @@ def approval_ended(tx: Tx, approval: ActionApproval, why: str) -> None:
 
 
 def approval_withdrawn(tx: Tx, approval: ActionApproval, why: str) -> None:
-    """Supersede the intent whose approval another request takes the place of, unless it has moved on."""
+    """Supersede the intent of a replaced approval, if it is still waiting."""
     row = tx.intents.by_approval(approval.seq)
     if row is not None and row.state in _WAITING:
         _drop_authorisation(tx, row, why)
@@ -108,10 +107,7 @@ def approval_withdrawn(tx: Tx, approval: ActionApproval, why: str) -> None:
 
 
 def record_ended(tx: Tx, record: OutboxRecord, to: OutboxState, *, deadline_s: float = DEADLINE_S) -> IntentRow | None:
-    """Move the intent that this record carries out as the record moves; None if it carries out none.
-
-    An executed one gets the deadline until which observers have to see it hold.
-    """
+    """Apply a record's result to its intent, if it has one. An executed intent gets a verification deadline."""
     row = tx.intents.by_action(record.seq)
     if row is None:
         return None

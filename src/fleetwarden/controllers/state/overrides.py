@@ -25,7 +25,7 @@ _WAITING = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
 
 
 def note_override(tx: Tx, service: Service, override: Override) -> IntentRow | None:
-    """Write the override's revision; None where the service does not follow load here."""
+    """Write the override's intent revision, or return None if the service is not natively autoscaled."""
     if service.scaling is None or service.scaling.controller_mode != NATIVE:
         return None
     latest = tx.intents.latest(service.name)
@@ -35,7 +35,7 @@ def note_override(tx: Tx, service: Service, override: Override) -> IntentRow | N
     count = (
         override.replicas if override.replicas is not None else 0 if latest is None else latest.intent.desired_replicas
     )
-    # Two overrides of the same count are two wishes: the override itself is part of the identity.
+    # Include the override's id, so that two overrides with the same count are distinct intents.
     name = digest([intent_id(service.name, NATIVE, expected, IntentOperation.OVERRIDE.value, count), override.id])
     return tx.intents.put(
         ScaleIntent(
@@ -60,9 +60,9 @@ def note_override(tx: Tx, service: Service, override: Override) -> IntentRow | N
 
 
 def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override | None:
-    """Write the override that a person's request asks for; None where nothing has to be held.
+    """Write the override that pins an operator's request, or return None if none is needed.
 
-    Part of the caller's transaction.  What a standing override says besides stays, unless it has an end of its own.
+    Runs in the caller's transaction. Other fields of an active override are kept, unless that override has an expiry.
     """
     if not request.holds or request.dry_run:
         return None
@@ -73,27 +73,27 @@ def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override |
     if before is not None and before.until is None:
         count = before.replicas if count is None else count
         state = before.state if state is None else state
-    made = tx.service_overrides.put(
+    override = tx.service_overrides.put(
         OverrideDraft(
             service=request.target, replicas=count, state=state, reason=request.reason, by=request.requested_by
         )
     )
-    resolve_drift(tx, made)
-    note_override(tx, service, made)
+    resolve_drift(tx, override)
+    note_override(tx, service, override)
     tx.journal.write(
         topic="override",
         actor=request.requested_by,
         subject=request.target,
         severity="warning",
-        summary=f"{request.kind} {request.target} of {request.requested_by} is held by override {made.id}: "
-        f"{made.words}",
-        detail={"override": made.id, "reason": request.reason},
+        summary=f"{request.kind} {request.target} of {request.requested_by} is held by override {override.id}: "
+        f"{override.words}",
+        detail={"override": override.id, "reason": request.reason},
     )
-    return made
+    return override
 
 
 def _asked(request: ActionRequest, service: Service) -> tuple[int | None, DesiredState | None]:
-    """The count and the state that have to be held, each None if it has not."""
+    """Return the count and state to pin, each None if not needed."""
     replicas = request.params.get("replicas")
     count = replicas if type(replicas) is int else None
     if request.kind == Kind.SCALE:
@@ -110,7 +110,7 @@ def _asked(request: ActionRequest, service: Service) -> tuple[int | None, Desire
 
 
 def describe_pin(request: ActionRequest) -> str:
-    """What will make a person's request stand, in words; "" where nothing has to."""
+    """Describe the override that will pin this request, or return ""."""
     if not request.holds or request.dry_run or request.kind not in (Kind.SCALE, Kind.STOP, Kind.START):
         return ""
     clear = f"fleetwarden override clear {request.target}"

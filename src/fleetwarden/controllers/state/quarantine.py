@@ -1,7 +1,7 @@
-"""Versions that failed their watch: set aside for their service, kept from every controller, until a person says so.
+"""Version quarantine: a version that failed its watch is blocked for its service until an operator clears it.
 
-A quarantine is written with the verdict and read in the transaction that decides, so that nothing slips between.  It
-never stops a repair: what runs is restarted in the version that it had.
+A quarantine is written with the watch's verdict and read in the deciding transaction, so there is no race. It never
+blocks a repair, which restarts the version already running.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ __all__ = ["QuarantineState", "quarantine", "quarantine_state", "refused"]
 
 
 class QuarantineState:
-    """One transaction's view: what stands, and when each version was last cleared."""
+    """Active quarantines and each version's last clear time, as read in one transaction."""
 
     def __init__(self, standing: Mapping[tuple[str, str], Quarantine], cleared: Mapping[tuple[str, str], Micros]):
         self._standing: dict[str, dict[str, str]] = defaultdict(dict)
-        for (service, version), one in standing.items():
-            self._standing[service][version] = one.words
+        for (service, version), row in standing.items():
+            self._standing[service][version] = row.words
         self._cleared = cleared
         self.services = frozenset(self._standing)
 
     def of(self, service: str) -> Mapping[str, str]:
-        """The versions of a service that are not deployed, and why."""
+        """Return the service's quarantined versions with their reasons."""
         return self._standing.get(service, {})
 
     def forgiven(self, service: str, version: str, since: Micros) -> bool:
@@ -39,18 +39,18 @@ class QuarantineState:
 
 
 def quarantine_state(tx: Tx, services: Sequence[str] | None, undone: Sequence[str]) -> QuarantineState:
-    """What stands of these services (None: of all), and what was cleared of the rolled-back ones, `undone`.
+    """Read active quarantines for `services` (None for all), and clear times for the rolled-back ones, `undone`.
 
     Raises StoreUnavailable.
     """
-    standing = {(one.service, one.version): one for one in tx.quarantines.standing(services)}
+    active = {(row.service, row.version): row for row in tx.quarantines.standing(services)}
     last = tx.quarantines.cleared_last(undone) if undone else ()
-    cleared = {(one.service, one.version): one.cleared_at or 0 for one in last}
-    return QuarantineState(standing, cleared)
+    cleared = {(row.service, row.version): row.cleared_at or 0 for row in last}
+    return QuarantineState(active, cleared)
 
 
 def quarantine(tx: Tx, watch: DeployWatch, reason: str) -> Quarantine | None:
-    """Set the version of a failed watch aside; None where the watch was of no change of version."""
+    """Quarantine a failed watch's version, or return None if the watch was not for a version change."""
     if not watch.changes_version or not watch.version:
         return None
     return tx.quarantines.add(watch.service, watch.version, watch_seq=watch.seq, reason=reason)
@@ -61,12 +61,12 @@ def refused(tx: Tx, request: ActionRequest, declared: Service | None) -> str:
     starts = request.kind == Kind.START or (request.kind == Kind.SCALE and _from_nothing(request))
     if not (request.kind in ROLLOUTS or starts):
         return ""
-    aside = {one.version: one.words for one in tx.quarantines.standing([request.target])}
+    aside = {row.version: row.words for row in tx.quarantines.standing([request.target])}
     if request.kind in ROLLOUTS:
         return aside.get(str(request.params.get("version", "")), "")
     return "" if declared is None else kept_from_start(declared, ran_by(request.evidence.facts), aside)
 
 
 def _from_nothing(request: ActionRequest) -> bool:
-    """Whether it makes the first replicas, which get the version that ran last, as those of a start do."""
+    """Whether the request scales up from zero, which like a start uses the last version that ran."""
     return request.params.get("replicas") != 0 and request.evidence.facts.get("total") == 0

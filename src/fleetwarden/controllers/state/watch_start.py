@@ -39,26 +39,25 @@ __all__ = [
 
 WORK_KIND = "deploy_watch"
 GRACE_S = 15.0
-CHAIN_MAX = 50  # watches that took each other's place, looked back over
+CHAIN_MAX = 50  # replaced watches to search
 WATCHED = frozenset({Kind.RESTART, Kind.START, Kind.DEPLOY, Kind.ROLLBACK})
 
 
 def is_watched(request: ActionRequest, *, down_too: bool) -> bool:
-    """Whether a watch follows: a growing count that follows load is watched, a shrinking one where policy says so."""
+    """Whether the action gets a watch. Autoscaler scale-ups do; scale-downs only with `down_too`."""
     if stands_for_intent(request):
         return request.source == Source.AUTOSCALER and (request.direction == "up" or down_too)
     return request.kind in WATCHED
 
 
 def on_trial(request: ActionRequest, to: OutboxState, outcome: Outcome) -> bool:
-    """Whether a deploy that failed has brought its version in all the same: a part that fails is judged as a whole is,
-    and not tried again and again."""
+    """Whether a failed deploy was partly applied. It is then watched like a complete one instead of retried."""
     dry = request.dry_run or outcome.dry_run
     return request.kind == Kind.DEPLOY and to is OutboxState.FAILED and outcome.code == "partial" and not dry
 
 
 def begin_watch(tx: Tx, record: OutboxRecord, outcome: Outcome, window_s: float) -> DeployWatch:
-    """The watch of an action that has just succeeded, or failed in part.  Part of commit 2, or of a settlement."""
+    """Start the watch for a successful or partly applied action, as part of commit 2 or a settlement."""
     request = record.request
     before = tx.watches.running(request.target)
     if before is not None and (shown := _shown_down(tx, before, request)) is not None:
@@ -68,9 +67,9 @@ def begin_watch(tx: Tx, record: OutboxRecord, outcome: Outcome, window_s: float)
 
 
 def fail_rollout(tx: Tx, record: OutboxRecord, outcome: Outcome, window_s: float) -> DeployWatch:
-    """The watch of a roll-out that stopped because the version did not come up: it has failed before it began.
+    """Record an already failed watch for a rollout whose version did not come up, as part of commit 2.
 
-    Quarantine and rollback follow as from a look.  Part of commit 2.
+    Quarantine and rollback follow as for any failed watch.
     """
     before = tx.watches.running(record.request.target)
     watch = open_watch(tx, _draft(tx.now(), record, outcome, before, window_s), before)
@@ -78,8 +77,8 @@ def fail_rollout(tx: Tx, record: OutboxRecord, outcome: Outcome, window_s: float
 
 
 def open_watch(tx: Tx, draft: WatchDraft, before: DeployWatch | None) -> DeployWatch:
-    """Begin a watch, visibly in the place of the one that runs, with its first step."""
-    if before is not None:  # the running one has to end first: there is one for each service
+    """Start a watch and enqueue its first step, marking any running watch as replaced."""
+    if before is not None:  # only one watch may run per service
         end_watch(tx, before, WatchVerdict(status=WatchStatus.REPLACED, reason="a later watch took its place"))
     watch = tx.watches.begin(draft)
     if before is not None:
@@ -108,7 +107,7 @@ def step_of(watch: DeployWatch, now: Micros) -> WorkDraft:
 
 
 def work_key(watch: DeployWatch) -> str:
-    """The key of the work that carries a watch on."""
+    """Return the key of the watch's work item."""
     return f"{WORK_KIND}:{watch.id if watch.action_seq is None else f'X-{watch.action_seq}'}"
 
 
@@ -142,7 +141,7 @@ def _draft(
         draft,
         version=before.version,
         from_version=before.from_version,
-        replica="",  # the version as a whole stays on trial
+        replica="",  # keep evaluating the whole version
         changes_version=True,
         on_fail=before.on_fail,
         grace_until=max(now, before.grace_until),
@@ -159,7 +158,7 @@ def _on_fail(request: ActionRequest, from_replicas: int | None) -> OnFail:
 
 
 def _count_before(facts: Mapping[str, JsonValue], request: ActionRequest) -> int | None:
-    """From how many replicas a change that follows load came."""
+    """Return the replica count before an autoscaling change."""
     if request.kind != Kind.SCALE:
         return None
     scaling = facts.get("scaling")
@@ -169,48 +168,53 @@ def _count_before(facts: Mapping[str, JsonValue], request: ActionRequest) -> int
 
 
 def _shown_down(tx: Tx, watch: DeployWatch, request: ActionRequest) -> Probe | None:
-    """The look behind a repair, if it shows what this watch watches down after its grace period."""
+    """Return the repair's observation as a probe, if it shows the watched replicas down after the grace period."""
     seen, facts = request.evidence.observed_at, request.evidence.facts
     if request.kind != Kind.RESTART or seen is None or seen <= watch.settled:
         return None
-    repaired = watch.kind == Kind.RESTART  # what was repaired needs it again: no grace, or a crash loop eats the budget
+    repaired = watch.kind == Kind.RESTART  # no grace after a repair, or a crash loop exhausts the budget
     if seen < watch.grace_until and not repaired:
         return None
-    instances = [one for one in facts.get("instances", ()) if isinstance(one, Mapping)]
-    down = [one for one in instances if one.get("status") == "down"]
+    instances = [instance for instance in facts.get("instances", ()) if isinstance(instance, Mapping)]
+    down = [instance for instance in instances if instance.get("status") == "down"]
     if watch.replica:
-        found = any(str(one.get("id")) == watch.replica for one in down)
-    elif watch.changes_version and watch.version and any(one.get("version") for one in instances):
-        ours = [one for one in instances if one.get("version") == watch.version]
-        found = bool(ours) and all(one.get("status") == "down" for one in ours)
+        found = any(str(instance.get("id")) == watch.replica for instance in down)
+    elif watch.changes_version and watch.version and any(instance.get("version") for instance in instances):
+        ours = [instance for instance in instances if instance.get("version") == watch.version]
+        found = bool(ours) and all(instance.get("status") == "down" for instance in ours)
     else:
         found = facts.get("status") == "down"
     if not found and not _fell_again(tx, watch, request, down):
         return None
-    why = "; ".join(f"#{one.get('id')} {one.get('detail')}" for one in down if one.get("detail"))
+    detail = "; ".join(f"#{instance.get('id')} {instance.get('detail')}" for instance in down if instance.get("detail"))
     return Probe(
         at=seen,
         sight=Sight.DOWN,
         ready=int(facts.get("ready", 0)),
         total=int(facts.get("total", 0)),
         version=str(facts.get("version", "")),
-        detail=(why or str(facts.get("detail", "")) or "down, and repaired meanwhile")[:300],
+        detail=(detail or str(facts.get("detail", "")) or "down, and repaired meanwhile")[:300],
     )
 
 
 def _fell_again(tx: Tx, watch: DeployWatch, request: ActionRequest, down: Sequence[Mapping[str, JsonValue]]) -> bool:
-    """Whether this very replica was repaired under the watches that this one took over from: replicas that fall in
-    turns replace each other's watches, and would hide each other's falls for ever."""
+    """Whether this replica was already repaired under a watch that this one replaced.
+
+    Replicas that crash alternately replace each other's watches, which would otherwise hide the crash loop.
+    """
     replica, seen = str(request.params.get("replica", "")), request.evidence.observed_at
-    mine = next((one for one in down if str(one.get("id")) == replica), None)
-    if mine is None or seen is None or (watch.changes_version and mine.get("version", "") != watch.version):
+    target = next((instance for instance in down if str(instance.get("id")) == replica), None)
+    if target is None or seen is None or (watch.changes_version and target.get("version", "") != watch.version):
         return False
-    for one in tx.watches.list(Page(target=watch.service, limit=CHAIN_MAX)):
-        if one.seq != watch.seq and one.status is not WatchStatus.REPLACED:
+    for earlier in tx.watches.list(Page(target=watch.service, limit=CHAIN_MAX)):
+        if earlier.seq != watch.seq and earlier.status is not WatchStatus.REPLACED:
             break
-        if one.kind != Kind.RESTART or one.action_seq is None:
+        if earlier.kind != Kind.RESTART or earlier.action_seq is None:
             break
-        if one.deadline > seen and str(tx.outbox.get(one.action_seq).request.params.get("replica", "")) == replica:
+        if (
+            earlier.deadline > seen
+            and str(tx.outbox.get(earlier.action_seq).request.params.get("replica", "")) == replica
+        ):
             return True
     return False
 
@@ -226,36 +230,36 @@ def _fail(tx: Tx, watch: DeployWatch, probe: Probe) -> None:
     end_watch(tx, seen, WatchVerdict(status=WatchStatus.FAILED, reason=f"down: {probe.detail}"))
 
 
-ATTEMPTS_MAX = 3  # of one watch's rollback that came to nothing
+ATTEMPTS_MAX = 3  # ineffective rollback attempts per watch
 WATCHES_READ = 200
 
 
 def had_no_effect(record: OutboxRecord) -> bool:
-    """Whether it was never begun, or evidence or a person said afterwards that it had not been done as a whole."""
+    """Whether the action never started, or was later settled as failed."""
     if record.state is OutboxState.ABANDONED:
-        return record.approval_seq is None  # a grant is carried out all the same, until it ends
+        return record.approval_seq is None  # a grant is retried until it expires
     return record.state is OutboxState.FAILED and record.settled_by != ""
 
 
 def key_of_attempt(tx: Tx, watch: DeployWatch) -> str | None:
-    """The idempotency key of what a watch proposes now: the same however often its step is done; None after the last.
+    """Return the idempotency key of the watch's current rollback attempt, or None if attempts are exhausted.
 
-    The next one is due once nothing came of the one before.
+    The key changes only after an attempt has had no effect.
     """
     return next((key for key in _keys(watch) if not _lost(tx, key)), None)
 
 
 def retry_follow_up(tx: Tx, record: OutboxRecord) -> None:
-    """Put the follow-up back whose rollback this was, if nothing came of it.  Part of what ended the record."""
+    """Requeue the watch's follow-up if this rollback had no effect. Runs in the transaction that ends the record."""
     if had_no_effect(record):
         requeue_rollback(tx, record.request)
 
 
 def requeue_rollback(tx: Tx, request: ActionRequest) -> None:
-    """Put the follow-up back that asked for this, if it is a watch's rollback: no pass would ask for it again."""
+    """Requeue the follow-up behind a watch's rollback request, since no pass would propose it again."""
     if request.kind != Kind.ROLLBACK or request.source != Source.DEPLOY_WATCH:
         return
-    first = request.key.partition(".")[0]  # a grant's request has the key of the one that was asked about in front
+    first = request.key.partition(".")[0]  # a grant's key is prefixed with the original request's key
     for watch in tx.watches.of_versions(request.target, WATCHES_READ):
         failed = watch.status is WatchStatus.FAILED and watch.on_fail is OnFail.ROLLBACK
         if failed and first in _keys(watch):
@@ -274,8 +278,8 @@ def _lost(tx: Tx, key: str) -> bool:
     decision = tx.decisions.by_key(key)
     if decision is None:
         return False
-    asked = decision.approval_seq
-    record = tx.outbox.by_key(key) if asked is None else tx.outbox.by_approval(asked)
+    approval_seq = decision.approval_seq
+    record = tx.outbox.by_key(key) if approval_seq is None else tx.outbox.by_approval(approval_seq)
     if record is None:
-        return asked is not None and tx.approvals.get(asked).status is ApprovalState.EXPIRED
+        return approval_seq is not None and tx.approvals.get(approval_seq).status is ApprovalState.EXPIRED
     return had_no_effect(record)

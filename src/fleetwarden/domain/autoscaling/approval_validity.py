@@ -1,8 +1,7 @@
-"""What an open question about a count rests on: how long its want may be gone, and when nobody may be asked anew.
+"""Pure rules for how long a pending scale approval stays valid.
 
-A question to a person is only worth a yes while load still wants what it asks for.  These rules are pure: they neither
-read nor write, and they never make a question out of nothing.  One noisy tick does not end a question; a want that is
-gone for a while does, and so does silence for longer.
+An approval is useful only while load still justifies its count. One noisy tick does not withdraw it. Sustained contrary
+evidence does, and so does a longer period without data.
 """
 
 from __future__ import annotations
@@ -16,12 +15,14 @@ from fleetwarden.domain.records import Record
 
 __all__ = ["ApprovalValidity", "Says", "Want", "closed", "heard", "unfit"]
 
-MARK_EVERY: Micros = 60 * SECOND  # a want that stays is written down no more often
+MARK_EVERY: Micros = 60 * SECOND  # minimum interval between writes of an unchanged result
 
 
 class ApprovalValidity(Record):
-    """Seconds, all at least 0.  `absent_s`: how long ticks may say otherwise before a question is withdrawn;
-    `silent_s`: how long nothing may be known of it; `floor_s`: the least time between two replacements of a question.
+    """Time limits in seconds, all at least 0.
+
+    A request is withdrawn after `absent_s` of contrary evidence or `silent_s` without data. `floor_s` is the minimum
+    interval between replacement requests.
     """
 
     absent_s: float = 180.0
@@ -30,9 +31,11 @@ class ApprovalValidity(Record):
 
 
 class Want(Record):
-    """What ticks said of a question.  `wanted_at`: the newest time at which it was known to be wanted, at most a minute
-    behind; `against_since`: since when ticks with evidence say otherwise; `too_far`: the newest one wants fewer
-    replicas, but not as few as it asks for; `why`: what the last one said."""
+    """Revalidation state of a pending scale request.
+
+    `wanted_at` is when load last justified it, accurate to a minute. `against_since` is when contrary evidence began.
+    `too_far` means that the latest tick recommends a smaller scale-down than requested. `why` is the latest reason.
+    """
 
     wanted_at: Micros
     against_since: Micros | None = None
@@ -41,16 +44,16 @@ class Want(Record):
 
 
 class Says(StrEnum):
-    """What one tick says of a question."""
+    """One tick's support for a pending scale request."""
 
     WANTED = "wanted"
-    TOO_FAR = "too_far"  # it wants the direction, and shrinking as far as the question does is more than it wants
-    AGAINST = "against"  # there is evidence, and it does not want this direction
+    TOO_FAR = "too_far"  # right direction, but the requested scale-down is too large
+    AGAINST = "against"  # the evidence does not support this direction
     SILENT = "silent"  # no evidence either way
 
 
 def closed(service: Service | None) -> str | None:
-    """Why nothing follows load there any more, whatever the load is; None where it does."""
+    """Return why the service is no longer autoscaled, or None if it still is."""
     if service is None:
         return "it is no longer in the registry"
     if service.desired is DesiredState.STOPPED:
@@ -68,34 +71,34 @@ def closed(service: Service | None) -> str | None:
 
 
 def heard(want: Want, says: Says, why: str, at: Micros, patience: ApprovalValidity) -> tuple[Want, str | None]:
-    """The want after a tick at `at`, and why the question is withdrawn, if it is.
+    """Update the state for a tick at `at`. Also return the reason for withdrawal, if any.
 
-    Silence does not interrupt a time in which ticks say otherwise: only a tick that wants its direction does.
+    Missing data does not reset a period of contrary evidence; only a supporting tick does.
     """
     if says in (Says.WANTED, Says.TOO_FAR):
         far = says is Says.TOO_FAR
         same = (want.against_since, want.too_far, want.why) == (None, far, why)
-        stays = same and at - want.wanted_at < MARK_EVERY
-        return (want if stays else Want(wanted_at=max(at, want.wanted_at), why=why, too_far=far)), None
+        unchanged = same and at - want.wanted_at < MARK_EVERY
+        return (want if unchanged else Want(wanted_at=max(at, want.wanted_at), why=why, too_far=far)), None
     since = want.against_since
     if says is Says.AGAINST and since is None:
         since = at
-    kept = says is Says.SILENT and (since is not None or want.too_far)  # what evidence said outlives a silence
-    told = Want(wanted_at=want.wanted_at, against_since=since, why=want.why if kept else why, too_far=want.too_far)
+    kept = says is Says.SILENT and (since is not None or want.too_far)  # keep the last reason while data is missing
+    updated = Want(wanted_at=want.wanted_at, against_since=since, why=want.why if kept else why, too_far=want.too_far)
     if says is Says.AGAINST and since is not None and at - since >= int(patience.absent_s * SECOND):
-        return told, f"not wanted any more for {seconds(at - since):.0f} s: {why}"
+        return updated, f"not wanted any more for {seconds(at - since):.0f} s: {why}"
     if at - want.wanted_at >= int(patience.silent_s * SECOND):
-        return told, f"nothing has wanted it for {seconds(at - want.wanted_at):.0f} s: {why}"
-    return told, None
+        return updated, f"nothing has wanted it for {seconds(at - want.wanted_at):.0f} s: {why}"
+    return updated, None
 
 
 def unfit(want: Want, now: Micros, patience: ApprovalValidity) -> str | None:
-    """Why a yes to the question may not be carried out at `now`, or None: the newest evidence must still want it."""
+    """Return why the latest evidence no longer supports executing the request, or None."""
     if want.against_since is not None:
         return f"load has not asked for it since {rfc3339(want.against_since)}: {want.why}"
     if want.too_far:
         return f"it takes away more than load allows by now: {want.why}"
     if now - want.wanted_at >= int(patience.silent_s * SECOND):
-        told = f": {want.why}" if want.why else ""
-        return f"no tick has found it wanted since {rfc3339(want.wanted_at)}{told}"
+        detail = f": {want.why}" if want.why else ""
+        return f"no tick has found it wanted since {rfc3339(want.wanted_at)}{detail}"
     return None

@@ -1,7 +1,7 @@
-"""Reading `behavior:`, HPA's own field (autoscaling/v2), with HPA's own names, bounds and defaults.
+"""Parser for the HPA `behavior:` field, with the names, bounds and defaults of autoscaling/v2.
 
-Whoever moves over from HPA copies the field unchanged.  What is left out of one direction is HPA's default for it; what
-HPA would not accept is not accepted here, so that no field of it is ever silently different.
+The field can be copied from an HPA unchanged. Omitted values get the HPA defaults, and values that HPA rejects are
+rejected.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ TOLERANCE_MAX = 1000
 
 
 def read_behavior(node: Node) -> Behavior:
-    """The block.  Raises PartProblem."""
+    """Parse a `behavior:` block. Raises PartProblem."""
     keys = read_mapping(node, "behavior", ("scaleUp", "scaleDown"))
     up, down = HPA_BEHAVIOR.up, HPA_BEHAVIOR.down
     return Behavior(
@@ -33,15 +33,17 @@ def _rules(node: Node, field: str, default: Rules) -> Rules:
     keys = read_mapping(node, field, _RULES)
     select, window, tolerance = default.select, default.window_s, default.tolerance
     if "selectPolicy" in keys:
-        one = keys["selectPolicy"]
-        if one.value not in list(Select):
-            raise PartProblem(one, f"{field}.selectPolicy", f"{quoted(one)} is none of Max, Min, Disabled")
-        select = Select(one.value)
+        select_node = keys["selectPolicy"]
+        if select_node.value not in list(Select):
+            raise PartProblem(
+                select_node, f"{field}.selectPolicy", f"{quoted(select_node)} is none of Max, Min, Disabled"
+            )
+        select = Select(select_node.value)
     if "stabilizationWindowSeconds" in keys:
-        one = keys["stabilizationWindowSeconds"]
-        if problem := problem_of_whole(one, 0, 3600):
-            raise PartProblem(one, f"{field}.stabilizationWindowSeconds", problem)
-        window = int(one.value)
+        select_node = keys["stabilizationWindowSeconds"]
+        if problem := problem_of_whole(select_node, 0, 3600):
+            raise PartProblem(select_node, f"{field}.stabilizationWindowSeconds", problem)
+        window = int(select_node.value)
     if "tolerance" in keys:
         tolerance = _tolerance(keys["tolerance"], f"{field}.tolerance")
     policies = _policies(keys["policies"], f"{field}.policies") if "policies" in keys else default.policies

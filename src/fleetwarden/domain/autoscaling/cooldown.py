@@ -1,8 +1,7 @@
-"""The pause after a change of a service's count, read off the ledger of executions and nothing else.
+"""Scaling cooldown, derived only from the execution ledger.
 
-Only real successes of `scale_service` count, whoever asked for them; decisions, dry runs and failures never do.  What
-cannot be known (an unsettled outcome, a time that lies too far ahead, a row that makes no sense) is unknown, and
-unknown is never taken for over.
+Successful `scale_service` actions from any source count; decisions, dry runs and failures do not. An unsettled outcome,
+a future timestamp or an invalid row makes the cooldown unknown, which is never treated as expired.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ class CooldownState(StrEnum):
 
 
 class CooldownView(Record):
-    """`until`: when it is over, where it is running; at exactly that moment it is over."""
+    """Cooldown status. `until` is the exclusive end of a running cooldown."""
 
     state: CooldownState
     reason: str = ""
@@ -40,10 +39,10 @@ def cooldown(
     unsettled: str = "",
     skew_s: float = SKEW_S,
 ) -> CooldownView:
-    """Where the cooldown stands at `now`.
+    """Return the cooldown status at `now`.
 
-    `last_at`: the newest time of a success, or None; `cooldown_s` 0 means none; `unsettled`: the action of the service
-    whose outcome is unknown.  A time up to `skew_s` seconds ahead counts as now.
+    `last_at` is the latest success, if any, and `cooldown_s` 0 disables the cooldown. `unsettled` names an action with
+    an unknown outcome. Times up to `skew_s` seconds ahead count as now.
     """
     if unsettled:
         return CooldownView(

@@ -1,6 +1,6 @@
-"""The parts of a `scaling:` block that are more than a single value: steps, several signals, schedules, cost.
+"""Parsers for the compound fields of a `scaling:` block: steps, signals, schedules and cost.
 
-The first thing that is wrong in one ends the reading of the whole block, as it must.
+The first error invalidates the whole block.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _MONEY = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,9})?")
 
 
 class PartProblem(Exception):
-    """What is wrong in one part of a block, and where."""
+    """An invalid field of a block, with its location."""
 
     def __init__(self, node: Node, field: str, reason: str) -> None:
         super().__init__(reason)
@@ -31,7 +31,7 @@ class PartProblem(Exception):
 
 
 def read_mapping(node: Node, field: str, known: tuple[str, ...], needed: tuple[str, ...] = ()) -> dict[str, Node]:
-    """The keys of a mapping inside a block.  Raises PartProblem for an unknown, doubled or missing one."""
+    """Return a nested mapping's entries. Raises PartProblem for an unknown, duplicate or missing key."""
     if not node.mapping:
         raise PartProblem(node, field, f"{quoted(node)} is {node.shape}, a mapping is needed")
     found: dict[str, Node] = {}
@@ -59,7 +59,7 @@ def read_step(field: str, node: Node) -> Step:
 def read_signals(
     node: Node, *, most: int, signal: Callable[[Node], str | None], target: Callable[[Node], str | None]
 ) -> tuple[SignalTarget, ...]:
-    """`[{signal: queue_depth, target: 100}, {signal: cpu, target: 60}]`: the one that asks for the most decides."""
+    """Parse `[{signal: queue_depth, target: 100}, {signal: cpu, target: 60}]`. The highest recommendation wins."""
     items = node.items()
     if not 1 <= len(items) <= most:
         raise PartProblem(node, "signals", f"{len(items)} signals, 1 to {most} can be followed")
@@ -88,23 +88,23 @@ def read_schedules(node: Node, *, low: int, high: int) -> tuple[Schedule, ...]:
         keys = read_mapping(item, field, ("window", "min"), ("window", "min"))
         if problem := problem_of_whole(keys["min"], low, high):
             raise PartProblem(keys["min"], f"{field}.min", f"{problem} (between min and max of the block)")
-        wrong = Findings()
-        window = read_window(keys["window"], wrong)
+        findings = Findings()
+        window = read_window(keys["window"], findings)
         if window is None:
-            raise PartProblem(keys["window"], f"{field}.window", wrong.problems[0].reason)
+            raise PartProblem(keys["window"], f"{field}.window", findings.problems[0].reason)
         found.append(Schedule(window=window, min=int(keys["min"].value)))
     return tuple(found)
 
 
 def read_cost(node: Node) -> CostCeiling:
-    """`{per_replica_hour: "0.12", ceiling_per_hour: "3.00"}`: decimal, because money is."""
+    """Parse `{per_replica_hour: "0.12", ceiling_per_hour: "3.00"}` as decimals."""
     keys = read_mapping(
         node, "cost", ("per_replica_hour", "ceiling_per_hour"), ("per_replica_hour", "ceiling_per_hour")
     )
-    each, most = (_money(keys[name], f"cost.{name}") for name in ("per_replica_hour", "ceiling_per_hour"))
-    if each <= 0:
+    price, ceiling = (_money(keys[name], f"cost.{name}") for name in ("per_replica_hour", "ceiling_per_hour"))
+    if price <= 0:
         raise PartProblem(keys["per_replica_hour"], "cost.per_replica_hour", "0 costs nothing: leave cost out")
-    return CostCeiling(per_replica_hour=each, ceiling_per_hour=most)
+    return CostCeiling(per_replica_hour=price, ceiling_per_hour=ceiling)
 
 
 def _money(node: Node, field: str) -> Decimal:

@@ -1,8 +1,7 @@
-"""The `scaling:` block: a strict reading, and the one answer to "who writes this service's replica count".
+"""Strict parser for the `scaling:` block, including which controller owns the replica count.
 
-A block is valid as a whole or not at all, because half a block is a surprise: a misspelt key must never fall to its
-default and scale something.  An invalid one is no reason to reject its service; it is reported with field, reason and
-line, and its service is governed without it.  Nothing here evaluates a block.
+Any error invalidates the whole block, so a misspelt key never falls back to a default. The error is reported with
+field, reason and line, and the service is still managed, without the block.
 """
 
 from __future__ import annotations
@@ -72,8 +71,8 @@ def read_block(node: Node, *, external_scaling: bool, most: int = REPLICAS_MAX) 
     for name, value in found.items():
         if problem := _CHECKS[name](value):
             return _error(value, name, problem)
-    if (wrong := _together(found, external_scaling=external_scaling, most=most)) is not None:
-        return wrong
+    if (conflict := _together(found, external_scaling=external_scaling, most=most)) is not None:
+        return conflict
     try:
         return _build(node, found)
     except PartProblem as problem:
@@ -81,7 +80,7 @@ def read_block(node: Node, *, external_scaling: bool, most: int = REPLICAS_MAX) 
 
 
 def _together(found: Mapping[str, Node], *, external_scaling: bool, most: int) -> ScalingError | None:
-    """The rules between fields, each of which is valid by itself."""
+    """Validate constraints between fields."""
     low = found["min"].value if "min" in found else 1
     high = found["max"]
     if high.value < low:
@@ -106,7 +105,7 @@ def _together(found: Mapping[str, Node], *, external_scaling: bool, most: int) -
 
 
 def _build(node: Node, found: Mapping[str, Node]) -> ScalingBlock:
-    """The typed block.  Raises PartProblem for a part that is more than a single value."""
+    """Build the typed block. Raises PartProblem for an invalid compound field."""
 
     def number(name: str, default: float) -> float:
         return float(found[name].value) if name in found else default

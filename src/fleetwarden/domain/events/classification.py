@@ -1,8 +1,7 @@
-"""What monitoring systems mean by their words: severities, states, and what an alert is about.
+"""Classifies monitoring systems' free text into severity, phase and event class.
 
-Senders' words are free text.  What is not known for sure is never made worse than it is: an unknown severity is the
-default of its kind of sender, an unknown state is a note, and an alert that does not say that something is down is not
-about an outage.  Pressure comes first: a name that says both is about pressure, and nothing restarts for that.
+Classification is conservative: an unknown severity gets the sender type's default, an unknown state is a note, and only
+an explicit down alert is an outage. Resource pressure takes precedence over down, and never causes a restart.
 """
 
 from __future__ import annotations
@@ -80,9 +79,9 @@ _RESOLVED: Final = frozenset(
     }
 )
 _SPLIT = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])|[^A-Za-z0-9]+")
-_TEXT_MAX = 512  # characters of a sentence that are looked at
-_KNOWN_MAX = 2048  # answers that are remembered of each question
-_KNOWN_LENGTH = 256  # characters of all its texts together
+_TEXT_MAX = 512  # characters examined per text
+_KNOWN_MAX = 2048  # cache entries per classifier
+_KNOWN_LENGTH = 256  # maximum total length of a cached input
 _PRESSURE: Final = frozenset(
     {
         "disk",
@@ -108,7 +107,7 @@ _PRESSURE: Final = frozenset(
         "saturated",
     }
 )
-_NAMES_TOO: Final = frozenset({"load", "heap", "storage", "quota"})  # things are called after these, too
+_NAMES_TOO: Final = frozenset({"load", "heap", "storage", "quota"})  # also common in service names
 _MEASURED: Final = frozenset(
     {
         *("high", "low", "full", "usage", "used", "utilization", "utilisation", "average", "avg", "percent", "free"),
@@ -163,7 +162,7 @@ A = TypeVar("A")
 
 
 def _remembered(judge: Callable[..., A]) -> Callable[..., A]:
-    """The same answer for the same texts: what a sender calls things comes again and again, and asking is dear."""
+    """Cache a classifier, since alert names repeat and classification is expensive."""
     known = lru_cache(maxsize=_KNOWN_MAX)(judge)
 
     @wraps(judge)
@@ -174,24 +173,24 @@ def _remembered(judge: Callable[..., A]) -> Callable[..., A]:
 
 
 def severity_of(word: object, default: Severity) -> Severity:
-    """The severity that a sender's word means, whatever its case and white space; `default` for one that is unknown."""
+    """Map a sender's severity, ignoring case and whitespace. Unknown values give `default`."""
     if not isinstance(word, str):
         return default
-    said = word.strip().lower()
-    if (known := _SEVERITIES.get(said)) is not None:
+    normalised = word.strip().lower()
+    if (known := _SEVERITIES.get(normalised)) is not None:
         return known
-    ranked = _RANK.fullmatch(said)
+    ranked = _RANK.fullmatch(normalised)
     return default if ranked is None else _RANKS[int(ranked[1])]
 
 
 def source_of(name: str) -> str:
-    """What somebody calls a sender, as sources are written: `Uptime_Kuma` is `uptime-kuma`."""
+    """Normalise a source name: `Uptime_Kuma` becomes `uptime-kuma`."""
     written = name.strip().lower().replace("_", "-")
     return _SOURCES.get(written, written)
 
 
 def phase_of(status: str) -> Phase:
-    """What a sender's state says: that it began, that it ended, or neither."""
+    """Map a sender's status to firing, resolved or note."""
     word = status.strip().lower()
     if word in _FIRING:
         return Phase.FIRING
@@ -200,17 +199,17 @@ def phase_of(status: str) -> Phase:
 
 @_remembered
 def is_no_data(*texts: str) -> bool:
-    """Whether it says that there was nothing to measure, which is not that something is down."""
+    """Whether this is a no-data alert, which is not an outage."""
     return any(_NO_DATA.search(text[:_TEXT_MAX]) for text in texts)
 
 
 def is_notice(*texts: str) -> bool:
-    """Whether it is about a certificate or a domain that runs out: for people, and no outage."""
+    """Whether this is a certificate or domain expiry warning, which is not an outage."""
     return any(_NOTICE.search(text[:_TEXT_MAX]) for text in texts if _runs_out(text[:_TEXT_MAX].lower()))
 
 
 def _runs_out(low: str) -> bool:
-    """What most texts lack is looked for first: the pattern is dear."""
+    """Cheap prefilter for the expiry pattern."""
     return "expir" in low or "renew" in low or "valid" in low
 
 
@@ -222,9 +221,9 @@ def is_test(*texts: str) -> bool:
 
 @_remembered
 def class_of(name: str, *sentences: str) -> EventClass:
-    """What an alert is about: by its name and, where that says nothing, by its sentences.
+    """Classify an alert by its name, falling back to its descriptions.
 
-    Pressure before flapping before down.  What always fires, and notices of certificates, are about nothing.
+    Precedence is pressure, flapping, down. Always-firing alerts and certificate warnings have no class.
     """
     if name.lower() in _ALWAYS or is_notice(name, *sentences):
         return EventClass.NONE
@@ -236,17 +235,17 @@ def class_of(name: str, *sentences: str) -> EventClass:
 
 
 def pressed(name: str, *sentences: str) -> bool:
-    """Whether a check that is named after what it looks at is about pressure.
+    """Whether a check named after its target is about resource pressure.
 
-    Where a thing is called after one of its words, such as `load-balancer` or `storage-api`, it says nothing of the
-    kind: such a word counts where it ends the text (`web load`), or beside a measure (`high load on web`).
+    Words that also occur in names (`load-balancer`, `storage-api`) count only at the end (`web load`) or next to a
+    measure (`high load on web`).
     """
     if class_of(name, *sentences) is not EventClass.PRESSURE:
         return False
     for text in (name, " ".join(sentences)):
         words = [word.lower() for word in _SPLIT.split(text[:_TEXT_MAX]) if word]
-        meant = _PRESSURE.intersection(words)
-        if meant - _NAMES_TOO or (meant and (words[-1] in meant or not _MEASURED.isdisjoint(words))):
+        matched = _PRESSURE.intersection(words)
+        if matched - _NAMES_TOO or (matched and (words[-1] in matched or not _MEASURED.isdisjoint(words))):
             return True
     return False
 

@@ -1,8 +1,7 @@
-"""What a new event changes about its alert: begins it, ends it, repeats it, or comes too late to change anything.
+"""Event correlation: whether an event opens, resolves or repeats an alert, or is out of date.
 
-Events come doubled, shuffled and with losses.  An outage is named by when the sender says that it began; where the
-sender cannot name it, the same statement within `SAME_WITHIN` is the same message.  What arrives late is kept and
-changes nothing: a newer statement about the same alert holds.
+Events can be duplicated, reordered or lost. An outage is identified by the sender's start time. Without one, identical
+events within `SAME_WITHIN` are duplicates. A late event is stored but does not override a newer one.
 """
 
 from __future__ import annotations
@@ -17,11 +16,11 @@ from fleetwarden.domain.records import Record
 
 __all__ = ["SAME_WITHIN", "Placed", "place"]
 
-SAME_WITHIN: Final[Micros] = 300 * SECOND  # of messages without a time: a sender's retries end long before
+SAME_WITHIN: Final[Micros] = 300 * SECOND  # deduplication window for events without a time; longer than sender retries
 
 
 class Placed(Record):
-    """`key`: equal for deliveries of one statement.  `same_as`: the stored event that it is a delivery of."""
+    """Correlation result. `key` is the deduplication key, and `same_as` the stored event that this duplicates."""
 
     key: str
     state: AlertState | None
@@ -33,13 +32,13 @@ class Placed(Record):
 
 
 def place(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) -> Placed:
-    """What storing `event` as `seq` at `now` means, given where its alert stands.  `state` is where it stands then."""
+    """Correlate `event`, to be stored as `seq` at `now`, with its alert. The result holds the alert's new state."""
     if event.phase is Phase.FIRING:
         return _begun(event, known, now, seq)
     if event.phase is Phase.RESOLVED:
         return _ended(event, known, now, seq)
-    told = event.starts_at if event.starts_at is not None else now - now % SAME_WITHIN
-    return Placed(key=_key(event, told), state=None)
+    key_time = event.starts_at if event.starts_at is not None else now - now % SAME_WITHIN
+    return Placed(key=_key(event, key_time), state=None)
 
 
 def _key(event: FleetEvent, named: Micros) -> str:
@@ -77,28 +76,31 @@ def _begun(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) -
 
 
 def _is_delivery(event: FleetEvent, known: AlertState, now: Micros) -> bool:
-    """Whether this is the statement that holds already."""
+    """Whether the event duplicates the alert's current firing state."""
     if not known.firing:
         return False
     return now - known.seen_at <= SAME_WITHIN if event.starts_at is None else event.starts_at == known.starts_at
 
 
 def _begins_again(event: FleetEvent, known: AlertState, now: Micros) -> bool:
-    """Whether an outage that had ended goes on: a sender that heard nothing for a while takes an alert for ended, and
-    keeps its start when it hears of it again.  Soon after the end it is what was overtaken by it."""
+    """Whether a resolved outage has resumed.
+
+    A sender may time an alert out and later fire it again with the original start. Shortly after the resolution, such
+    an event is treated as out of order instead.
+    """
     over = not known.firing and now - known.seen_at > SAME_WITHIN
     return over and not event.repeating and event.starts_at is not None and event.starts_at == known.starts_at
 
 
 def _is_older(event: FleetEvent, began: Micros, known: AlertState) -> bool:
-    """Whether a beginning lies before what is known.  One that is the end's own outage arrived after its end."""
+    """Whether a firing event predates the known state, or belongs to the outage that was already resolved."""
     if not event.repeating and known.starts_at is not None:
         return began == known.starts_at or began <= _stood_since(known, known.starts_at)
     return began < known.changed_at or (began == known.changed_at and not known.firing)
 
 
 def _stood_since(known: AlertState, starts_at: Micros) -> Micros:
-    """When its outage began; a sender's clock that was ahead makes nothing that follows look older than that."""
+    """Return the outage's start, capped so that a fast sender clock does not make later events look old."""
     return min(starts_at, known.changed_at)
 
 
@@ -117,8 +119,8 @@ def _ended(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) -
         event_seq=seq,
         origin=event.origin,
     )
-    told = named if named is not None else event.ends_at
-    key = _key(event, now if told is None else told)
+    key_time = named if named is not None else event.ends_at
+    key = _key(event, now if key_time is None else key_time)
     if known is None:
         return Placed(key=key, state=state)
     if known.firing and named is not None and named == known.starts_at and known.changed_at > named:  # begun again

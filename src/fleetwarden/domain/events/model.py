@@ -1,8 +1,7 @@
-"""What a monitoring system told us, in one shape whatever it came from: an event, and the alert that it is about.
+"""Normalised monitoring events and alert state.
 
-An event is a statement about the past by somebody else.  It is evidence and never an order: nothing here decides what
-is done about it.  Severity, phase and class are stored with the event, so that whoever acts later need not guess again.
-An alert is what firing and resolved events of one fingerprint have in common.
+An event is evidence, never a command. Its severity, phase and class are stored with it so that they need not be derived
+again. An alert groups the firing and resolved events that share a fingerprint.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ class Severity(StrEnum):
 
 
 class Phase(StrEnum):
-    """What an event says of its alert.  `note`: neither that it began nor that it ended (a test, pending, no data)."""
+    """An event's effect on its alert. `note` neither fires nor resolves it (a test, pending, no data)."""
 
     FIRING = "firing"
     RESOLVED = "resolved"
@@ -34,7 +33,7 @@ class Phase(StrEnum):
 
 
 class EventClass(StrEnum):
-    """What it is about.  `none`: nothing that says that a service does not work."""
+    """The kind of problem. `none` means that no service failure is indicated."""
 
     PRESSURE = "pressure"
     FLAPPING = "flapping"
@@ -43,14 +42,15 @@ class EventClass(StrEnum):
 
 
 class FleetEvent(Record):
-    """One alert of one notification, secrets taken out.
+    """One alert from a notification, with secrets removed.
 
-    `status` is the sender's own word in lower case, `phase` what it means.  `severity` of what is over is info.
-    `subject` is what the sender calls the thing; `service` the service of the fleet that it is about, None if it is
-    about none that is known.  `origin` is the configured source that it came by ("" for none).  `starts_at` is when the
-    alert began, None where the sender does not say; `ends_at` when it ended, for what is resolved.  `repeating`: the
-    sender's start is the time of the message, so that a reminder cannot be told from a new outage by it.
-    `truncated` counts the alerts that the sender left out of the same notification.
+    - `status`: the sender's own value in lower case; `phase` is its meaning.
+    - `severity`: info for a resolved event.
+    - `subject`: the sender's name for the target; `service` is the matched service, or None.
+    - `origin`: the configured source that delivered it, or "".
+    - `starts_at`, `ends_at`: when the alert began (None if not given) and, if resolved, ended.
+    - `repeating`: the start is just the message time, so it cannot distinguish a reminder from a new outage.
+    - `truncated`: the number of alerts that the sender omitted from the notification.
     """
 
     source: str
@@ -73,7 +73,7 @@ class FleetEvent(Record):
 
     @property
     def alert(self) -> str:
-        """Which alert it is about: one fingerprint of one kind of sender, whichever way it came."""
+        """The alert's identity: sender type and fingerprint, regardless of delivery route."""
         return f"{self.source}:{self.fingerprint}"
 
     @property
@@ -82,12 +82,14 @@ class FleetEvent(Record):
 
 
 class StoredEvent(Record):
-    """An event as it is kept.
+    """A stored event.
 
-    `at` is when it was stored; `seen_at` when it was last delivered, `repeats` how often after the first time.
-    `repeat_of`: an earlier event of the same outage, which had not ended.  `flap`: its alert began again after it had
-    ended.  `late`: it came after a newer statement about its alert, and changed nothing.  `ended_at` and `ended_by`:
-    when, and by which event, the outage ended that this one reported; `closes`: the event that this one ended.
+    - `at`, `seen_at`: when it was stored and last delivered; `repeats` counts redeliveries.
+    - `repeat_of`: an earlier event of the same ongoing outage.
+    - `flap`: its alert fired again after being resolved.
+    - `late`: it arrived after a newer event for its alert and changed nothing.
+    - `ended_at`, `ended_by`: when and by which event its outage was resolved.
+    - `closes`: the event that this one resolved.
     """
 
     seq: int
@@ -110,15 +112,15 @@ class StoredEvent(Record):
 
     @property
     def open(self) -> bool:
-        """Whether it reports something that began and, as far as is known, lasts."""
+        """Whether this event reports a condition that is still firing."""
         return self.event.phase is Phase.FIRING and not self.late and self.ended_at is None
 
 
 class AlertState(Record):
-    """Where one alert stands: what the newest statement about it says.
+    """An alert's state according to its latest event, `event_seq`.
 
-    `changed_at` is when that is said to have happened, by the sender's clock but never later than it was stored;
-    `starts_at` names the outage (None: the sender names none); `event_seq` the event that said it.
+    `changed_at` is the sender's time of the change, capped at the storage time. `starts_at` identifies the outage, if
+    the sender gives it.
     """
 
     alert: str
@@ -130,4 +132,4 @@ class AlertState(Record):
     changed_at: Micros
     seen_at: Micros
     event_seq: int
-    origin: str = ""  # the configured source that said so
+    origin: str = ""  # the configured source that reported it

@@ -1,8 +1,7 @@
-"""`events.yml`: the senders of events that a deployment knows by name, their keys, mappings and addresses.
+"""Parser for `events.yml`: named event sources with their keys, mappings and poll URLs.
 
-A sender that is not declared here may still send, with a token.  What is declared adds to that: a signature instead of
-a token, a mapping for JSON of its own, and an address to ask for what its notifications left out.  A file with any
-finding is refused as a whole, because half of the keys is a door that stands open or a sender that is locked out.
+Undeclared senders can still use a token. Declaring one adds signature authentication, a custom JSON mapping or polling
+for missed alerts. Any error rejects the whole file, since partial keys could admit or lock out the wrong sender.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from fleetwarden.domain.signals.parser import url_problem
 __all__ = ["EventSource", "EventsDocument", "Polling", "read_events_file"]
 
 SOURCES_MAX: Final = 64
-SECRETS_MAX: Final = 2  # the old one and the new one, while a sender changes over
+SECRETS_MAX: Final = 2  # old and new key during rotation
 KINDS: Final = ("alertmanager", "uptime-kuma", "grafana", "portainer", "generic")
 POLLED: Final = ("alertmanager", "uptime-kuma")
 MAPPED: Final = (
@@ -37,7 +36,7 @@ SIGNATURE: Final = "X-Fleetwarden-Signature"
 
 
 class Polling(Record):
-    """Where a source is asked for all its alerts.  Secrets are in files, which are read again when they change."""
+    """Settings for polling a source's alerts. Secret files are re-read when they change."""
 
     url: str
     every_s: float = 60.0
@@ -47,9 +46,9 @@ class Polling(Record):
 
 
 class EventSource(Record):
-    """One sender.  `hmac_files`: its keys, any of which may sign; with keys, a signature is a must.
+    """A named sender. If `hmac_files` is set, requests must be signed with one of those keys.
 
-    `timestamp_header`: where the sender also signs when it sent ("" if it does not).
+    `timestamp_header` names the header with a signed timestamp, or is "".
     """
 
     name: str
@@ -63,14 +62,14 @@ class EventSource(Record):
 
 
 class EventsDocument(Record):
-    """What is in force."""
+    """A parsed `events.yml`."""
 
     sources: Mapping[str, EventSource] = {}
     digest: str = ""
 
 
 def read_events_file(node: Node, *, digest: str = "") -> EventsDocument:
-    """The document.  Raises Misconfigured naming every problem with its line."""
+    """Parse the file. Raises Misconfigured listing every problem with its line."""
     found = Findings()
     if not node.mapping:
         found.problem(node, f"the file is {quoted(node)}, a mapping with sources: is needed")
@@ -93,18 +92,18 @@ def _sources(found: Findings, node: Node | None) -> dict[str, EventSource]:
     if len(node.pairs()) > SOURCES_MAX:
         found.problem(node, f"sources: {len(node.pairs())} sources, at most {SOURCES_MAX} can be declared")
         return {}
-    made: dict[str, EventSource] = {}
+    sources: dict[str, EventSource] = {}
     for key, value in node.pairs():
         name = str(key.value)
         if problem := name_problem(key.value):
             found.problem(key, f"sources: {problem}")
         elif name != name.lower():
             found.problem(key, f"sources.{name}: names of sources are in lower case: {name.lower()}")
-        elif name in made:
+        elif name in sources:
             found.problem(key, f"sources.{name} stands here twice")
-        elif (one := _source(found, name, value)) is not None:
-            made[name] = one
-    return made
+        elif (source := _source(found, name, value)) is not None:
+            sources[name] = source
+    return sources
 
 
 def _source(found: Findings, name: str, node: Node) -> EventSource | None:
@@ -145,7 +144,7 @@ def _mapping(found: Findings, where: str, kind: str, node: Node) -> dict[str, st
         found.problem(node, f"{where}.mapping: {node.shape}, a mapping such as {{subject: data.host}} is needed")
         return {}
     keys = found.keys(node, MAPPED)
-    return {name: text(found, f"{where}.mapping.{name}", one, longest=256) or "" for name, one in keys.items()}
+    return {name: text(found, f"{where}.mapping.{name}", value, longest=256) or "" for name, value in keys.items()}
 
 
 def _polling(found: Findings, where: str, kind: str, node: Node) -> Polling | None:

@@ -1,9 +1,8 @@
-"""`depends_on:` which services a service needs, and whether it has to wait for one of them now.
+"""Service dependencies (`depends_on:`): parsing, cycle detection and ordering of actions.
 
-Only direct dependencies count; what those depend on is their own matter.  What waits is a start, a restart, a deploy or
-a larger count, never a stop or a smaller one.  A service waits for what is known to be down, not up yet, or under
-repair: what nobody can see now is not down, so that a blind observer does not hold up other substrates.
-A ring of services that wait for each other is refused when the files are read, and names are never guessed.
+Only direct dependencies count. Starts, restarts, deploys and scale-ups wait for a dependency that is down, not yet up
+or under repair; stops and scale-downs never wait. An unobserved dependency does not block, so a failed observer does
+not stall other substrates. Cycles and unknown names are rejected at load time.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _RING_SHOWN_MAX = 6
 
 
 def read_depends_on(findings: Findings, node: Node) -> tuple[str, ...]:
-    """The names as they are written: a list of texts, each once, at most DEPENDENCIES_MAX."""
+    """Parse a list of at most DEPENDENCIES_MAX distinct service names."""
     if not node.is_list:
         findings.problem(node, f"depends_on: {quoted(node)} is {node.shape}, a list of services such as [db] is needed")
         return ()
@@ -44,27 +43,27 @@ def read_depends_on(findings: Findings, node: Node) -> tuple[str, ...]:
 
 
 def refuse_unknown(findings: Findings, node: Node, known: Iterable[str]) -> bool:
-    """Name every dependency that no entry declares; returns whether there is one."""
+    """Report undeclared dependencies and return whether there were any."""
     names = frozenset(known)
-    strange = [item for item in node.items() if item.value not in names]
-    for item in strange:
+    unknown = [item for item in node.items() if item.value not in names]
+    for item in unknown:
         findings.problem(item, f"depends_on: no service {item.value!r} in the registry{close(str(item.value), names)}")
-    return bool(strange)
+    return bool(unknown)
 
 
 def refuse_cycles(needs: Mapping[str, Sequence[str]]) -> dict[str, tuple[str, str]]:
-    """Services that wait for themselves in the end: for each, the dependency that leads on, and the ring in words."""
+    """Map each service in a dependency cycle to its next dependency and a description of the cycle."""
     refused: dict[str, tuple[str, str]] = {}
-    for ring in _rings(needs):
-        members = frozenset(ring)
-        words = _words(_way_round(min(ring), members, needs))
-        for name in ring:
-            refused[name] = (next(one for one in needs[name] if one in members), words)
+    for cycle in _rings(needs):
+        members = frozenset(cycle)
+        description = _words(_way_round(min(cycle), members, needs))
+        for name in cycle:
+            refused[name] = (next(dependency for dependency in needs[name] if dependency in members), description)
     return refused
 
 
 def _rings(needs: Mapping[str, Sequence[str]]) -> list[list[str]]:
-    """Strongly connected components with a ring in them (Tarjan's algorithm, without recursion)."""
+    """Find the strongly connected components that contain a cycle (iterative Tarjan's algorithm)."""
     order: dict[str, int] = {}
     low: dict[str, int] = {}
     stack: list[str] = []
@@ -79,7 +78,14 @@ def _rings(needs: Mapping[str, Sequence[str]]) -> list[list[str]]:
         on_stack.add(root)
         while work:
             name, rest = work[-1]
-            following = next((one for one in rest if one in needs and (one not in order or one in on_stack)), None)
+            following = next(
+                (
+                    dependency
+                    for dependency in rest
+                    if dependency in needs and (dependency not in order or dependency in on_stack)
+                ),
+                None,
+            )
             if following is not None and following not in order:
                 order[following] = low[following] = len(order)
                 stack.append(following)
@@ -93,35 +99,35 @@ def _rings(needs: Mapping[str, Sequence[str]]) -> list[list[str]]:
             if work:
                 low[work[-1][0]] = min(low[work[-1][0]], low[name])
             if low[name] == order[name]:
-                ring = _unwound(stack, on_stack, name)
-                if len(ring) > 1 or name in needs[name]:
-                    found.append(ring)
+                component = _unwound(stack, on_stack, name)
+                if len(component) > 1 or name in needs[name]:
+                    found.append(component)
     return found
 
 
 def _unwound(stack: list[str], on_stack: set[str], name: str) -> list[str]:
-    ring = []
+    component = []
     while True:
-        one = stack.pop()
-        on_stack.discard(one)
-        ring.append(one)
-        if one == name:
-            return ring
+        member = stack.pop()
+        on_stack.discard(member)
+        component.append(member)
+        if member == name:
+            return component
 
 
 def _way_round(start: str, members: frozenset[str], needs: Mapping[str, Sequence[str]]) -> list[str]:
-    """The shortest way from a service back to itself."""
-    came: dict[str, str] = {}
+    """Return the shortest cycle through `start`."""
+    parents: dict[str, str] = {}
     ahead = [start]
     for name in ahead:  # grows while it is walked
         for following in needs[name]:
             if following == start:
                 way = [start, name] if name != start else [start]
                 while way[-1] != start:
-                    way.append(came[way[-1]])
+                    way.append(parents[way[-1]])
                 return [start, *reversed(way[1:-1]), start] if name != start else [start, start]
-            if following in members and following not in came:
-                came[following] = name
+            if following in members and following not in parents:
+                parents[following] = name
                 ahead.append(following)
     raise AssertionError(f"{start} is on no ring")
 
@@ -134,7 +140,11 @@ def _words(way: Sequence[str]) -> str:
 
 def repairs(records: Iterable[OutboxRecord]) -> dict[str, OutboxRecord]:
     """The services that are under repair, by their open records."""
-    return {one.request.target: one for one in records if one.request.kind in _REPAIRS and not one.request.dry_run}
+    return {
+        record.request.target: record
+        for record in records
+        if record.request.kind in _REPAIRS and not record.request.dry_run
+    }
 
 
 def holds_up(
@@ -148,8 +158,8 @@ def holds_up(
     if request.kind not in _HELD and not (request.kind == Kind.SCALE and request.direction == "up"):
         return None
     for name in service.depends_on:
-        if (why := _not_there(fleet.get(name), seen.get(name), repaired.get(name))) is not None:
-            return f"it depends on {name}, {why}"
+        if (reason := _not_there(fleet.get(name), seen.get(name), repaired.get(name))) is not None:
+            return f"it depends on {name}, {reason}"
     return None
 
 
@@ -162,7 +172,7 @@ def _not_there(service: Service | None, observed: ObservedService | None, record
         return None
     if service.desired is DesiredState.STOPPED:
         return f"which is declared stopped ({service.source})" if service.source else "which is declared stopped"
-    if service.replicas == 0:  # none, on purpose
+    if service.replicas == 0:  # deliberately scaled to zero
         return None
     if observed.presence is not Presence.STARTED:
         return "which is not started"

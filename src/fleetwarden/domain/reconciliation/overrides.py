@@ -1,9 +1,8 @@
-"""What is asked for besides the files: an operator's override, and what somebody else set and we hold.
+"""Overrides and drift, and how they are layered over the declared state.
 
-Pure layering: files at the bottom, the override over them, what somebody else set over both, so that nobody's wish is
-undone without a word.  A count that somebody else set is held for a while, a version or a stop until a person says
-`adopt` or `reassert`; a second one meanwhile pauses the service.  A crash, a kill and what we did ourselves are never
-a change by somebody else, and what was not observed proves nothing.
+Overrides take precedence over the files, and drift over both, so no change is silently reverted. Replica drift is held
+for a limited time. A changed version or a stop is held until `adopt` or `reassert`. A second change during a hold
+pauses the service. Crashes, kills, the plane's own actions and missing observations are never drift.
 """
 
 from __future__ import annotations
@@ -35,10 +34,9 @@ __all__ = [
 
 
 class Override(Record):
-    """An operator's explicit wish for one service; what is None is left to the files.
+    """An operator's override of one service. Fields that are None keep their declared values.
 
-    It holds until it is ended or `until` (store time; None: no end) has come.  `ended_how`: cleared | expired |
-    replaced.
+    It lasts until it is ended or `until` (store time, None for no expiry). `ended_how` is cleared, expired or replaced.
     """
 
     seq: int
@@ -59,7 +57,7 @@ class Override(Record):
 
     @property
     def words(self) -> str:
-        """What it asks for: `3 replicas`, `stopped`, `running with 3 replicas`."""
+        """A description such as `3 replicas`, `stopped` or `running with 3 replicas`."""
         count = "" if self.replicas is None else f"{self.replicas} replica{'' if self.replicas == 1 else 's'}"
         state = "" if self.state is None else self.state.value
         return f"{state} with {count}" if state and count else state or count
@@ -72,18 +70,18 @@ class ForeignField(StrEnum):
 
 
 class ForeignState(StrEnum):
-    """What became of it.  Only the first two are layered over what is asked for."""
+    """State of a drift record. Only held and adopted drift affects desired state."""
 
     HELD = "held"
     ADOPTED = "adopted"
-    REASSERTED = "reasserted"  # a person wants it put back
-    LAPSED = "lapsed"  # a count whose hold has ended
+    REASSERTED = "reasserted"  # an operator asked to revert it
+    LAPSED = "lapsed"  # the hold on a count expired
     REPLACED = "replaced"  # an override of the same field, or a newer change, came after it
-    AGREED = "agreed"  # it set what was asked for anyway
+    AGREED = "agreed"  # it matched the desired state
 
 
 class ForeignChange(Record):
-    """Something that somebody else set on the substrate.  `before` and `after` as text; `writer` "" if unknown."""
+    """Drift: an external change on the substrate. `before` and `after` are text; `writer` is "" if unknown."""
 
     seq: int
     service: str
@@ -105,18 +103,18 @@ class ForeignChange(Record):
 
     @property
     def words(self) -> str:
-        """What happened, as the end of a sentence about the service."""
-        who = self.writer or "somebody else"
+        """A description that completes a sentence about the service."""
+        writer = self.writer or "somebody else"
         if self.field is ForeignField.STATE:
-            return f"stopped by {who}"
-        what = "scaled" if self.field is ForeignField.REPLICAS else "set to another version"
-        return f"{what} by {who}, {self.before} → {self.after}"
+            return f"stopped by {writer}"
+        verb = "scaled" if self.field is ForeignField.REPLICAS else "set to another version"
+        return f"{verb} by {writer}, {self.before} → {self.after}"
 
 
 class Baseline(Record, gc=False):
-    """What our last settled action, or the first look, left of a service.  None: the next look tells.
+    """Reference state for drift detection, from the last settled action or the first observation.
 
-    `at`: a look that began no later than this says nothing.
+    Fields that are None are filled in by the next observation. Observations begun at or before `at` are ignored.
     """
 
     service: str
@@ -127,7 +125,7 @@ class Baseline(Record, gc=False):
 
 
 class Change(Record):
-    """One field that is not as we left it."""
+    """A field that differs from the baseline."""
 
     field: ForeignField
     before: str
@@ -135,40 +133,43 @@ class Change(Record):
 
 
 def layered(service: Service, override: Override | None, changes: Sequence[ForeignChange]) -> Service:
-    """The service as it is asked for now.  `changes`: those that stand, oldest first."""
+    """Apply the override and the active drift `changes` (oldest first) to the service."""
     new: dict[str, Any] = {"declared_replicas": service.replicas} if service.declared_replicas is None else {}
-    told = [service.source] if service.source else []
+    sources = [service.source] if service.source else []
     if override is not None:
-        wish = Wish(words=f"override {override.id} of {override.by}", person=override.by)
+        origin = Wish(words=f"override {override.id} of {override.by}", person=override.by)
         new["override"] = override.id
         if override.replicas is not None:
-            new |= {"replicas": override.replicas, "count_wish": wish}
+            new |= {"replicas": override.replicas, "count_wish": origin}
         if override.state is not None:
-            new |= {"desired": override.state, "state_wish": wish}
-        told.append(wish.words)
-    for one in changes:
-        new |= _set_by(one, follows_load=service.scaling is not None and "count_wish" not in new)
-        told.append(f"{one.field} {'adopted' if one.status is ForeignState.ADOPTED else 'held'} ({one.id})")
-    held = [one for one in changes if one.status is ForeignState.HELD]
+            new |= {"desired": override.state, "state_wish": origin}
+        sources.append(origin.words)
+    for change in changes:
+        new |= _set_by(change, follows_load=service.scaling is not None and "count_wish" not in new)
+        sources.append(f"{change.field} {'adopted' if change.status is ForeignState.ADOPTED else 'held'} ({change.id})")
+    held = [change for change in changes if change.status is ForeignState.HELD]
     if held:
         new["held"] = _held(service.name, held[-1])
-    if any(one.pauses for one in held):
+    if any(change.pauses for change in held):
         new["paused"] = _paused(service.name, held)
-    return msgspec.structs.replace(service, **new, source=", ".join(told)) if override or changes else service
+    return msgspec.structs.replace(service, **new, source=", ".join(sources)) if override or changes else service
 
 
 def _set_by(change: ForeignChange, *, follows_load: bool) -> Mapping[str, Any]:
-    """What a change asks for.  `follows_load`: the count has no wish but load so far."""
+    """Return the service fields that the drift sets.
+
+    `follows_load` means that only the autoscaler controls the count.
+    """
     kept = change.status is ForeignState.ADOPTED
-    how = f"{change.id}, adopted by {change.ended_by}," if kept else f"{change.id}, held,"
-    wish = Wish(words=how, person=change.ended_by if kept else "")
+    label = f"{change.id}, adopted by {change.ended_by}," if kept else f"{change.id}, held,"
+    origin = Wish(words=label, person=change.ended_by if kept else "")
     if change.field is ForeignField.STATE:
-        return {"desired": DesiredState.STOPPED, "state_wish": wish}
+        return {"desired": DesiredState.STOPPED, "state_wish": origin}
     if change.field is ForeignField.VERSION:
         return {"version": change.after}
-    # Scaling goes on from the new count, so it is not made a wish of anybody's; where an override suspends scaling, the
-    # newer change is held against the override as it is against a declared count.
-    return {} if follows_load else {"replicas": int(change.after), "count_wish": wish}
+    # Autoscaling continues from the new count, so it is not pinned. If an override has suspended autoscaling, the drift
+    # is held over the override, as it would be over a declared count.
+    return {} if follows_load else {"replicas": int(change.after), "count_wish": origin}
 
 
 def _held(name: str, change: ForeignChange) -> str:
@@ -186,7 +187,7 @@ def _commands(name: str) -> str:
 
 
 def asked_for(service: Service, change: Change) -> bool:
-    """Whether a change set just what is asked for, so that there is nothing to hold."""
+    """Whether the change matches the desired state, so that no hold is needed."""
     if change.field is ForeignField.STATE:
         return service.desired is DesiredState.STOPPED
     if change.field is ForeignField.VERSION:
@@ -196,7 +197,7 @@ def asked_for(service: Service, change: Change) -> bool:
 
 
 def baseline_of(service: Service, observed: ObservedService, before: Baseline | None) -> Baseline:
-    """What to measure the next look against.  What this look does not tell stays as it was."""
+    """Update the baseline from an observation, keeping fields that it does not report."""
     old = before or Baseline(service=service.name)
     if not _tells(observed):
         return old
@@ -211,7 +212,7 @@ def baseline_of(service: Service, observed: ObservedService, before: Baseline | 
 
 
 def changes_since(baseline: Baseline, observed: ObservedService) -> Sequence[Change]:
-    """What is not as we left it.  What was not known, or cannot be seen now, is no change."""
+    """Return the differences from the baseline. Fields unknown on either side are ignored."""
     if not _tells(observed) or observed.observed_at <= baseline.at:
         return ()
     if observed.presence is Presence.STOPPED_BY_OTHER:
@@ -227,7 +228,7 @@ def changes_since(baseline: Baseline, observed: ObservedService) -> Sequence[Cha
 
 
 def _tells(observed: ObservedService) -> bool:
-    """Whether a look says what the substrate is set to."""
+    """Whether the observation reveals the substrate's configured state."""
     return observed.status is not ServiceStatus.UNKNOWN and observed.presence in (
         Presence.STARTED,
         Presence.STOPPED_BY_OTHER,
@@ -235,7 +236,7 @@ def _tells(observed: ObservedService) -> bool:
 
 
 def left_by(before: Baseline | None, service: str, kind: str, params: Mapping[str, JsonValue], at: Micros) -> Baseline:
-    """What an acknowledged action of ours left, as far as it says so; the rest is for the next look to tell."""
+    """Return the baseline after an acknowledged action, leaving unknown fields to the next observation."""
     old = before or Baseline(service=service)
     if kind == Kind.SCALE:
         return Baseline(service=service, replicas=int(params["replicas"]), stopped=old.stopped, at=at)
