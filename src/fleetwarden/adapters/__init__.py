@@ -1,4 +1,4 @@
-"""What reaches the world, one package a kind of thing: processes, files, notifications, this machine's clock.
+"""Adapters to external systems: substrates, files, notifications and the system clock.
 
-Each adapter fulfils a port and knows nothing of the store, of the controllers, or of its neighbours.
+Each implements a port and is independent of the store, the controllers and other adapters.
 """

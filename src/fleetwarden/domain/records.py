@@ -10,7 +10,7 @@ __all__ = ["Record"]
 
 
 class RecordMeta(msgspec.StructMeta):
-    """Makes every record keyword only: msgspec itself applies that to the fields of the one class that says so."""
+    """Makes every record keyword-only, since msgspec does not inherit `kw_only`."""
 
     def __new__(mcls, name: str, bases: tuple[type, ...], namespace: dict[str, Any], **options: Any) -> RecordMeta:
         options.setdefault("kw_only", True)
@@ -19,7 +19,7 @@ class RecordMeta(msgspec.StructMeta):
 
 @dataclass_transform(kw_only_default=True, frozen_default=True, field_specifiers=(msgspec.field,))
 class Record(msgspec.Struct, metaclass=RecordMeta, frozen=True, forbid_unknown_fields=True):
-    """Base of closed records: keyword only, immutable, unknown fields refused.
+    """Base class for keyword-only, immutable records that reject unknown fields.
 
-    Those that are made by the thousand and hold plain values only say `gc=False`: nothing of them can lie in a cycle.
+    High-volume records that hold only plain values set `gc=False`, since they cannot form reference cycles.
     """

@@ -1,5 +1,4 @@
-"""Files that people write, read into located trees and snapshots.
+"""Loads configuration files into syntax trees and snapshots.
 
-This is the only package that knows YAML.  It decides nothing: what a value means, and whether it may stand where it
-stands, is asked of the domain.
+This is the only package that parses YAML. The domain layer validates and interprets the values.
 """

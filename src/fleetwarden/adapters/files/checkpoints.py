@@ -1,8 +1,8 @@
-"""Signed checkpoints of the ledger, in a file beside the store and in the log.
+"""Signed ledger checkpoints, written to a file in the data folder and to the log.
 
-The key lies in the data folder, readable by its owner only, and never leaves it; what is signed goes to the log as
-well, so that it can be kept where whoever changes the store cannot reach.  A line that a crash cut off is taken away
-before the next is written: it was never acknowledged.
+The key is owner-readable and never leaves the data folder. Logging the checkpoints lets them be kept beyond the reach
+of someone who tampers with the store. A partial line left by a crash was never acknowledged and is removed before the
+next write.
 """
 
 from __future__ import annotations
@@ -42,14 +42,20 @@ class CheckpointFile:
     def write(self, seal: Seal, at: Micros) -> Checkpoint:
         body = {"at": at, "digest": seal.digest, "number": seal.number}
         signed = hmac.new(self._key(), canonical_json(body), hashlib.sha256).hexdigest()
-        made = Checkpoint(number=seal.number, digest=seal.digest, at=at, signature=f"hmac-sha256:{signed}")
+        checkpoint = Checkpoint(number=seal.number, digest=seal.digest, at=at, signature=f"hmac-sha256:{signed}")
         try:
-            self._append(canonical_json(made) + b"\n")
+            self._append(canonical_json(checkpoint) + b"\n")
         except OSError as error:
             raise StoreUnavailable(f"{self.file} cannot be written: {error.strerror}") from error
-        self._newest, self._looked = made, True
-        log.info("ledger checkpoint", seal=made.number, digest=made.digest, at=made.at, signature=made.signature)
-        return made
+        self._newest, self._looked = checkpoint, True
+        log.info(
+            "ledger checkpoint",
+            seal=checkpoint.number,
+            digest=checkpoint.digest,
+            at=checkpoint.at,
+            signature=checkpoint.signature,
+        )
+        return checkpoint
 
     def newest(self) -> Checkpoint | None:
         if not self._looked:
@@ -66,7 +72,7 @@ class CheckpointFile:
         return [self._decoded(line) for line in lines if line.endswith(b"\n")]
 
     def set_aside(self, to: Path) -> None:
-        """Move what was written so far to another name.  Raises StoreUnavailable."""
+        """Rename the checkpoint file. Raises StoreUnavailable."""
         try:
             self.file.rename(to)
         except FileNotFoundError:
@@ -106,19 +112,19 @@ class CheckpointFile:
             os.close(descriptor)
 
     def _key(self) -> bytes:
-        """The key, made at first use.  Raises Misconfigured: readable by others, empty, cannot be had."""
+        """Load the key, creating it on first use. Raises Misconfigured if it is exposed, empty or unreadable."""
         try:
             self.key_file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             try:
-                made = os.open(self.key_file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+                created = os.open(self.key_file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
             except FileExistsError:
                 return self._kept_key()
             try:
                 fresh = os.urandom(KEY_BYTES).hex().encode()
-                os.write(made, fresh + b"\n")
-                os.fsync(made)
+                os.write(created, fresh + b"\n")
+                os.fsync(created)
             finally:
-                os.close(made)
+                os.close(created)
         except OSError as error:
             raise Misconfigured(f"{self.key_file} cannot be used: {error.strerror}") from error
         return fresh

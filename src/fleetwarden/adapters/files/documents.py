@@ -1,8 +1,7 @@
-"""One file as it was at one moment: its bytes, its digest, or the reason why it cannot be had.
+"""Consistent reads of configuration files.
 
-A file that is being replaced while it is read gives bytes that nobody wrote, so a reading counts only if the file was
-the same before and after.  Only regular files are read, because anything else may block for ever.  A file that is not
-there and a file that cannot be read are different answers, and neither is an empty one.
+A read counts only if the file is unchanged before and after, which rules out torn content. Only regular files are read,
+since others can block indefinitely. Missing, unreadable and empty files are distinguished.
 """
 
 from __future__ import annotations
@@ -24,10 +23,10 @@ TRIES_MAX = 5
 
 
 class Document(msgspec.Struct, frozen=True):
-    """What stood at `path`.  `name` is how findings call it.
+    """A snapshot of the file at `path`. `name` is used in findings.
 
-    Exactly one holds: `data` is there, `problem` says why it cannot be read, or neither (the file does not exist).
-    `fingerprint` is equal for equal content, whatever the times of the file are; of content it is the digest.
+    `data` holds the content or `problem` the read error; neither is set for a missing file. `fingerprint` depends only
+    on the content (its digest), not on timestamps.
     """
 
     path: Path
@@ -41,7 +40,7 @@ class Document(msgspec.Struct, frozen=True):
         return self.fingerprint != "absent"
 
     def failed(self, problem: str) -> Document:
-        """The same document as one that cannot be had."""
+        """Return a copy marked as unreadable."""
         return Document(self.path, self.name, f"unreadable: {problem}", problem=problem)
 
     def tree(self) -> Node:
@@ -53,7 +52,7 @@ class Document(msgspec.Struct, frozen=True):
 
 
 def read_document(path: Path, name: str) -> Document:
-    """Read a file whole, while nobody changes it.  Never raises."""
+    """Read a file, retrying if it changes meanwhile. Never raises."""
     absent = Document(path, name)
     try:
         for _ in range(TRIES_MAX):
@@ -75,7 +74,7 @@ def read_tree(path: Path, name: str = "") -> Node:
 
 
 class _NotAFileError(Exception):
-    """What stands at the path is no regular file."""
+    """The path is not a regular file."""
 
 
 def _read_once(path: Path) -> bytes | None:

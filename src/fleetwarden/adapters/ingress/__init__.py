@@ -1,1 +1,1 @@
-"""What monitoring systems send, read into events.  One module for each kind of sender; none of them acts or keeps."""
+"""Webhook parsers, one module per monitoring system. They only convert payloads to events."""

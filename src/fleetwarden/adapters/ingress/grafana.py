@@ -1,7 +1,7 @@
-"""Grafana: unified alerting (version 1, one event for each alert) and the rules from before Grafana 8.
+"""Parser for Grafana unified alerting (version 1) and legacy alerts from before Grafana 8.
 
-Unified alerting has Alertmanager's shape with fields of its own.  An old rule is one alert; it has no time, and tells
-neither which series it is about.  "No data" and a failing data source are not that something is down.
+Unified alerting extends the Alertmanager format and yields one event per alert. A legacy rule is a single alert without
+a time or series. No-data and data source errors are not outages.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def is_unified(body: Mapping[str, Any]) -> bool:
     """Whether a group of alerts is Grafana's own."""
     if str(body.get("version")) == "1" and ("orgId" in body or "state" in body or "title" in body):
         return True
-    return any(isinstance(one, Mapping) and any(key in one for key in _OF_ALERTS) for one in body["alerts"][:1])
+    return any(isinstance(alert, Mapping) and any(key in alert for key in _OF_ALERTS) for alert in body["alerts"][:1])
 
 
 def is_legacy(body: Mapping[str, Any]) -> bool:
@@ -38,35 +38,34 @@ def is_legacy(body: Mapping[str, Any]) -> bool:
 
 
 def read_unified(body: Mapping[str, Any]) -> list[FleetEvent]:
-    """One event for each alert that is an object.
+    """Return one event per alert object.
 
-    A rule may be set to alert where there is no data or its query fails: it keeps its own name then, and says why in an
-    annotation.
+    A rule that fires on no data or a query error keeps its name and gives that reason in an annotation.
     """
-    return [_unmeasured(one) for one in alertmanager.read(body, SOURCE)]
+    return [_unmeasured(event) for event in alertmanager.read(body, SOURCE)]
 
 
 def _unmeasured(event: FleetEvent) -> FleetEvent:
-    reasons = {one.strip().lower() for one in event.annotations.get(_REASON, "").split(",")}
+    reasons = {part.strip().lower() for part in event.annotations.get(_REASON, "").split(",")}
     if event.phase is not Phase.FIRING or reasons.isdisjoint(_NOT_MEASURED):
         return event
     return msgspec.structs.replace(event, phase=Phase.NOTE, class_=EventClass.NONE, status="no_data")
 
 
 def _nothing_measured(body: Mapping[str, Any]) -> bool:
-    """Whether an old rule alerts although no condition of it holds: so it does for no data, and for a failed query.
+    """Whether a legacy rule fired without a matching condition, meaning no data or a query error.
 
-    What has no such field at all was not made by Grafana, and is believed.
+    A payload without `evalMatches` is not from Grafana itself and is taken at face value.
     """
     matches = body.get("evalMatches", body)
     if not matches:
         return True
-    each = matches if isinstance(matches, list) else ()
-    return bool(each) and all(isinstance(one, Mapping) and one.get("metric") == "NoData" for one in each)
+    entries = matches if isinstance(matches, list) else ()
+    return bool(entries) and all(isinstance(entry, Mapping) and entry.get("metric") == "NoData" for entry in entries)
 
 
 def read_legacy(body: Mapping[str, Any]) -> list[FleetEvent]:
-    """The one event of an old rule."""
+    """Parse a legacy alert into one event."""
     name, message = first_text(body.get("ruleName"), body.get("title")), one_line(body.get("message"))
     state = first_text(body.get("state")).lower() or "unknown"
     labels = labels_of(body.get("tags"))

@@ -1,4 +1,4 @@
-"""Portainer's alerting, which sends Alertmanager's shape: told by its own names, or by the source that it came by."""
+"""Parser for Portainer alerts, which use the Alertmanager format and are identified by name or configured source."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ def is_portainer(body: Mapping[str, Any]) -> bool:
     """Whether a group of alerts says by its addresses, receiver or labels that Portainer sent it."""
     if any(SOURCE in str(body.get(key, ""))[:512].lower() for key in _SAYING):
         return True
-    for one in body["alerts"][:1]:
-        labels = one.get("labels") if isinstance(one, Mapping) else None
+    for alert in body["alerts"][:1]:
+        labels = alert.get("labels") if isinstance(alert, Mapping) else None
         if isinstance(labels, Mapping) and any(_says(key, value) for key, value in labels.items()):
             return True
     return False

@@ -1,7 +1,7 @@
-"""Signatures of senders: HMAC-SHA-256 over the body as it came, by any of a source's keys.
+"""Webhook signature verification: HMAC-SHA-256 over the raw body.
 
-Two keys may be valid at once, so that a sender can change over.  Key files are read for every body; one that cannot be
-read, or is empty, vouches for nobody.  All keys are tried, whichever fits, and no key enters a message.
+Two keys can be valid at once, for rotation. Key files are read for every request, and an empty or unreadable one
+matches nothing. All keys are always tried, and none appears in a message.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 __all__ = ["signature_problem"]
 
 KEY_BYTES_MAX: Final = 4096
-AGE_MAX: Final[Micros] = 300 * SECOND  # of a signed time, in both directions
+AGE_MAX: Final[Micros] = 300 * SECOND  # maximum skew of a signed timestamp
 _SIGNATURE_MAX = 256
 
 
 def signature_problem(
     source: EventSource, folder: Path, headers: Mapping[str, str], body: bytes, now: Micros
 ) -> str | None:
-    """Why the body is not vouched for, or None.  `headers` have lower-case names; `now` judges a signed time."""
+    """Return why the signature or its timestamp is invalid, or None. Header names are lower-case."""
     given = headers.get(source.signature_header.lower(), "").strip()
     if not given:
         return f"{source.signature_header} is missing"
@@ -39,12 +39,12 @@ def signature_problem(
         if abs(int(stamp) * SECOND - now) > AGE_MAX:
             return f"{source.timestamp_header} is more than {AGE_MAX // SECOND} s away from now"
         signed = stamp.encode() + b":" + body
-    told = given.lower().removeprefix("sha256=").encode("utf-8", "replace")
+    signature = given.lower().removeprefix("sha256=").encode("utf-8", "replace")
     good = False
     for name in source.hmac_files:
         key = _key(folder / name)
         wanted = hmac.new(key or b"\0", signed, hashlib.sha256).hexdigest().encode()
-        good |= hmac.compare_digest(wanted, told) and bool(key)
+        good |= hmac.compare_digest(wanted, signature) and bool(key)
     return None if good else "the signature does not fit"
 
 

@@ -1,8 +1,8 @@
-"""Uptime Kuma 1.x and 2.x: one heartbeat of one monitor.
+"""Parser for Uptime Kuma 1.x and 2.x heartbeats.
 
-Its times are UTC without saying so.  The time of a heartbeat is that of the message: a reminder has a new one.  The
-test button, and notices of certificates, have neither heartbeat nor monitor: they are for people, and are read as what
-they are, a text.  Nothing of a monitor but its names and addresses is kept, since a monitor may carry passwords.
+Times are UTC without a zone, and give the message time, so each reminder has a new one. Test messages and certificate
+notices have no heartbeat or monitor and are read as plain text. Only a monitor's names and addresses are kept, since it
+may contain passwords.
 """
 
 from __future__ import annotations
@@ -32,17 +32,16 @@ _ADDRESS: Final = ("url", "hostname", "port")
 
 
 def is_heartbeat(body: Mapping[str, Any]) -> bool:
-    """Whether it is a heartbeat."""
     return isinstance(body.get("heartbeat"), Mapping) and "monitor" in body
 
 
 def is_notice(body: Mapping[str, Any]) -> bool:
-    """Whether it is the test button's message, or a notice of a certificate: both parts are named, and empty."""
+    """Whether this is a test message or certificate notice, with null heartbeat and monitor."""
     return "monitor" in body and body.get("heartbeat", 0) is None
 
 
 def read(body: Mapping[str, Any]) -> list[FleetEvent]:
-    """The one event of a heartbeat."""
+    """Parse a heartbeat into one event."""
     beat = body["heartbeat"]
     monitor = body["monitor"] if isinstance(body["monitor"], Mapping) else {}
     code = beat.get("status")
@@ -74,9 +73,9 @@ def read(body: Mapping[str, Any]) -> list[FleetEvent]:
 
 
 def monitor_fingerprint(monitor: Mapping[str, Any], name: str, number: Any = None) -> str:
-    """What names a monitor: its name and what it looks at, which is all that every way to learn of it tells.
+    """Fingerprint a monitor by name and target, the fields that both webhooks and polling provide.
 
-    Monitors of different groups may have the same name.  Without a name its number is it.
+    The name alone is not unique across groups. An unnamed monitor uses its id.
     """
     if not name:
         return fingerprint(None, "monitor", number)
@@ -84,15 +83,15 @@ def monitor_fingerprint(monitor: Mapping[str, Any], name: str, number: Any = Non
 
 
 def _said(monitor: Mapping[str, Any], key: str) -> str:
-    """What a monitor says under a key, "" for nothing: its form begins with an address without a host."""
+    """Return a monitor field, or "" if it is unset or the form's default bare URL scheme."""
     value = monitor.get(key)
-    told = isinstance(value, str | int) and not isinstance(value, bool) and value not in ("https://", "http://")
-    return clean(value) if told else ""
+    is_set = isinstance(value, str | int) and not isinstance(value, bool) and value not in ("https://", "http://")
+    return clean(value) if is_set else ""
 
 
 def _labels(monitor: Mapping[str, Any], name: str) -> dict[str, str]:
     found = {"monitor": name} if name else {}
-    found |= {label: said for key, label in _KEPT.items() if (said := _said(monitor, key))}
+    found |= {label: value for key, label in _KEPT.items() if (value := _said(monitor, key))}
     tags = monitor.get("tags")
     for tag in tags if isinstance(tags, list) else ():
         if isinstance(tag, Mapping) and isinstance(tag.get("name"), str):

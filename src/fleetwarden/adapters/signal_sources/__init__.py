@@ -1,1 +1,1 @@
-"""Where scaling signals are read from.  Each module answers for one kind of source and knows no other."""
+"""Scaling signal sources, one independent module per kind."""

@@ -1,7 +1,7 @@
-"""Authenticators of pushed samples: HMAC-SHA-256 and Ed25519, by key ids, several valid at once.
+"""HMAC-SHA-256 and Ed25519 authenticators for pushed samples.
 
-A source signs with any of its keys, so that a new one can be brought in before the old one goes.  Key files are read
-again when they change; one that cannot be read vouches for nobody.  No key and no signature ever enters a message.
+A source can have several keys, selected by id, for rotation. Key files are re-read when they change, and an unreadable
+one verifies nothing. Keys and signatures never appear in messages.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ __all__ = ["KeyedAuthenticator", "OpaqueReferenceAuthenticator"]
 
 
 class OpaqueReferenceAuthenticator:
-    """Takes any reference on trust.  For fixtures only: what is pushed or remote never goes through it."""
+    """Accepts any non-empty reference. For test fixtures only, never for pushed or remote samples."""
 
     fixture = True
 
@@ -32,10 +32,9 @@ class OpaqueReferenceAuthenticator:
 
 
 class KeyedAuthenticator:
-    """Checks signatures by the keys of the document in force.  `folder`: where key files lie.
+    """Verifies signatures with the keys in `signals.yml`. `folder` is the base for key files.
 
-    Once any source has keys, every source has to sign: a name that nobody vouches for must not answer beside one that
-    somebody does.
+    Once any source has keys, all must sign, so that unauthenticated samples cannot mix with authenticated ones.
     """
 
     fixture = False
@@ -49,7 +48,7 @@ class KeyedAuthenticator:
         if sample.attestation is None:
             return "it is not signed, and signals.yml has keys" if declared else None
         keys = declared.get(sample.source, ())
-        key = next((one for one in keys if one.id == sample.attestation.key_id), None)
+        key = next((candidate for candidate in keys if candidate.id == sample.attestation.key_id), None)
         if key is None:
             return f"no key {sample.attestation.key_id!r} of {sample.source} is known"
         try:

@@ -1,8 +1,7 @@
-"""A range of a Prometheus as a row of samples with their true ages: what was, for replays.
+"""Prometheus range queries for backtests.
 
-The same expression that is asked live is asked for a span of time, in parts that a server answers.  What a server
-repeats because nothing newer was scraped is not a new sample: where the age is known it is left out.  Read only, and
-bounded in time and bytes for each part; nothing is asked twice.
+The live expression is queried in chunks, each limited in time and size and never retried. Where scrape times are known,
+values that Prometheus merely repeats are dropped.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from fleetwarden.domain.signals.model import Aggregation, Definition
 
 __all__ = ["PART_S_MAX", "Span", "known_ends", "read_span"]
 
-POINTS_A_PART = 10_000  # a server answers at most 11,000 a series
+POINTS_A_PART = 10_000  # Prometheus returns at most 11,000 points per series
 PART_S_MAX = 60.0
 _SELECTOR = re.compile(r"[A-Za-z_:][A-Za-z0-9_:]*(?:\s*\{[^{}]*\})?\s*")
 
@@ -47,7 +46,7 @@ _ANSWER = msgspec.json.Decoder(_Answer)
 
 
 class Span(Record):
-    """Which moments: `start`, then every `step_us` up to `count` of them."""
+    """`count` timestamps from `start`, `step_us` apart."""
 
     start: Micros
     step_us: Micros
@@ -58,7 +57,7 @@ class Span(Record):
 
 
 class _Found:
-    """By moment: values of all series, and the oldest time that any of them was measured at."""
+    """Per timestamp, the values of all series and their oldest scrape time."""
 
     def __init__(self, count: int) -> None:
         self.values: list[list[float]] = [[] for _ in range(count)]
@@ -74,10 +73,10 @@ def read_span(
     *,
     progress: Callable[[float], None] = lambda _: None,
 ) -> tuple[list[float], list[str]]:
-    """One value for each moment, NaN where there is no sample, and notes for people.
+    """Return one value per timestamp (NaN without a sample) and any warnings.
 
-    `progress` hears the share that is done.  Raises Retryable if the server cannot be asked, Misconfigured if it says
-    that the query is none.
+    `progress` receives the completed fraction. Raises Retryable if the server is unreachable, or Misconfigured if it
+    rejects the query.
     """
     dated = bool(definition.age_of) or _SELECTOR.fullmatch(definition.query) is not None
     query = expression(definition) if dated else definition.query
@@ -88,7 +87,7 @@ def read_span(
         last = min(first + POINTS_A_PART, span.count) - 1
         _take(_asked(source, query, span, first, last), span, found)
         progress((last + 1) / span.count)
-    notes = [f"{source.name} warns: {one[:200]}" for one in sorted(found.warnings)[:3]]
+    notes = [f"{source.name} warns: {warning[:200]}" for warning in sorted(found.warnings)[:3]]
     if not dated:
         notes.append(
             f"nothing says when {definition.query} was scraped: a gap shows only once {source.name} stops repeating"
@@ -107,18 +106,18 @@ def _asked(source: PrometheusSource, query: str, span: Span, first: int, last: i
     }
     status, body = source.fetch("/api/v1/query_range", form, within_s=PART_S_MAX)
     try:
-        answer = _ANSWER.decode(body)
+        response = _ANSWER.decode(body)
     except msgspec.MsgspecError as error:
         raise Retryable(f"{source.name} answered {status} with something else than a query's result") from error
-    if answer.status != "success" or status != 200:
-        told = f"{source.name} answered {status}: {answer.error or 'no result'}"[:300]
-        raise Misconfigured(told) if status in (400, 422) else Retryable(told)
-    return answer
+    if response.status != "success" or status != 200:
+        message = f"{source.name} answered {status}: {response.error or 'no result'}"[:300]
+        raise Misconfigured(message) if status in (400, 422) else Retryable(message)
+    return response
 
 
 def _take(answer: _Answer, span: Span, found: _Found) -> None:
     found.warnings |= {*answer.warnings, *(["the response is partial"] if answer.partial else [])}
-    valued = sum(one.metric.get(MARK) != "at" for one in answer.data.result)
+    valued = sum(entry.metric.get(MARK) != "at" for entry in answer.data.result)
     if valued > SERIES_MAX:
         raise Misconfigured(
             f"{valued} series answer for one service, {SERIES_MAX} are allowed",
@@ -139,7 +138,7 @@ def _take(answer: _Answer, span: Span, found: _Found) -> None:
 
 
 def _samples(found: _Found, span: Span, definition: Definition, *, dated: bool) -> list[float]:
-    """Live rules: an average or a sum over series, not too old, and newer than the one before."""
+    """Reduce series by the live rules: sum or average them, and require a fresh, new scrape."""
     mean = definition.aggregation is Aggregation.PER_REPLICA
     samples, last = [], -math.inf
     for place, values in enumerate(found.values):
@@ -149,7 +148,7 @@ def _samples(found: _Found, span: Span, definition: Definition, *, dated: bool) 
         if dated:
             measured = found.measured[place]
             age = span.at(place) / SECOND - measured
-            if not (measured > last and age <= definition.max_age_s):  # not so where the time is none, too
+            if not (measured > last and age <= definition.max_age_s):  # also rejects a NaN time
                 value = math.nan
             elif math.isfinite(value):
                 last = measured
@@ -166,5 +165,5 @@ def _number(text: str) -> float:
 
 def known_ends(columns: Mapping[str, Sequence[float]], count: int) -> tuple[int, int]:
     """The first and the last moment at which any signal has a sample; (0, -1) if none has."""
-    known = [place for place in range(count) if any(not math.isnan(one[place]) for one in columns.values())]
+    known = [place for place in range(count) if any(not math.isnan(column[place]) for column in columns.values())]
     return (known[0], known[-1]) if known else (0, -1)

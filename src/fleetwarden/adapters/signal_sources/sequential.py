@@ -1,7 +1,7 @@
-"""A provider without the bulk call, read one pair after the other: in this process only, and bounded in time.
+"""Adapts a single-pair signal provider to the bulk interface, with a time limit.
 
-Whoever asks over a network would wait once for each pair that hangs, so that only a provider which is marked as trusted
-in this process is read like this; every other one is refused when it is given, long before anything rests on it.
+A network provider would wait once per hanging pair, so only providers marked `trusted_in_process` are accepted. Others
+are rejected at setup.
 """
 
 from __future__ import annotations
@@ -19,12 +19,14 @@ from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider, Sin
 __all__ = ["BATCH_S", "SequentialProvider", "as_provider"]
 
 log = structlog.get_logger(__name__)
-BATCH_S = 10.0  # what a bulk call has for all pairs
+BATCH_S = 10.0  # time limit for all pairs
 
 
 class SequentialProvider:
-    """Makes a `ScalingSignalProvider` of a `SingleSignalProvider`.  `monotonic`: seconds of a clock that never goes
-    back.  Pairs that a batch did not come to are the first of the next one."""
+    """Wraps a `SingleSignalProvider` as a `ScalingSignalProvider`.
+
+    `monotonic` is a clock in seconds. Pairs that one batch did not reach go first in the next.
+    """
 
     def __init__(self, single: SingleSignalProvider, monotonic: Callable[[], float]) -> None:
         self.name = single.name
@@ -37,23 +39,23 @@ class SequentialProvider:
         """See ScalingSignalProvider.  Raises Retryable only if every pair that was asked failed."""
         ordered = self._in_turn(pairs)
         until = self._monotonic() + BATCH_S
-        answers: dict[Pair, Reading] = {}
+        readings: dict[Pair, Reading] = {}
         failed = 0
         for number, pair in enumerate(ordered):
             if self._monotonic() >= until:
                 self._stopped_at(pair)
                 reason = f"the {BATCH_S:g} s of one batch are over: its turn comes"
                 rest = ordered[number:]
-                answers |= {one: self._none(one, SampleFault.NOT_ASKED, reason) for one in rest}
+                readings |= {skipped: self._none(skipped, SampleFault.NOT_ASKED, reason) for skipped in rest}
                 break
-            answers[pair] = self._one(pair, at)
-            failed += _failed(answers[pair])
+            readings[pair] = self._one(pair, at)
+            failed += _failed(readings[pair])
         else:
             self._stopped_at(None)
-        if pairs and failed == sum(not _unasked(one) for one in answers.values()) > 0:
-            first = next(one for one in answers.values() if isinstance(one, NoSample) and _failed(one))
+        if pairs and failed == sum(not _unasked(result) for result in readings.values()) > 0:
+            first = next(result for result in readings.values() if isinstance(result, NoSample) and _failed(result))
             raise Retryable(f"{self.name} answers for no pair: {first.reason}")
-        return answers
+        return readings
 
     def _in_turn(self, pairs: Sequence[Pair]) -> list[Pair]:
         with self._lock:
@@ -71,7 +73,7 @@ class SequentialProvider:
             found: object = self._single.signal_value(pair, at)
         except Retryable as error:
             return self._none(pair, SampleFault.SOURCE_FAILED, str(error))
-        except Exception as error:  # it may be anybody's code, and one pair must not spoil the others
+        except Exception as error:  # third-party code: one pair must not fail the others
             log.exception("signal provider failed", provider=self.name, service=pair.service, signal=pair.signal)
             return self._none(pair, SampleFault.SOURCE_FAILED, f"{type(error).__name__}: {error}"[:300])
         if isinstance(found, Sample | NoSample):
@@ -91,7 +93,7 @@ def _unasked(reading: Reading) -> bool:
 
 
 def as_provider(given: SignalProvider, monotonic: Callable[[], float]) -> ScalingSignalProvider:
-    """What answers in bulk, out of what was given.  Raises Misconfigured for what cannot be read safely."""
+    """Return `given` as a bulk provider. Raises Misconfigured if it cannot be read safely."""
     kind = type(given).__name__
     if not isinstance(getattr(given, "name", None), str):
         raise Misconfigured(f"{kind} cannot be used: it has no name", hint="ScalingSignalProvider says what is needed")

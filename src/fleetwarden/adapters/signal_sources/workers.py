@@ -1,8 +1,7 @@
-"""Daemon threads that ask: at most four, which the sources of a deployment share out; begun when one is asked first.
+"""Per-source pools of daemon query threads, started lazily, with at most four threads shared out among sources.
 
-A transport may hang in ways that no time-out of its own ends.  Here a call that hangs keeps a slot of its own source
-and nothing else: the batch that waited for it goes on without it, no other source waits behind it, and the process can
-end at any time.  Nothing is ever asked twice.
+A transport can hang despite its own timeouts. A hung call occupies only a slot of its own source, and blocks neither
+its batch, other sources nor process exit. Calls are never retried.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ SLOTS = 4
 
 
 class QueryWorkers:
-    """One source's: at most `slots` of its calls are in flight (1 to SLOTS).  `name`: of its threads."""
+    """One source's pool, with `slots` (1 to SLOTS) concurrent calls. `name` labels its threads."""
 
     def __init__(self, name: str = "", slots: int = SLOTS) -> None:
         self._name = name
@@ -30,7 +29,7 @@ class QueryWorkers:
         self._started = False
 
     def ask(self, calls: Sequence[Callable[[], T]]) -> list[Future[T]]:
-        """Begin these calls, in order, as slots become free.  A cancelled one that has not begun never begins."""
+        """Queue these calls in order. A call cancelled before it starts never runs."""
         with self._lock:
             if not self._started:
                 for number in range(self._slots):
@@ -44,7 +43,7 @@ class QueryWorkers:
         return futures
 
     def close(self) -> None:
-        """Let the threads end: those that are free now, one that hangs when its call is over."""
+        """Stop idle threads now, and busy ones when their calls return."""
         with self._lock:
             started, self._started = self._started, False
         for _ in range(self._slots if started else 0):
@@ -55,9 +54,9 @@ class QueryWorkers:
             pass
 
     def _answered(self) -> bool:
-        """Wait for one job and do it; False once there is no further one.
+        """Run the next job, or return False on shutdown.
 
-        A call of its own for each: a thread that waits keeps no answer of ten thousand series alive until the next one.
+        This is a separate function so that an idle thread keeps no reference to a large result.
         """
         job = self._jobs.get()
         if job is None:

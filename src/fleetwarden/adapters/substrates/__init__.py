@@ -1,4 +1,4 @@
-"""Where services run, one package a substrate, and the dry run that stands in for all of them.
+"""Substrates that run services, one package each, and the dry-run actuator.
 
-A substrate's observer reads and never changes; its actuator changes one target, once per key, and decides nothing.
+An observer only reads. An actuator changes one target, once per key, and makes no decisions.
 """

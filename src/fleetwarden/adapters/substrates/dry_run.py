@@ -1,7 +1,7 @@
-"""The actuator that is used unless somebody chose another: it changes nothing and says what it would have done.
+"""The default actuator, which only reports what it would do.
 
-A dry run is an actuator of its own and not a flag inside the real ones, so that no forgotten branch can act.  It holds
-no connection to any substrate at all.  Its outcomes always say `dry_run`, and their sentences always say "would".
+It is a separate actuator with no substrate connection, not a flag in the real ones, so a missed branch cannot act. Its
+outcomes always have `dry_run` set and say "would".
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ class DryRunActuator:
         self._clock = clock
 
     def deadline_s(self, request: ActionRequest, service: Service) -> float:
-        """Always 5: nothing is waited for."""
+        """Return a fixed timeout, since a dry run never waits."""
         del request, service
         return 5.0
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
-        """Only for a kind that changes nothing or that the product does not know."""
+        """Refuse only read-only and unknown kinds."""
         del service
         if request.kind in self.kinds:
             return None
@@ -54,8 +54,8 @@ def _would(request: ActionRequest, service: Service, observed: ObservedService |
     seen = "" if observed is None else f" (now {observed.ready} of {observed.total} ready)"
     match request.kind:
         case Kind.RESTART:
-            one = f"#{params['replica']}" if "replica" in params else ""
-            return f"would restart {name}{one}{seen}"
+            replica = f"#{params['replica']}" if "replica" in params else ""
+            return f"would restart {name}{replica}{seen}"
         case Kind.SCALE:
             before = "" if observed is None else f" from {observed.total}"
             return f"would scale {name}{before} to {params.get('replicas')} replicas"

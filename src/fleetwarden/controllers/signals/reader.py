@@ -165,9 +165,9 @@ class SignalReader:
     def _problem(
         self, query: SignalQuery, sample: SentSample, now: Micros, services: Container[str]
     ) -> tuple[Rejection, str] | None:
-        wrong = judge(sample, now, services) or _other_scope(query, sample)
-        if wrong is not None or self._authenticator is None:
-            return wrong
+        rejection = judge(sample, now, services) or _other_scope(query, sample)
+        if rejection is not None or self._authenticator is None:
+            return rejection
         if (problem := self._authenticator.problem(sample)) is not None:
             return Rejection.UNATTESTED if sample.attestation is None else Rejection.ATTESTATION, problem
         return None

@@ -162,8 +162,8 @@ def _count_before(facts: Mapping[str, JsonValue], request: ActionRequest) -> int
     if request.kind != Kind.SCALE:
         return None
     scaling = facts.get("scaling")
-    told = scaling.get("from_replicas") if isinstance(scaling, Mapping) else None
-    count = told if told is not None else facts.get("total")
+    from_replicas = scaling.get("from_replicas") if isinstance(scaling, Mapping) else None
+    count = from_replicas if from_replicas is not None else facts.get("total")
     return count if type(count) is int else None
 
 

@@ -1,8 +1,8 @@
-"""Where a change of version goes back to: the last version that was verified healthy here, or nowhere.
+"""Selects a rollback target: the last version verified healthy for this service.
 
-Asked after a watch that failed, and by a person who names no version.  Pure.  Never a version whose newest verdict is
-bad, one in quarantine, one whose roll-out was aborted, one that is marked irreversible or is made from something else
-by now, and nothing at all where what failed cannot be undone.
+Used after a failed watch and for manual rollbacks without a version. It skips versions whose latest watch failed, that
+are quarantined or irreversible, whose rollout was aborted, or whose definition has changed. There is no target if the
+failed version is irreversible.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ __all__ = ["Target", "rollback_target", "verified_before", "way_back"]
 
 
 class Target(Record):
-    """`version` "": there is nothing to go back to, and `reason` says why; else on which watch it rests."""
+    """A rollback target. `reason` cites the watch that verified it, or explains an empty `version`."""
 
     version: str
     reason: str
@@ -35,10 +35,10 @@ def rollback_target(
     quarantined: Collection[str],
     complete: Mapping[str, bool],
 ) -> Target:
-    """The version to go back to after this watch failed.
+    """Select the rollback target for a failed watch.
 
-    `verdicts`: the service's watches that say something of a version, newest first.  `complete`: of each version in
-    the history, whether its newest roll-out ended whole.
+    `verdicts` are the service's watches that proved or failed a version, newest first. `complete` maps each version to
+    whether its latest rollout finished.
     """
     if watch.kind == Kind.ROLLBACK:
         return Target(version="", reason="what failed is a rollback itself, and a rollback is not rolled back")
@@ -61,22 +61,24 @@ def verified_before(
     quarantined: Collection[str],
     complete: Mapping[str, bool],
 ) -> Target:
-    """The newest version besides those it leaves that was verified healthy here, with the arguments of the above."""
+    """Return the latest verified version not in `leaving`. Other arguments are as in `rollback_target`."""
     for version in leaving:
         if _irreversible(service, version):
             return Target(version="", reason=f"version {version}, which it would leave, is marked irreversible")
     judged: set[str] = set(leaving)
     passed: list[str] = []
-    for one in verdicts:
-        if one.version in judged:
+    for watch in verdicts:
+        if watch.version in judged:
             continue
-        judged.add(one.version)
-        why = _unfit(one, service, running, quarantined, complete)
-        if not why:
-            return Target(version=one.version, reason=f"version {one.version} passed watch {show_id('V', one.seq)}")
-        passed.append(why)
-    told = f" ({'; '.join(passed[:5])})" if passed else ""
-    return Target(version="", reason=f"no other version of {service.name} was verified healthy here{told}")
+        judged.add(watch.version)
+        reason = _unfit(watch, service, running, quarantined, complete)
+        if not reason:
+            return Target(
+                version=watch.version, reason=f"version {watch.version} passed watch {show_id('V', watch.seq)}"
+            )
+        passed.append(reason)
+    detail = f" ({'; '.join(passed[:5])})" if passed else ""
+    return Target(version="", reason=f"no other version of {service.name} was verified healthy here{detail}")
 
 
 def way_back(
@@ -89,10 +91,10 @@ def way_back(
     quarantined: Collection[str],
     complete: Mapping[str, bool],
 ) -> Target:
-    """The version that a person goes back to who names none.
+    """Select the default target of a manual rollback.
 
-    `last`: the version of the newest roll-out, "" without any, and whether it was `rolled_back` to.  It is what is left
-    unless something else runs by now: a roll-out that stopped half-way leaves two versions, one of them the way back.
+    `last` is the latest rollout's version, or "", and `rolled_back` says whether that was a rollback. It is the version
+    to leave, unless it no longer runs. After a partial rollout, the other running version can be the target.
     """
     if rolled_back:
         return Target(version="", reason=f"{service.name} was rolled back, and a rollback is not rolled back")
@@ -113,7 +115,7 @@ def _unfit(
     quarantined: Collection[str],
     complete: Mapping[str, bool],
 ) -> str:
-    """Why this version is none to go back to, or ""."""
+    """Return why this version is not a valid rollback target, or ""."""
     version = one.version
     if one.status is WatchStatus.FAILED:
         return f"{version} failed watch {one.id}"

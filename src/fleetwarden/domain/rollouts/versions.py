@@ -1,9 +1,8 @@
-"""Versions of a service: which can run, what they are, and whether what runs is what is declared.
+"""Pure queries about a service's declared and running versions.
 
-Pure look-ups over a declaration and an observation.  Only a deploy or a rollback changes the version that a replica
-runs; whatever else starts a replica again starts the version that it had.  A definition is what a process is made from
-(command, folder, environment, first port): two of one version can differ, and a replica keeps the one it was started
-by until it is started again.  Nothing here decides whether anything is done about it.
+Only a deploy or rollback changes a replica's version; any other start keeps it. A definition is a process's command,
+folder, environment and first port. It can change within a version, and a replica keeps its old definition until it is
+restarted.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ def runnable(service: Service, version: str) -> bool:
 def listed(service: Service) -> list[str]:
     """The versions that can be rolled out to.  Without a list only the declared version is known."""
     given = list(service.versions) or [service.version]
-    return [one for one in given if one]
+    return [version for version in given if version]
 
 
 def unknown_version(service: Service, version: str) -> str | None:
@@ -63,31 +62,28 @@ def definition(service: Service, version: str) -> str:
 
 
 def irreversible(request: ActionRequest, service: Service | None) -> str:
-    """Why this request cannot be undone, by what the registry says of its version; "" if nothing says so.
-
-    Asked of the registry and not of the request, which whoever asks has written.
-    """
+    """Return why the request is irreversible, or "". This uses the registry, since the requester is not trusted."""
     if service is None:
         return ""
-    marked = {name for name, one in service.versions.items() if one.irreversible}
+    marked = {name for name, spec in service.versions.items() if spec.irreversible}
     if not marked:
         return ""
-    ran = [one for one in ran_by(request.evidence.facts) if one]
+    ran = [version for version in ran_by(request.evidence.facts) if version]
     if request.kind in ROLLOUTS and str(request.params.get("version", "")) in marked:
         return f"version {request.params['version']} is marked irreversible"
     if request.kind == Kind.ROLLBACK and (left := marked & {service.version, *ran}):
         return f"version {min(left)}, which it would leave, is marked irreversible"
     starts = request.kind in (Kind.START, Kind.RESTART) or (request.kind == Kind.SCALE and request.direction != "down")
-    if starts and service.version in marked and ran and not any(runnable(service, one) for one in ran):
+    if starts and service.version in marked and ran and not any(runnable(service, version) for version in ran):
         return f"version {ran[0]} is no longer listed, so it starts {service.version}, which is marked irreversible"
     return ""
 
 
 def running(observed: ObservedService) -> Sequence[str]:
-    """The versions of its replicas, each once, in the order of the replicas; empty where none is known, or none is."""
-    told = [one.version for one in observed.instances if one.version]
+    """Return the distinct running versions in replica order, empty if none runs or is known."""
+    reported = [instance.version for instance in observed.instances if instance.version]
     there = bool(observed.existing or observed.total)
-    return list(dict.fromkeys(told or ([observed.version] if observed.version and there else [])))
+    return list(dict.fromkeys(reported or ([observed.version] if observed.version and there else [])))
 
 
 def deployed(service: Service, observed: ObservedService) -> Sequence[str]:
@@ -96,56 +92,58 @@ def deployed(service: Service, observed: ObservedService) -> Sequence[str]:
 
 
 def brought_back(service: Service, ran: Sequence[str]) -> Sequence[str]:
-    """The versions that a start gives its replicas: those that ran, as far as they can run, else the declared one.
+    """Return the versions that a start would use: the previous ones that can still run, else the declared one.
 
-    `ran`: the versions of its slots, or without any the one that ran last; empty where none ever did.
+    `ran` holds the slots' versions, or the last version that ran if there are no slots.
     """
     if not service.version:
         return []
-    return [one for one in ran if one and runnable(service, one)] or [service.version]
+    return [version for version in ran if version and runnable(service, version)] or [service.version]
 
 
 def ran_last(observed: ObservedService) -> Sequence[str]:
-    """For `brought_back`: what was seen of it, whether it is there or was stopped."""
-    return [one.version for one in observed.instances if one.version] or [observed.version]
+    """Return the `ran` argument of `brought_back` from an observation of a running or stopped service."""
+    return [instance.version for instance in observed.instances if instance.version] or [observed.version]
 
 
 def ran_by(facts: Mapping[str, JsonValue]) -> Sequence[str]:
-    """What the look that a request rests on said of its versions; see `ran_last`."""
-    told = facts.get("instances")
-    slots = [str(one.get("version", "")) for one in told if isinstance(one, Mapping)] if isinstance(told, list) else []
-    return [one for one in slots if one] or [str(facts.get("version", ""))]
+    """Like `ran_last`, but from a request's evidence."""
+    instances = facts.get("instances")
+    slots = (
+        [str(instance.get("version", "")) for instance in instances if isinstance(instance, Mapping)]
+        if isinstance(instances, list)
+        else []
+    )
+    return [version for version in slots if version] or [str(facts.get("version", ""))]
 
 
 def kept_from_start(service: Service, ran: Sequence[str], aside: Mapping[str, str]) -> str:
-    """Why a start must not be made: a version that it would bring back is set aside; "" if none is.
-
-    `aside`: the quarantined versions, and for each the words of its quarantine.
-    """
-    held = next((one for one in brought_back(service, ran) if one in aside), None)
-    if held is None or held == service.version:
-        return "" if held is None else aside[held]
+    """Return why a start would bring back a quarantined version, or "". `aside` maps such versions to reasons."""
+    quarantined = next((version for version in brought_back(service, ran) if version in aside), None)
+    if quarantined is None or quarantined == service.version:
+        return "" if quarantined is None else aside[quarantined]
     way = f", or take it off the list of versions: then {service.version} is started" if listed(service)[1:] else ""
     return (
-        f"version {held} of {service.name} ran last and would be brought back, and it is in quarantine: it failed its "
+        f"version {quarantined} of {service.name} ran last and would be brought back, "
+        "and it is in quarantine: it failed its "
         f"watch. Clear it with `fleetwarden quarantine clear {service.name} --reason TEXT`{way}"
     )
 
 
 def unclear(observed: ObservedService) -> bool:
-    """Whether some replicas tell their version and others, such as one that is being started, do not yet."""
-    told = [bool(one.version) for one in observed.instances]
-    return any(told) and not all(told)
+    """Whether only some replicas report a version, for example because one is starting."""
+    known = [bool(instance.version) for instance in observed.instances]
+    return any(known) and not all(known)
 
 
 def not_up(kind: str, outcome: Outcome) -> bool:
-    """Whether a roll-out ended because what it started did not come up: that is evidence about its version."""
+    """Whether a rollout failed because its replicas did not come up, which counts against the version."""
     codes = outcome.evidence.get("failures")
     return kind in ROLLOUTS and not outcome.ok and isinstance(codes, Sequence) and NOT_UP in codes
 
 
 def differing(service: Service, observed: ObservedService) -> str | None:
-    """What runs instead of the declared version, in words, or None."""
+    """Describe any running versions other than the declared one, or return None."""
     if not service.version:
         return None
     others = [version for version in deployed(service, observed) if version != service.version]
@@ -155,11 +153,11 @@ def differing(service: Service, observed: ObservedService) -> str | None:
 
 
 def older_definition(service: Service, observed: ObservedService) -> str | None:
-    """Which replicas run an older definition of their own version, in words, or None."""
-    old = [one.id for one in observed.instances if one.definition and _is_older(service, one)]
+    """Describe the replicas that run an outdated definition of their version, or return None."""
+    old = [instance.id for instance in observed.instances if instance.definition and _is_older(service, instance)]
     if not old:
         return None
-    which = ", ".join(f"#{one}" for one in old[:5]) + (f" and {len(old) - 5} more" if len(old) > 5 else "")
+    which = ", ".join(f"#{replica}" for replica in old[:5]) + (f" and {len(old) - 5} more" if len(old) > 5 else "")
     return f"{which} runs an older definition; restart to apply what is declared now"
 
 

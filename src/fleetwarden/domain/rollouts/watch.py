@@ -47,21 +47,21 @@ class WatchStatus(StrEnum):
 
 
 class OnFail(StrEnum):
-    """What a failure leads to, besides that people are told."""
+    """The response to a failed watch, in addition to a notification."""
 
     ROLLBACK = "rollback"  # rollback_service is proposed
-    SCALE_BACK = "scale_back"  # the count from before is proposed
-    ESCALATE = "escalate"  # nothing
+    SCALE_BACK = "scale_back"  # the previous replica count is proposed
+    ESCALATE = "escalate"  # notify only
 
 
 class Sight(StrEnum):
-    """What one look says."""
+    """The result of one probe."""
 
     HEALTHY = "healthy"
-    DEGRADED = "degraded"  # neither well nor down
+    DEGRADED = "degraded"  # neither healthy nor down
     EARLY = "early"  # down within the grace period
     DOWN = "down"
-    AWAY = "away"  # it is not there to be judged: stopped, or another version runs
+    AWAY = "away"  # stopped, or running another version
     BLIND = "blind"  # no usable observation
 
     @property
@@ -70,7 +70,7 @@ class Sight(StrEnum):
 
 
 class Probe(Record):
-    """One look, or the first of several that said the same."""
+    """One probe, or the first of several with the same result."""
 
     at: Micros
     sight: Sight
@@ -81,14 +81,16 @@ class Probe(Record):
 
 
 class DeployWatch(Record):
-    """One watch, as it stands in the store.
+    """A stored watch.
 
-    `version`: what is watched, "" where it is not known; `changes_version`: the watch of a deploy, a rollback or of
-    `watch_deploy` with a version, or one that took over from such a watch.  `replica`: the slot that was repaired, ""
-    for the service as a whole.  Evidence from before `settled` says nothing, a look before `grace_until` is never
-    down.  `poll` 0: the first step has yet to take the service's own terms over.  `judged`: signals of its checks that
-    gave a usable value.  `proven`: its success proves `version`.  `follow_up`: what became of a failure ("pending": to
-    be done).
+    - `version`: the watched version, or "" if unknown.
+    - `changes_version`: it follows a deploy, rollback or versioned `watch_deploy`, or replaced such a watch.
+    - `replica`: the repaired slot, or "" for the whole service.
+    - `settled`, `grace_until`: observations before the first are ignored; before the second, none counts as down.
+    - `poll`: 0 until the first step applies the service's own settings.
+    - `judged`: the checked signals that have had a usable value.
+    - `proven`: success verifies `version`.
+    - `follow_up`: the result of handling a failure, or "pending".
     """
 
     seq: int
@@ -127,12 +129,12 @@ class DeployWatch(Record):
 
     @property
     def last(self) -> Sight | None:
-        """What the newest look said."""
+        """The latest probe's result."""
         return self.probes[-1].sight if self.probes else None
 
 
 class Quarantine(Record):
-    """A version of a service that failed its watch.  It stands until a person clears it, with a reason."""
+    """A service version that failed its watch. It is blocked until an operator clears it with a reason."""
 
     seq: int
     service: str
@@ -159,7 +161,7 @@ class Quarantine(Record):
 
 
 def with_probe(probes: tuple[Probe, ...], one: Probe) -> tuple[Probe, ...]:
-    """The kept looks with a new one.  Of too many, those in the middle go."""
+    """Append a probe, dropping the middle ones beyond PROBES_MAX."""
     new = (*probes, one)
     return new if len(new) <= PROBES_MAX else (*new[:FIRST_KEPT], *new[len(new) - PROBES_MAX + FIRST_KEPT :])
 
@@ -168,24 +170,24 @@ DETAIL_MAX = 300
 
 
 class WatchVerdict(Record):
-    """How a watch ends, and why, in a sentence."""
+    """A watch's final status and reason."""
 
     status: WatchStatus
     reason: str
 
 
 def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: Micros) -> Probe:
-    """What one look says to this watch.  `at`: when it was made."""
+    """Convert an observation made at `at` into a probe of this watch."""
     if observed is None:
         return Probe(at=at, sight=Sight.BLIND, detail="no observation")
     if observed.observed_at <= watch.settled:
         return Probe(at=at, sight=Sight.BLIND, detail="seen before the action was done")
-    sight, detail = _sight(watch, observed)
-    if sight is Sight.DOWN and observed.observed_at < watch.grace_until:
-        sight = Sight.EARLY
+    result, detail = _sight(watch, observed)
+    if result is Sight.DOWN and observed.observed_at < watch.grace_until:
+        result = Sight.EARLY
     return Probe(
         at=at,
-        sight=sight,
+        sight=result,
         ready=observed.ready,
         total=observed.total,
         version=", ".join(running(observed))[:DETAIL_MAX],
@@ -199,21 +201,21 @@ def _sight(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str]:
     if observed.presence is not Presence.STARTED:
         return Sight.AWAY, f"not running ({observed.presence.value})"
     if watch.replica:
-        one = next((each for each in observed.instances if each.id == watch.replica), None)
-        return _of_replica(watch, one)
-    told = running(observed)
-    if watch.changes_version and watch.version and told and watch.version not in told:
+        replica = next((instance for instance in observed.instances if instance.id == watch.replica), None)
+        return _of_replica(watch, replica)
+    versions = running(observed)
+    if watch.changes_version and watch.version and versions and watch.version not in versions:
         if observed.version == watch.version:  # an orchestrator accepted it and has not started a replica yet
-            return Sight.DEGRADED, f"rollout pending, version {', '.join(told)} runs"
-        return Sight.AWAY, f"version {', '.join(told)} runs"
+            return Sight.DEGRADED, f"rollout pending, version {', '.join(versions)} runs"
+        return Sight.AWAY, f"version {', '.join(versions)} runs"
     ours = _of_version(watch, observed)
-    if ours and all(one.status is InstanceStatus.DOWN for one in ours):
+    if ours and all(instance.status is InstanceStatus.DOWN for instance in ours):
         return Sight.DOWN, _because(ours) or observed.detail or "all of its replicas are down"
     if observed.status is ServiceStatus.DOWN and observed.total > 0:
-        if any(one.status is InstanceStatus.STARTING for one in observed.instances):
+        if any(instance.status is InstanceStatus.STARTING for instance in observed.instances):
             return Sight.DEGRADED, "still starting"
         return Sight.DOWN, _because(observed.instances) or observed.detail or "down"
-    mixed = watch.changes_version and watch.version and len(told) > 1
+    mixed = watch.changes_version and watch.version and len(versions) > 1
     if observed.status is ServiceStatus.UP and not mixed:
         return Sight.HEALTHY, ""
     return Sight.DEGRADED, observed.detail or f"{observed.ready} of {observed.total} ready"
@@ -222,37 +224,39 @@ def _sight(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str]:
 def _of_replica(watch: DeployWatch, one: ObservedInstance | None) -> tuple[Sight, str]:
     if one is None:
         return Sight.AWAY, f"replica {watch.replica} is gone"
-    sights = {
+    results = {
         InstanceStatus.UP: Sight.HEALTHY,
         InstanceStatus.DOWN: Sight.DOWN,
         InstanceStatus.STARTING: Sight.DEGRADED,
         InstanceStatus.UNKNOWN: Sight.BLIND,
     }
-    return sights[one.status], one.detail
+    return results[one.status], one.detail
 
 
 def _of_version(watch: DeployWatch, observed: ObservedService) -> Sequence[ObservedInstance]:
-    """The replicas that run what is watched, where a version is."""
+    """Return the replicas that run the watched version, if there is one."""
     if not watch.changes_version or not watch.version:
         return ()
-    return [one for one in observed.instances if one.version == watch.version]
+    return [instance for instance in observed.instances if instance.version == watch.version]
 
 
 def _because(instances: Sequence[ObservedInstance]) -> str:
     return "; ".join(
-        f"#{one.id} {one.detail}" for one in instances if one.status is InstanceStatus.DOWN and one.detail
+        f"#{instance.id} {instance.detail}"
+        for instance in instances
+        if instance.status is InstanceStatus.DOWN and instance.detail
     )[:DETAIL_MAX]
 
 
 def checked(
     watch: DeployWatch, probe: Probe, checks: Sequence[SignalCheck], readings: Mapping[str, Reading]
 ) -> tuple[Probe, tuple[str, ...]]:
-    """The look with the signals held against their bounds, and the signals that gave a value so far.
+    """Apply signal checks to the probe. Also return the signals that have had a value so far.
 
-    A broken bound counts as down.  A signal without a sample since the action is not judged.  After a rollback an
-    averaged signal still holds the errors of the version before, so it is judged only once it has been within bounds.
+    A violated bound counts as down. A signal with no sample since the action is skipped. After a rollback, an averaged
+    signal still includes the previous version's errors, so it is checked only once it has been within bounds.
     """
-    judged, told = list(watch.judged), ""
+    judged, violation = list(watch.judged), ""
     rolled_back = watch.changes_version and watch.on_fail is OnFail.ESCALATE and watch.action_seq is not None
     for check in checks:
         reading = readings.get(check.signal)
@@ -262,30 +266,30 @@ def checked(
             if rolled_back and check.problem(reading.value):
                 continue
             judged.append(check.signal)
-        told = told or check.problem(reading.value)
-    if not told or not probe.sight.usable or probe.sight in (Sight.DOWN, Sight.EARLY):
+        violation = violation or check.problem(reading.value)
+    if not violation or not probe.sight.usable or probe.sight in (Sight.DOWN, Sight.EARLY):
         return probe, tuple(judged)
-    sight = Sight.EARLY if probe.at < watch.grace_until else Sight.DOWN
+    result = Sight.EARLY if probe.at < watch.grace_until else Sight.DOWN
     return Probe(
-        at=probe.at, sight=sight, ready=probe.ready, total=probe.total, version=probe.version, detail=told
+        at=probe.at, sight=result, ready=probe.ready, total=probe.total, version=probe.version, detail=violation
     ), tuple(judged)
 
 
 def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ()) -> WatchVerdict | None:
-    """How this watch ends at `now`, its newest look included; None while it goes on."""
+    """Return the watch's verdict at `now`, or None if it continues."""
     if watch.last is Sight.DOWN:
         return WatchVerdict(status=WatchStatus.FAILED, reason=f"down: {watch.probes[-1].detail}")
     if now < watch.deadline:
         return None
     if watch.usable == 0:
-        why = f" ({watch.probes[-1].detail})" if watch.probes and watch.probes[-1].detail else ""
-        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=f"nothing usable was seen of it{why}")
+        detail = f" ({watch.probes[-1].detail})" if watch.probes and watch.probes[-1].detail else ""
+        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=f"nothing usable was seen of it{detail}")
     if watch.last is Sight.AWAY:
         reason = f"it was not there to be judged at the end ({watch.probes[-1].detail})"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
     if watch.healthy == 0:
         return WatchVerdict(status=WatchStatus.FAILED, reason=f"never seen healthy in {watch.usable} looks")
-    if silent := [one.signal for one in checks if one.signal not in watch.judged]:
+    if silent := [check.signal for check in checks if check.signal not in watch.judged]:
         reason = f"no value of {', '.join(silent)} since the action was within bounds: the version could not be judged"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
     return WatchVerdict(
@@ -294,7 +298,7 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
 
 
 def proves(watch: DeployWatch) -> bool:
-    """Whether a success proves the watched version: one version ran, that one, and the service as a whole was seen."""
+    """Whether success verifies the version: the whole service was watched, and only that version ran."""
     if not watch.version or not watch.probes or watch.replica:
         return False
     return watch.probes[-1].version in ("", watch.version)

@@ -1,8 +1,7 @@
-"""The boundary for samples that somebody sends: who says it, about what, when, and whether it may be believed.
+"""Format, validation and signing form of externally supplied samples.
 
-Every sample is judged before anything of it is kept, and each rejection has a code of its own.  Missing data is never
-zero, and nothing here turns a rejection into a number.  What a source signs is the canonical form of the sample without
-its attestation, so that no field can be changed on the way.
+Each sample is validated before it is stored, with a distinct code per rejection. Missing or rejected data never becomes
+a number. Signatures cover the canonical form of all fields except the attestation.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ _CREDENTIAL = re.compile(
 
 
 class Rejection(StrEnum):
-    """Why a sample was not taken."""
+    """Why a sample was rejected."""
 
     MALFORMED = "malformed"
     NOT_FINITE = "not_finite"
@@ -47,29 +46,30 @@ class Rejection(StrEnum):
     STALE = "stale"
     FUTURE = "future"
     MISSING_TIMESTAMP = "missing_timestamp"
-    SCOPE = "scope"  # about a service that is not there, or about something else than was asked for
-    SOURCE = "source"  # of a source that was not asked
+    SCOPE = "scope"  # unknown service, or outside the query's scope
+    SOURCE = "source"  # from a source that was not queried
     CREDENTIALS = "credentials"
     UNATTESTED = "unattested"  # there are keys, and the sample has no signature
-    ATTESTATION = "attestation"  # a signature that is not right
+    ATTESTATION = "attestation"  # invalid signature
     REPLAYED = "replayed"
     GUARD_FULL = "guard_full"
-    UNDEFINED = "undefined"  # no signal is declared that it could answer for
+    UNDEFINED = "undefined"  # matches no declared signal
 
 
 class Attestation(Record):
-    """Who vouches: the id of a key, and what it signed (hex of an HMAC-SHA-256, or base64 of an Ed25519 signature)."""
+    """A key id and signature (hex for HMAC-SHA-256, base64 for Ed25519)."""
 
     key_id: str
     signature: str
 
 
 class SentSample(Record):
-    """One sample as it is sent.
+    """A sample as sent by its `source`.
 
-    `source`: who measured; `scale_unit`: "" is the service's own; `unit`: of the value; `sampled_at`: when it was
-    measured, `event_at`: when what it tells of happened, both in microseconds; `freshness_s`: how long it may be used
-    (at most 120); `confidence`: 0 to 1; `evidence`: opaque references; `sequence`: grows with every sample of a source.
+    An empty `scale_unit` means the service's own; `unit` is the value's. `sampled_at` is the measurement time and
+    `event_at` the time of the underlying event, in microseconds. `freshness_s` (at most 120) is how long it stays
+    usable. `confidence` is 0 to 1, `evidence` holds opaque references, and `sequence` increases with each sample of a
+    source.
     """
 
     source: str
@@ -101,9 +101,9 @@ def signed_bytes(sample: SentSample) -> bytes:
 
 
 def judge(sample: SentSample, now: Micros, services: Container[str]) -> tuple[Rejection, str] | None:
-    """Why a sample cannot be taken by what it says, or None.  Attestation and sequence are asked elsewhere."""
-    if (why := _malformed(sample)) is not None:
-        return Rejection.MALFORMED, why
+    """Validate a sample's content and return any rejection. Attestation and sequence are checked elsewhere."""
+    if (reason := _malformed(sample)) is not None:
+        return Rejection.MALFORMED, reason
     if not math.isfinite(sample.value):
         return Rejection.NOT_FINITE, "value is no finite number"
     if sample.value < 0:
@@ -117,9 +117,9 @@ def judge(sample: SentSample, now: Micros, services: Container[str]) -> tuple[Re
     if sample.service not in services:
         return Rejection.SCOPE, f"no service {sample.service!r} is declared"
     age = now - sample.sampled_at
-    most = sample.freshness_s  # at most AGE_MAX_S, or it is malformed
-    if age > int(most * SECOND):
-        return Rejection.STALE, f"it is {seconds(age):.1f} s old, {most:g} s are allowed"
+    max_age = sample.freshness_s  # at most AGE_MAX_S, or it is malformed
+    if age > int(max_age * SECOND):
+        return Rejection.STALE, f"it is {seconds(age):.1f} s old, {max_age:g} s are allowed"
     ahead = max(-age, (sample.event_at or sample.sampled_at) - now)
     if ahead > int(SKEW_MAX_S * SECOND):
         return Rejection.FUTURE, f"it is dated {seconds(ahead):.1f} s ahead, {SKEW_MAX_S:g} s are allowed"
@@ -137,7 +137,7 @@ def _opaque(reference: str) -> bool:
 
 
 def source_label(source: str) -> str:
-    """The source as others may read it: free text, and what looks like a credential, is nobody's name."""
+    """Return a source name that is safe to display, replacing free text and likely credentials."""
     fit = _is_source(source) and _opaque(source)
     return source if fit else "malformed"
 
@@ -158,11 +158,11 @@ def _malformed(sample: SentSample) -> str | None:
     if not 0 <= sample.confidence <= 1:
         return "confidence is from 0 to 1"
     if sample.evidence and (
-        len(sample.evidence) > EVIDENCE_MAX or not all(1 <= len(one) <= 256 for one in sample.evidence)
+        len(sample.evidence) > EVIDENCE_MAX or not all(1 <= len(reference) <= 256 for reference in sample.evidence)
     ):
         return f"evidence is at most {EVIDENCE_MAX} references of 1 to 256 characters"
     if (sample.event_at or 0) < 0:
-        return "event_at is before 1970"  # and what is signed has no form for a time before the year 1
+        return "event_at is before 1970"  # also, times before year 1 cannot be serialised for signing
     if sample.sequence is not None and not 0 <= sample.sequence < 2**63:
         return "sequence is a whole number of at least 0"
     return None

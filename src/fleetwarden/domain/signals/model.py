@@ -1,7 +1,7 @@
-"""Scaling signals: what one sample says, and when it may be believed.
+"""Scaling signal definitions, samples and faults.
 
-A sample answers for exactly one (service, signal) pair.  One that is missing, old, skewed, replayed or about something
-else is an error with a reason; it is never zero, and nothing here ever turns an error into a number.
+A sample belongs to exactly one (service, signal) pair. A missing, stale, skewed, replayed or mismatched sample is a
+fault with a reason, never zero.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ __all__ = [
 ]
 
 AGE_MAX_S = 120.0  # a deployment may only lower it
-CONFIDENT = 0.5  # a sample of which its source is less sure than this is no reason to shrink
+CONFIDENT = 0.5  # minimum confidence for scaling down
 SKEW_MAX_S = 30.0  # how far ahead of the store's clock a sample may be dated
 
 
@@ -48,7 +48,7 @@ class SignalKind(StrEnum):
 
 
 class Aggregation(StrEnum):
-    """Whether a value stands for the service as a whole, or for one replica on average."""
+    """Whether a value is a service total or a per-replica average."""
 
     FLEET_TOTAL = "fleet_total"
     PER_REPLICA = "per_replica"
@@ -63,14 +63,14 @@ class SignalScope(StrEnum):
 
 
 class Pair(Record):
-    """Which signal of which service is asked for."""
+    """Identifies one signal of one service."""
 
     service: str
     signal: str
 
 
 class Sample(Record):
-    """One value.  `observed_at`: when the thing itself was measured (the scrape, not the query), store's time scale."""
+    """One value. `observed_at` is the scrape time, not the query time, on the store's clock."""
 
     service: str
     signal: str
@@ -81,14 +81,14 @@ class Sample(Record):
     scope: SignalScope
     observed_at: Micros
     version: str = ""  # of the instances that it comes from, where the source knows
-    series: int = 0  # how many series it was made of; 0: nobody counted them
-    confidence: float = 1.0  # how sure its source is of it, 0 to 1
+    series: int = 0  # number of underlying series; 0 if unknown
+    confidence: float = 1.0  # reported by the source, 0 to 1
 
 
 class SampleFault(StrEnum):
-    """Why there is no usable sample.  The order is that of severity in summaries, not of anything else."""
+    """Why there is no usable sample, in the order of severity used by summaries."""
 
-    MISSING = "missing"  # the source answered and has nothing
+    MISSING = "missing"  # the source returned no data
     STALE = "stale"
     FUTURE = "future"
     REPLAYED = "replayed"  # older than the last one used
@@ -101,14 +101,14 @@ class SampleFault(StrEnum):
     TOO_FEW_SERIES = "too_few_series"  # fewer than ready replicas: never a reason to scale in
     OTHER_VERSION = "other_version"
     UNDEFINED = "undefined"  # nobody defines this signal for this service
-    SOURCE_FAILED = "source_failed"  # the source could not be asked, or its answer not be read
+    SOURCE_FAILED = "source_failed"  # unreachable source or unreadable response
     TIMED_OUT = "timed_out"
-    NOT_ASKED = "not_asked"  # rotated out of this batch: says nothing at all
+    NOT_ASKED = "not_asked"  # rotated out of this batch; implies nothing
     UNTRUSTED = "untrusted"  # attestation failed
 
 
 class NoSample(Record):
-    """Why a pair has no sample now, in a code and a sentence; with the age of what was rejected, if it had one."""
+    """The fault and reason for a missing sample, with the rejected sample's age if there was one."""
 
     service: str
     signal: str
@@ -122,12 +122,11 @@ Reading = Sample | NoSample
 
 
 class Definition(Record):
-    """What a symbol means: immutable, given by the deployment, never by a caller.
+    """A signal's definition, set by the deployment and never by a caller.
 
-    `services` names exactly which services (or, scope unit, units; scope fleet, the plane's own) it answers for; () is
-    every service that asks where `by` tells them apart.  `query` is the source's own language and never leaves the
-    provider that reads it.  `max_age_s`: at most 120.  `series_vary`: the number of series behind it changes by
-    nature, so that fewer of them are no sign of a loss.
+    `services` lists the services (or units, or for fleet scope the plane's own service) that it covers. Empty means
+    all, distinguished by the label `by`. `query` is in the source's language and stays within its provider. `max_age_s`
+    is at most 120. `series_vary` means that a drop in the number of series is normal, not data loss.
     """
 
     name: str

@@ -1,9 +1,8 @@
-"""What a read of samples gives: pages, what they sum up to, and what is kept of it as evidence of a decision.
+"""Sample pages, their summaries, and the evidence stored with a decision.
 
-A page holds the samples that are believed and, beside them, those that are not, each with its code.  What leaves the
-path of the metrics (a ledger, a graph, a log) is a projection: counts, times and digests of bounded size, never a value
-and never the text of a query.  The text stays in the evidence of the decision that rests on it.  Where nothing was
-read there is an empty page: nothing here knows a value that could stand for what is missing.
+A page holds accepted samples and coded rejections. Ledgers, graphs and logs get only a bounded projection of counts,
+times and digests, never values or query text. Query text is kept only in a decision's evidence. No data yields an empty
+page, never a default value.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ def _digest_of(text: str) -> str:
 
 
 class PageRejection(Record):
-    """One sample that is not believed: its place in the page, a code, a sentence, and what it was."""
+    """A rejected sample with its index in the page, code and reason."""
 
     index: int
     code: Rejection
@@ -41,10 +40,10 @@ class PageRejection(Record):
 
 
 class SignalPage(Record):
-    """One page of a read.
+    """One page of a read, numbered from 0.
 
-    `samples`: those that are believed, in the source's order; `number`: from 0; `next_cursor`: "" on the last page;
-    `cut`: the read ends here because it has read `max_items`, though the source has more.
+    `samples` are the accepted ones, in source order. `next_cursor` is "" on the last page. `cut` means that the read
+    stopped at `max_items` although the source has more.
     """
 
     query_digest: str
@@ -58,23 +57,23 @@ class SignalPage(Record):
     cut: bool = False
 
     def digest(self) -> str:
-        """Of the samples that are believed, in their order."""
+        """Return the digest of the accepted samples, in order."""
         return digest(self.samples)
 
     def graph_projection(self) -> dict[str, JsonValue]:
-        """What may be told outside: bounded whatever the page holds, without values, names or query text."""
+        """Return a bounded, exportable summary without values, names or query text."""
         summing = Summing(self.query_digest, self.snapshot, self.window_start, self.window_end)
         summing.add(self)
-        told = summing.summary().graph_projection()
-        return {**told, "record": "signal_page", "number": self.number, "digest": self.digest()}
+        projection = summing.summary().graph_projection()
+        return {**projection, "record": "signal_page", "number": self.number, "digest": self.digest()}
 
 
 class SignalSummary(Record):
-    """What the pages of one read come to.
+    """Summary of all pages of a read.
 
-    `kinds`: believed samples by kind; `rejected`: the others by code; `oldest`, `newest`: when the believed ones were
-    measured, None where there are none; `digest`: of the pages' digests in order; `complete`: the source was read to
-    its end.
+    `kinds` counts accepted samples and `rejected` counts rejections by code. `oldest` and `newest` are the accepted
+    samples' time range, if any. `digest` covers the page digests in order. `complete` means that the whole source was
+    read.
     """
 
     query_digest: str
@@ -91,7 +90,7 @@ class SignalSummary(Record):
     complete: bool = False
 
     def graph_projection(self) -> dict[str, JsonValue]:
-        """What may be told outside: bounded whatever was read, without values, names or query text."""
+        """Return a bounded, exportable summary without values, names or query text."""
         return {
             "schema_version": SCHEMA_VERSION,
             "record": "signal_summary",
@@ -110,7 +109,7 @@ class SignalSummary(Record):
 
 
 class Summing:
-    """Adds pages up, one after the other, and keeps none of them."""
+    """Summarises pages incrementally without retaining them."""
 
     def __init__(self, query_digest: str, snapshot: str, window_start: Micros, window_end: Micros) -> None:
         self._begun = SignalSummary(
@@ -126,7 +125,7 @@ class Summing:
 
     @classmethod
     def of(cls, query: SignalQuery) -> Summing:
-        """For the pages of this query."""
+        """Start a summary for this query."""
         return cls(query.digest(), query.snapshot, query.window_start, query.window_end)
 
     def add(self, page: SignalPage) -> None:
@@ -137,9 +136,9 @@ class Summing:
             self._begun = msgspec.structs.replace(self._begun, snapshot=page.snapshot)
         self._pages += 1
         self._samples += len(page.samples)
-        self._kinds.update([one.kind for one in page.samples])
-        self._rejected.update([one.code for one in page.rejections])
-        times = [one.sampled_at for one in page.samples if one.sampled_at is not None]
+        self._kinds.update([sample.kind for sample in page.samples])
+        self._rejected.update([rejection.code for rejection in page.rejections])
+        times = [sample.sampled_at for sample in page.samples if sample.sampled_at is not None]
         if times:
             self._oldest = min(times) if self._oldest is None else min(self._oldest, *times)
             self._newest = max(times) if self._newest is None else max(self._newest, *times)
@@ -147,13 +146,13 @@ class Summing:
         self._complete = not page.next_cursor and not page.cut
 
     def summary(self) -> SignalSummary:
-        """What the pages so far come to."""
+        """Return the summary of the pages so far."""
         return msgspec.structs.replace(
             self._begun,
             pages=self._pages,
             samples=self._samples,
-            kinds={one.value: number for one, number in self._kinds.items()},
-            rejected={one.value: number for one, number in self._rejected.items()},
+            kinds={kind.value: number for kind, number in self._kinds.items()},
+            rejected={code.value: number for code, number in self._rejected.items()},
             oldest=self._oldest,
             newest=self._newest,
             digest=self._digest,
@@ -162,8 +161,10 @@ class Summing:
 
 
 class SignalDecisionEvidence(Record):
-    """What a decision rests on: exactly what was asked, of which state of the source, over which window, and what came
-    of it.  `text` is the query's, exact; everything that goes further than the decision is `graph_projection`."""
+    """A decision's signal evidence: the exact query text, snapshot, window and result summary.
+
+    Use `graph_projection` for anything outside the decision.
+    """
 
     text: str
     query_digest: str
@@ -178,7 +179,7 @@ class SignalDecisionEvidence(Record):
 
     @classmethod
     def of(cls, query: SignalQuery, summary: SignalSummary) -> SignalDecisionEvidence:
-        """The evidence of a decision that rests on this read.  Raises ValueError if the summary is of another one."""
+        """Build the evidence for a read. Raises ValueError if the summary belongs to another query."""
         return cls(
             text=query.text,
             query_digest=query.digest(),
@@ -189,20 +190,19 @@ class SignalDecisionEvidence(Record):
         )
 
     def text_digest(self) -> str:
-        """Of the query's text as it is: the name under which a store keeps it."""
+        """Return the digest under which the query text is stored."""
         return _digest_of(self.text)
 
     def graph_projection(self) -> dict[str, JsonValue]:
-        """The summary's, with the digest of the text in place of the text."""
-        told = self.summary.graph_projection()
-        return {**told, "record": "signal_decision_evidence", "text_digest": self.text_digest()}
+        """Return the summary's projection with the query text's digest."""
+        projection = self.summary.graph_projection()
+        return {**projection, "record": "signal_decision_evidence", "text_digest": self.text_digest()}
 
 
 class ReplayGuard:
-    """Remembers how far the sequence of each source has come, for a bounded number of sources.
+    """Replay protection: tracks the highest sequence number of a bounded number of sources.
 
-    A full guard refuses sources that it does not know and goes on with those that it does: what it cannot remember it
-    cannot vouch for.
+    When full, it keeps accepting known sources and rejects new ones, which it could not protect.
     """
 
     def __init__(self, sources: int = GLOBAL_CAPS.guard_sources) -> None:
@@ -213,7 +213,7 @@ class ReplayGuard:
         return len(self._marks)
 
     def problem(self, sample: SentSample) -> tuple[Rejection, str] | None:
-        """Why its sequence cannot be taken, or None, and it is remembered.  A sample without one is not guarded."""
+        """Return why the sequence number is rejected, or record it and return None. Unnumbered samples pass."""
         if sample.sequence is None:
             return None
         known = self._marks.get(sample.source)

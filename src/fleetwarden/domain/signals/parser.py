@@ -1,8 +1,7 @@
-"""`signals.yml`: where scaling signals come from, and what each of them means.
+"""Parser for `signals.yml`: signal sources and definitions.
 
-A signal is a symbol that the deployment defines once: its query, unit, aggregation and the services that it answers
-for.  Whoever asks later can only name it.  A file with any finding is refused as a whole, because half of the
-definitions is a fleet of which half is blind.
+Each signal's query, unit, aggregation and services are defined once, and callers refer to it only by name. Any error
+rejects the whole file, since partial definitions would leave some services without signals.
 """
 
 from __future__ import annotations
@@ -29,8 +28,8 @@ __all__ = [
     "without_a_file",
 ]
 
-LOCAL = "local"  # what the plane itself has; no file can name it
-PUSHED = "pushed"  # a source of its own: samples that services send
+LOCAL = "local"  # the plane's own gauges; not usable in a file
+PUSHED = "pushed"  # pseudo-source for pushed samples
 QUERY_BYTES_MAX = 4096
 SOURCES_MAX = 16
 SIGNALS_MAX = 4096
@@ -40,7 +39,7 @@ _URL = re.compile(
 )
 _LABEL = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,127}")
 _SELECTOR = re.compile(r"[A-Za-z_:][A-Za-z0-9_:]*(?:\s*\{[^{}]*\})?\s*")
-_SCRAPED = re.compile(r"[A-Za-z_][A-Za-z0-9_]*(?:\s*\{[^{}]*\})?\s*")  # a recorded series is as young as its rule
+_SCRAPED = re.compile(r"[A-Za-z_][A-Za-z0-9_]*(?:\s*\{[^{}]*\})?\s*")  # recorded series carry the rule's time
 _SIGNAL = (
     "source",
     "kind",
@@ -79,8 +78,7 @@ class AttestationKey(Record):
 
 
 class SignalsDocument(Record):
-    """What is in force.  `keys`: by pushing source, the keys of which any may sign; where there are any at all,
-    every source has to sign."""
+    """A parsed `signals.yml`. `keys` lists each pushing source's keys; if there are any, all sources must sign."""
 
     sources: Mapping[str, SourceSpec] = {}
     definitions: Mapping[str, Definition] = {}
@@ -89,7 +87,7 @@ class SignalsDocument(Record):
     digest: str = ""
 
     def definition(self, service: str, signal: str) -> Definition | None:
-        """What that signal of that service is declared as, or None if nobody declared it for that service."""
+        """Return the signal's definition for this service, or None."""
         found = self.definitions.get(signal)
         if found is None or (found.services and service not in found.services):
             return None
@@ -97,16 +95,16 @@ class SignalsDocument(Record):
 
 
 def without_a_file(default_url: str) -> SignalsDocument:
-    """What is in force where there is no file: the Prometheus that the settings name, if they name one."""
+    """Return the default document, with only the Prometheus from the settings, if any."""
     return SignalsDocument(
         sources={"prometheus": SourceSpec(name="prometheus", url=default_url)} if default_url else {}
     )
 
 
 def read_signals_file(node: Node, *, digest: str = "", default_url: str = "") -> SignalsDocument:
-    """The document.  Raises Misconfigured naming every problem with its line.
+    """Parse the file. Raises Misconfigured listing every problem with its line.
 
-    `default_url`: of a Prometheus that the settings name; definitions with a query and no source are asked of it.
+    `default_url` is the Prometheus from the settings, used by definitions with a query and no source.
     """
     found = Findings()
     if not node.mapping:
@@ -150,29 +148,29 @@ def _mapping(found: Findings, node: Node | None, what: str, most: int) -> tuple[
 
 
 def _sources(found: Findings, node: Node | None) -> dict[str, SourceSpec]:
-    made = {}
+    sources = {}
     for key, value in _mapping(found, node, "sources", SOURCES_MAX):
-        name, about = str(key.value), f"sources.{key.value}"
+        name, path = str(key.value), f"sources.{key.value}"
         keys = found.keys(value, ("url", "bearer_file", "basic", "tls"))
         if name == PUSHED:
-            found.problem(key, f"{about}: that name is for samples that services push; it needs no entry")
+            found.problem(key, f"{path}: that name is for samples that services push; it needs no entry")
             continue
         if name == LOCAL:
-            found.problem(key, f"{about}: that name is for the plane's own gauges; choose another one")
+            found.problem(key, f"{path}: that name is for the plane's own gauges; choose another one")
             continue
-        url = text(found, f"{about}.url", keys["url"]) if "url" in keys else None
+        url = text(found, f"{path}.url", keys["url"]) if "url" in keys else None
         if "url" not in keys:
-            found.problem(value, f"{about}: url is missing, such as http://127.0.0.1:9090")
+            found.problem(value, f"{path}: url is missing, such as http://127.0.0.1:9090")
         elif url is not None and (problem := url_problem(url)):
-            found.problem(keys["url"], f"{about}.url: {problem}")
-        basic = _part(found, keys, "basic", about, ("username", "password_file"), all_needed=True)
-        tls = _part(found, keys, "tls", about, ("ca_file", "cert_file", "key_file"))
+            found.problem(keys["url"], f"{path}.url: {problem}")
+        basic = _part(found, keys, "basic", path, ("username", "password_file"), all_needed=True)
+        tls = _part(found, keys, "tls", path, ("ca_file", "cert_file", "key_file"))
         if "cert_file" in tls and "key_file" not in tls:
-            found.problem(keys["tls"], f"{about}.tls: a cert_file needs its key_file")
+            found.problem(keys["tls"], f"{path}.tls: a cert_file needs its key_file")
         if basic and "bearer_file" in keys:
-            found.problem(keys["bearer_file"], f"{about}: bearer_file and basic cannot stand beside each other")
-        bearer = text(found, f"{about}.bearer_file", keys["bearer_file"]) if "bearer_file" in keys else ""
-        made[name] = SourceSpec(
+            found.problem(keys["bearer_file"], f"{path}: bearer_file and basic cannot stand beside each other")
+        bearer = text(found, f"{path}.bearer_file", keys["bearer_file"]) if "bearer_file" in keys else ""
+        sources[name] = SourceSpec(
             name=name,
             url=(url or "").rstrip("/"),
             bearer_file=bearer or "",
@@ -183,7 +181,7 @@ def _sources(found: Findings, node: Node | None) -> dict[str, SourceSpec]:
             key_file=tls.get("key_file", ""),
             line=value.line,
         )
-    return made
+    return sources
 
 
 def _part(
@@ -203,14 +201,14 @@ def _part(
         return {}
     parts = found.keys(node, known)
     if all_needed:
-        for one in known:
-            if one not in parts:
-                found.problem(node, f"{about}.{name}: {one} is missing")
-    return {one: text(found, f"{about}.{name}.{one}", value) or "" for one, value in parts.items()}
+        for field in known:
+            if field not in parts:
+                found.problem(node, f"{about}.{name}: {field} is missing")
+    return {field: text(found, f"{about}.{name}.{field}", value) or "" for field, value in parts.items()}
 
 
 def url_problem(url: str) -> str | None:
-    """Why this cannot be the address of a Prometheus, without repeating a secret in it; None if it can."""
+    """Return why this is not a valid Prometheus URL, without echoing any secret, or None."""
     if "@" in url.split("//", 1)[-1].split("/", 1)[0]:
         return "a password in an address ends up in logs: give basic or bearer_file"
     if "?" in url or "#" in url:
@@ -221,46 +219,46 @@ def url_problem(url: str) -> str | None:
 
 
 def _definitions(found: Findings, node: Node | None, sources: Mapping[str, SourceSpec]) -> dict[str, Definition]:
-    made = {}
+    definitions = {}
     for key, value in _mapping(found, node, "signals", SIGNALS_MAX):
         own = Findings()
-        one = _definition(own, str(key.value), value, sources)
+        definition = _definition(own, str(key.value), value, sources)
         found.problems += own.problems
-        if one is not None:
-            made[one.name] = one
-    return made
+        if definition is not None:
+            definitions[definition.name] = definition
+    return definitions
 
 
 def _definition(own: Findings, name: str, node: Node, sources: Mapping[str, SourceSpec]) -> Definition | None:
-    about = f"signals.{name}"
+    path = f"signals.{name}"
     keys = own.keys(node, _SIGNAL)
     for needed in ("kind", "aggregation", "unit"):
         if needed not in keys:
-            own.problem(node, f"{about}: {needed} is missing")
-    words: dict[str, str | None] = {}
+            own.problem(node, f"{path}: {needed} is missing")
+    choices: dict[str, str | None] = {}
     for field, known in (("kind", list(SignalKind)), ("aggregation", list(Aggregation)), ("scope", list(SignalScope))):
         if field in keys:
-            words[field] = word(own, f"{about}.{field}", keys[field], [one.value for one in known])
-    unit = text(own, f"{about}.unit", keys["unit"], longest=64) if "unit" in keys else None
+            choices[field] = word(own, f"{path}.{field}", keys[field], [choice.value for choice in known])
+    unit = text(own, f"{path}.unit", keys["unit"], longest=64) if "unit" in keys else None
     age = AGE_MAX_S
     if "max_age_s" in keys:
-        age = number(own, f"{about}.max_age_s", keys["max_age_s"], 1, AGE_MAX_S) or AGE_MAX_S
-    services = _services(own, about, keys.get("services"))
-    source, query, by, age_of = _asking(own, about, node, keys, sources)
-    vary = _vary(own, about, keys.get("series_vary"), source)
-    scope = words.get("scope") or SignalScope.SERVICE.value
-    if not own.problems and words["aggregation"] == Aggregation.PER_REPLICA.value and source != PUSHED and not by:
-        own.problem(node, f"{about}: per_replica needs by, the label that says whose replicas a series is about")
+        age = number(own, f"{path}.max_age_s", keys["max_age_s"], 1, AGE_MAX_S) or AGE_MAX_S
+    services = _services(own, path, keys.get("services"))
+    source, query, by, age_of = _asking(own, path, node, keys, sources)
+    vary = _vary(own, path, keys.get("series_vary"), source)
+    scope = choices.get("scope") or SignalScope.SERVICE.value
+    if not own.problems and choices["aggregation"] == Aggregation.PER_REPLICA.value and source != PUSHED and not by:
+        own.problem(node, f"{path}: per_replica needs by, the label that says whose replicas a series is about")
     if not own.problems and not by and source != PUSHED and len(services) != 1:
-        own.problem(node, f"{about}: without by it answers for exactly one service: services: [{{name}}]")
+        own.problem(node, f"{path}: without by it answers for exactly one service: services: [{{name}}]")
     if own.problems or unit is None:
         return None
     return Definition(
         name=name,
-        kind=SignalKind(str(words["kind"])),
+        kind=SignalKind(str(choices["kind"])),
         unit=unit,
         scope=SignalScope(scope),
-        aggregation=Aggregation(str(words["aggregation"])),
+        aggregation=Aggregation(str(choices["aggregation"])),
         source=source,
         query=query,
         by=by,
@@ -302,7 +300,7 @@ def _services(own: Findings, about: str, node: Node | None) -> tuple[str, ...]:
 def _asking(
     own: Findings, about: str, node: Node, keys: Mapping[str, Node], sources: Mapping[str, SourceSpec]
 ) -> tuple[str, str, str, str]:
-    """Source, query, label and selector: how its source is asked."""
+    """Parse a definition's source, query, label and age selector."""
     named = text(own, f"{about}.source", keys["source"]) if "source" in keys else None
     source = named or next(iter(sources), "")
     if "source" in keys and named is not None and source != PUSHED and source not in sources:
@@ -338,24 +336,24 @@ def _asking(
 def _no_credentials(own: Findings, about: str, keys: Mapping[str, Node]) -> None:
     for field in ("query", "age_of"):
         value = keys[field].value if field in keys else None
-        if isinstance(value, str) and (told := credential_problem(value)) is not None:
-            own.problem(keys[field], f"{about}.{field}: {told}")
+        if isinstance(value, str) and (problem := credential_problem(value)) is not None:
+            own.problem(keys[field], f"{about}.{field}: {problem}")
 
 
 def _attestation(found: Findings, node: Node | None) -> dict[str, tuple[AttestationKey, ...]]:
-    made = {}
+    keys_by_source = {}
     for key, value in _mapping(found, node, "attestation", 1024):
-        about = f"attestation.{key.value}"
+        path = f"attestation.{key.value}"
         keys = found.keys(value, ("keys",))
         if "keys" not in keys or not keys["keys"].is_list or not 1 <= len(keys["keys"].items()) <= 8:
-            found.problem(value, f"{about}: keys is a list of 1 to 8 keys, such as [{{id: k1, hmac_file: secret.txt}}]")
+            found.problem(value, f"{path}: keys is a list of 1 to 8 keys, such as [{{id: k1, hmac_file: secret.txt}}]")
             continue
-        kept = [_key(found, f"{about}.keys[{n}]", item) for n, item in enumerate(keys["keys"].items())]
-        good = [one for one in kept if one is not None]
-        if len({one.id for one in good}) != len(good):
-            found.problem(value, f"{about}: two keys have the same id")
-        made[str(key.value)] = tuple(good)
-    return made
+        kept = [_key(found, f"{path}.keys[{n}]", item) for n, item in enumerate(keys["keys"].items())]
+        good = [candidate for candidate in kept if candidate is not None]
+        if len({candidate.id for candidate in good}) != len(good):
+            found.problem(value, f"{path}: two keys have the same id")
+        keys_by_source[str(key.value)] = tuple(good)
+    return keys_by_source
 
 
 def _key(found: Findings, about: str, node: Node) -> AttestationKey | None:

@@ -43,10 +43,10 @@ __all__ = [
 
 
 class SignalCaps(Record):
-    """The most that one read may ask for.
+    """Limits on one read.
 
-    `timeout_s`: seconds for all pages together; `window_s`: seconds from the oldest to the newest sample; `page_size`:
-    samples of one page; `items`: samples of one read; `guard_sources`: sources whose sequences are remembered.
+    `timeout_s` covers all pages. `window_s` is the maximum time range. `page_size` and `items` limit the samples per
+    page and per read. `guard_sources` limits the sources tracked for replay protection.
     """
 
     timeout_s: float = 10.0
@@ -61,7 +61,7 @@ _LEAST: Mapping[str, float] = {"timeout_s": 0.1, "window_s": 1, "page_size": 1, 
 
 
 def read_caps(found: Findings, node: Node | None) -> SignalCaps:
-    """The caps of a `caps:` block, the global ones where it says nothing; what is wrong becomes findings."""
+    """Parse a `caps:` block, defaulting to the global limits and recording errors in `found`."""
     if node is None or node.value is None:
         return GLOBAL_CAPS
     if not node.mapping:
@@ -69,14 +69,14 @@ def read_caps(found: Findings, node: Node | None) -> SignalCaps:
         return GLOBAL_CAPS
     read: dict[str, float | None] = {}
     for name, value in found.keys(node, SignalCaps.__struct_fields__).items():
-        most = getattr(GLOBAL_CAPS, name)
-        if type(value.value) in (int, float) and value.value > most:
-            told = f"caps.{name}: {quoted(value)} is above the global cap {most:,g}"
-            found.problem(value, f"{told}: a deployment can tighten a cap, never loosen it")
-        elif isinstance(most, int):
-            read[name] = whole(found, f"caps.{name}", value, int(_LEAST[name]), most)
+        limit = getattr(GLOBAL_CAPS, name)
+        if type(value.value) in (int, float) and value.value > limit:
+            message = f"caps.{name}: {quoted(value)} is above the global cap {limit:,g}"
+            found.problem(value, f"{message}: a deployment can tighten a cap, never loosen it")
+        elif isinstance(limit, int):
+            read[name] = whole(found, f"caps.{name}", value, int(_LEAST[name]), limit)
         else:
-            read[name] = number(found, f"caps.{name}", value, _LEAST[name], most)
+            read[name] = number(found, f"caps.{name}", value, _LEAST[name], limit)
     given = {name: value for name, value in read.items() if value is not None}
     return msgspec.structs.replace(GLOBAL_CAPS, **given)
 
@@ -84,8 +84,8 @@ def read_caps(found: Findings, node: Node | None) -> SignalCaps:
 TEXT_BYTES_MAX = 262_144  # of a query: the 16 signals that a service may have, each with two texts of 4,096 bytes
 POSITION_MAX = 1_024  # characters of a source's own position, none of them a control character
 SNAPSHOT_MAX = 256
-CURSOR_MAX = 16_384  # whatever the two are written in
-_NAMES_MAX = 1_000  # services or sources that a scope names; more is asked for without naming them
+CURSOR_MAX = 16_384  # enough for both in any encoding
+_NAMES_MAX = 1_000  # services or sources per scope; larger reads leave the scope empty
 # A ':' is part of names that recording rules have (job:token:rate5m), so that it counts only before a value.
 _CREDENTIALS = re.compile(
     r"""(?ix)
@@ -101,7 +101,7 @@ _CREDENTIALS = re.compile(
 
 
 class SignalFault(StrEnum):
-    """Why a read as a whole is refused.  What is wrong with a single sample is a `Rejection`."""
+    """Why a whole read failed. Errors in single samples are `Rejection`s."""
 
     MALFORMED_QUERY = "malformed_query"
     OVER_CAPS = "over_caps"
@@ -110,16 +110,16 @@ class SignalFault(StrEnum):
     MALFORMED_CURSOR = "malformed_cursor"
     SNAPSHOT_CHANGED = "snapshot_changed"  # a page or a cursor of another snapshot
     PAGE_TOO_LARGE = "page_too_large"
-    PAGE_REPEATS = "page_repeats"  # the source does not get on
+    PAGE_REPEATS = "page_repeats"  # the source makes no progress
     TIMED_OUT = "timed_out"
 
 
 class SignalQuery(Record):
-    """What one read asks for.
+    """A bulk signal query.
 
-    `text`: in the source's own words, exact; `window_start`, `window_end`: microseconds, both included; `timeout_s`:
-    for all pages together; `max_items`: samples, over all pages; `snapshot`: which state of the source is meant ("":
-    the one of its first page).  Scope: `tenant`, `scale_unit` ("": any), `services`, `sources`, `kinds` ((): any).
+    `text` is the exact query in the source's language. The window is inclusive, in microseconds. `timeout_s` and
+    `max_items` cover all pages. `snapshot` selects a state of the source, by default that of the first page. `tenant`,
+    `scale_unit`, `services`, `sources` and `kinds` filter the scope; empty matches all.
     """
 
     text: str
@@ -141,38 +141,38 @@ class SignalQuery(Record):
 
 
 class Position(Record):
-    """What a cursor says: where in which read the next page begins."""
+    """A decoded cursor: the read that it belongs to and where its next page starts."""
 
     query_digest: str
     snapshot: str
-    after: str  # the source's own word for it
+    after: str  # the source's own cursor
     number: int  # of the next page, from 0
-    items: int  # that were read before it
+    items: int  # samples read so far
 
 
 def credential_problem(text: str) -> str | None:
-    """Why this text may hold a credential, in words that do not repeat it, or None."""
+    """Return an error, without quoting the text, if it may contain a credential."""
     if _CREDENTIALS.search(text) is None:
         return None
     return "it looks as if it held a credential, and its text is kept: give bearer_file or basic to the source"
 
 
 def query_problem(query: SignalQuery, caps: SignalCaps = GLOBAL_CAPS) -> tuple[SignalFault, str] | None:
-    """Why this query cannot be asked under these caps, or None."""
-    if (why := _malformed(query)) is not None:
-        return SignalFault.MALFORMED_QUERY, why
-    if (why := credential_problem(query.text)) is not None:
-        return SignalFault.CREDENTIALS, f"text: {why}"
+    """Return why the query is invalid or exceeds `caps`, or None."""
+    if (reason := _malformed(query)) is not None:
+        return SignalFault.MALFORMED_QUERY, reason
+    if (reason := credential_problem(query.text)) is not None:
+        return SignalFault.CREDENTIALS, f"text: {reason}"
     window = query.window_end - query.window_start
-    for name, asked, most in (
+    for name, requested, limit in (
         ("timeout_s", query.timeout_s, caps.timeout_s),
         ("page_size", query.page_size, caps.page_size),
         ("max_items", query.max_items, caps.items),
         ("window", window, int(caps.window_s * SECOND)),
     ):
-        if asked > most:
+        if requested > limit:
             unit = " µs" if name == "window" else ""
-            return SignalFault.OVER_CAPS, f"{name} {asked:,g}{unit} is above the cap {most:,g}{unit}"
+            return SignalFault.OVER_CAPS, f"{name} {requested:,g}{unit} is above the cap {limit:,g}{unit}"
     return None
 
 
@@ -196,26 +196,27 @@ def _malformed(query: SignalQuery) -> str | None:
 
 
 def cursor_of(position: Position) -> str:
-    """The cursor that says this: opaque text of letters, digits, '-' and '_'."""
+    """Encode a position as an opaque, URL-safe cursor."""
     body = msgspec.to_builtins(position)
     return base64.urlsafe_b64encode(canonical_json([body, digest(body)])).decode().rstrip("=")
 
 
 def position_of(cursor: str, query_digest: str) -> Position:
-    """What a cursor of the query with that digest says.
+    """Decode a cursor.
 
-    Raises Refused: `malformed_cursor` if it is none or was changed on the way, `query_digest` if it is another query's.
+    Raises Refused with `malformed_cursor` if it is invalid or altered, or `query_digest` if it belongs to another
+    query.
     """
     try:
         if len(cursor) > CURSOR_MAX:
             raise ValueError("too long")
         raw = base64.b64decode(cursor + "=" * (-len(cursor) % 4), altchars=b"-_", validate=True)
-        body, told = msgspec.json.decode(raw, type=tuple[dict[str, str | int], str])
+        body, checksum = msgspec.json.decode(raw, type=tuple[dict[str, str | int], str])
         position = msgspec.convert(body, Position)
-        sound = told == digest(body) and cursor_of(position) == cursor and position.number >= 0 <= position.items
+        valid = checksum == digest(body) and cursor_of(position) == cursor and position.number >= 0 <= position.items
     except (ValueError, UnicodeError, binascii.Error, msgspec.MsgspecError):
-        sound, position = False, None
-    if not sound or position is None:
+        valid, position = False, None
+    if not valid or position is None:
         raise Refused(
             "this is no cursor, or it was changed on the way",
             code=SignalFault.MALFORMED_CURSOR.value,

@@ -36,19 +36,19 @@ __all__ = [
 
 
 class Use(Enum):
-    """How far a sample counts."""
+    """Whether a sample is new, reused or obsolete."""
 
     NEWS = "news"
-    AGAIN = "again"  # an earlier tick has used it: it may hold a count, and counts no more
-    GONE = "gone"  # the count was changed since: it says nothing
+    AGAIN = "again"  # used by an earlier tick: it can hold the count but not extend a streak
+    GONE = "gone"  # the replica count has changed since
 
 
 def use_of(measured_at: Micros, last_used: Micros, *, averaged: bool, spent: bool, changed_at: Micros) -> Use:
-    """How far a sample counts that is no older than the last one used.
+    """Classify a sample that is no older than the last one used.
 
-    `last_used`: when the newest sample that was used was measured, 0 if none was; `spent`: whether the count changed
-    since it was used; `averaged`: whether the value is an average over replicas, which says nothing of another number
-    of them; `changed_at`: when the count was changed last, 0 if nobody knows of a change.
+    `last_used` is that last sample's time, and `spent` says whether the count has changed since its use. `averaged`
+    marks a per-replica average, which a change of count invalidates. `changed_at` is the last such change. Unknown
+    times are 0.
     """
     again = measured_at == last_used
     if (averaged and measured_at <= changed_at) or (again and spent):
@@ -56,7 +56,7 @@ def use_of(measured_at: Micros, last_used: Micros, *, averaged: bool, spent: boo
     return Use.AGAIN if again else Use.NEWS
 
 
-VALUE_MAX = 1e15  # no demand is larger; a counter that ran away, or a unit mistaken, is
+VALUE_MAX = 1e15  # larger values mean a runaway counter or wrong unit
 _AGE_MAX_US: Micros = int(AGE_MAX_S * SECOND)
 _SKEW_MAX_US: Micros = int(SKEW_MAX_S * SECOND)
 
@@ -64,21 +64,20 @@ _SKEW_MAX_US: Micros = int(SKEW_MAX_S * SECOND)
 def check(
     pair: Pair, reading: Reading | None, definition: Definition | None, now: Micros, last_used: Micros
 ) -> Reading:
-    """The sample, or why it is none.
+    """Return the sample if it is valid, else a NoSample.
 
-    `last_used`: the time of the newest sample of this pair that was used, 0 if none was; the same sample again is
-    believed, and whoever counts samples counts it once.  `definition` None: nothing was declared, and the sample is
-    only held against itself.
+    `last_used` is the time of the pair's last consumed sample, or 0. A repeat of it is valid, and the caller must count
+    it only once. Without a `definition`, only the sample's own metadata is checked.
     """
     if reading is None:
         return _none(pair, SampleFault.MISSING, "the provider did not answer for it")
     if isinstance(reading, NoSample):
         return reading
-    if (wrong := _no_sample(reading)) is not None:  # a provider may be anybody's code, and spoils its own pair only
-        return _none(pair, SampleFault.MISMATCH, wrong)
+    if (problem := _no_sample(reading)) is not None:  # a faulty provider affects only this pair
+        return _none(pair, SampleFault.MISMATCH, problem)
     if reading.service != pair.service or reading.signal != pair.signal:
-        told = f"the answer is about {reading.signal} of {reading.service}"
-        return _none(pair, SampleFault.MISMATCH, told, reading, now)
+        message = f"the answer is about {reading.signal} of {reading.service}"
+        return _none(pair, SampleFault.MISMATCH, message, reading, now)
     value = reading.value
     if not math.isfinite(value):
         return _none(pair, SampleFault.NOT_FINITE, f"its value is {value}", reading, now)
@@ -86,24 +85,24 @@ def check(
         return _none(pair, SampleFault.NEGATIVE, f"its value is {value:g}, below 0", reading, now)
     if value > VALUE_MAX:
         return _none(pair, SampleFault.TOO_LARGE, f"its value is {value:g}, above {VALUE_MAX:g}", reading, now)
-    if definition is not None and (wrong := _mismatch(reading, definition)) is not None:
-        return _none(pair, SampleFault.MISMATCH, wrong, reading, now)
-    most = _AGE_MAX_US if definition is None else min(_AGE_MAX_US, int(definition.max_age_s * SECOND))
+    if definition is not None and (problem := _mismatch(reading, definition)) is not None:
+        return _none(pair, SampleFault.MISMATCH, problem, reading, now)
+    max_age = _AGE_MAX_US if definition is None else min(_AGE_MAX_US, int(definition.max_age_s * SECOND))
     age = now - reading.observed_at
-    if age > most:
+    if age > max_age:
         return _none(
-            pair, SampleFault.STALE, f"it is {seconds(age):.1f} s old, {seconds(most):g} s are allowed", reading, now
+            pair, SampleFault.STALE, f"it is {seconds(age):.1f} s old, {seconds(max_age):g} s are allowed", reading, now
         )
     if -age > _SKEW_MAX_US:
-        told = f"it is dated {seconds(-age):.1f} s ahead, {SKEW_MAX_S:g} s are allowed"
-        return _none(pair, SampleFault.FUTURE, told, reading, now)
+        message = f"it is dated {seconds(-age):.1f} s ahead, {SKEW_MAX_S:g} s are allowed"
+        return _none(pair, SampleFault.FUTURE, message, reading, now)
     if reading.observed_at < last_used:
         return _none(pair, SampleFault.REPLAYED, "it is older than the last one that was used", reading, now)
     return reading
 
 
 def _no_sample(reading: object) -> str | None:
-    """Why an answer is no sample at all, whatever the provider's types promise; None if it is one."""
+    """Type-check a provider's result at run time. Return the error or None."""
     if not isinstance(reading, Sample):
         return f"the provider answered with {type(reading).__name__}, which is no sample"
     value, at, series = reading.value, reading.observed_at, reading.series
@@ -113,8 +112,8 @@ def _no_sample(reading: object) -> str | None:
         return "its value is no number that a measurement can have"
     if type(at) is not int or not 0 <= at < 2**62:
         return "its observed_at is no time in microseconds since 1970"
-    sure: object = reading.confidence
-    if isinstance(sure, bool) or not isinstance(sure, int | float) or not 0 <= sure <= 1:
+    confidence: object = reading.confidence
+    if isinstance(confidence, bool) or not isinstance(confidence, int | float) or not 0 <= confidence <= 1:
         return "its confidence is no number from 0 to 1"
     if type(series) is not int:
         return "its series is no whole number"
@@ -123,9 +122,9 @@ def _no_sample(reading: object) -> str | None:
 
 def _mismatch(sample: Sample, definition: Definition) -> str | None:
     for name in ("aggregation", "unit", "scope"):
-        declared, said = getattr(definition, name), getattr(sample, name)
-        if declared != said:
-            return f"its {name} is {said}, declared is {declared} ({definition.file}:{definition.line})"
+        declared, actual = getattr(definition, name), getattr(sample, name)
+        if declared != actual:
+            return f"its {name} is {actual}, declared is {declared} ({definition.file}:{definition.line})"
     return None
 
 
@@ -145,7 +144,7 @@ def _none(
 
 _PERCENT: Final = frozenset({"percent", "percentage", "pct", "%"})
 _BOUNDED: Final = frozenset({"fraction", "share"})  # never above 1
-_FRACTION: Final = _BOUNDED | {"ratio"}  # above 1 now and then, as of a processor beside what was asked for
+_FRACTION: Final = _BOUNDED | {"ratio"}  # a ratio can exceed 1, such as CPU usage over its request
 UTILISATION: Final = _PERCENT | _FRACTION  # units that can be mistaken for each other
 RATIO_MAX: Final = 5.0
 CLEARLY_PERCENT: Final = 10.0
@@ -161,17 +160,17 @@ def declared_problem(unit: str, target: float) -> str:
 
 
 def looks_like_percent(unit: str, each: float) -> str:
-    """Why a value of one replica is no fraction although its unit says so, "" if it may be one."""
-    most = 1.0 if unit in _BOUNDED else RATIO_MAX if unit in _FRACTION else None
-    if most is None or each <= most:
+    """Return an error if a per-replica value is too large for its fractional unit, else ""."""
+    limit = 1.0 if unit in _BOUNDED else RATIO_MAX if unit in _FRACTION else None
+    if limit is None or each <= limit:
         return ""
     return f"{each:g} is no {unit}: it looks like percent"
 
 
 def looks_like_a_fraction(unit: str, target: float, each: float) -> str:
-    """Why a value of one replica may be a fraction although its unit says percent, "" if it cannot be.
+    """Return a warning if a per-replica percentage looks like a fraction, else "".
 
-    An idle replica may really be at half a percent, so this is a doubt: it is no reason to shrink.
+    An idle replica can really be at 0.5%, so this only blocks scaling down.
     """
     if unit not in _PERCENT or target < CLEARLY_PERCENT or not 0 < each <= 1:
         return ""

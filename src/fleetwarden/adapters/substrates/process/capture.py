@@ -1,8 +1,7 @@
-"""What a process leaves behind: its last lines, and how it stood, read before it is ended.
+"""Captures a process's log tail and status before it is terminated.
 
-The output of an instance is a plain file that outlives it, but not for long: the next instance writes to the same one,
-and rotation takes it away.  Only the end of the file is read, whatever its size, so that this costs the same for a
-service that has been shouting for a year.  It changes nothing.
+The log file is reused by the next instance and eventually rotated away. Only its end is read, so the cost does not
+depend on its size.
 """
 
 from __future__ import annotations
@@ -32,11 +31,11 @@ class ProcessEvidence:
     def capture(
         self, service: Service, only: frozenset[str] | None, *, lines_max: int, bytes_max: int
     ) -> Sequence[InstanceEvidence]:
-        """See EvidenceSource.  A file that was rotated a moment ago is continued with the newest of the kept ones."""
-        census = self._supervisor.census(service.name, self._supervisor.table())
+        """See EvidenceSource. A recently rotated log is supplemented from its latest backup."""
+        inventory = self._supervisor.census(service.name, self._supervisor.table())
         return [
             self._one(service.name, slot, lines_max, bytes_max)
-            for slot in census.slots
+            for slot in inventory.slots
             if only is None or str(slot.index) in only
         ]
 

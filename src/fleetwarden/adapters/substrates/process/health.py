@@ -15,10 +15,9 @@ __all__ = ["ProbeHistory", "ProbeResult", "judge"]
 
 
 class ProbeResult(msgspec.Struct, frozen=True):
-    """One probe's answer; `detail` says what came back, e.g. "HTTP 503".
+    """A probe result, with a `detail` such as "HTTP 503".
 
-    `ok` None: the question could not even be asked (no descriptor left, no such health command), which says nothing
-    about the instance.
+    `ok` is None if the probe could not run (no descriptors, missing command), which implies nothing about the instance.
     """
 
     ok: bool | None
@@ -26,15 +25,15 @@ class ProbeResult(msgspec.Struct, frozen=True):
 
 
 class ProbeHistory(msgspec.Struct, frozen=True):
-    """What earlier probes of one instance said.  `at`: the store's time before the last one began; None before it."""
+    """An instance's probe history. `at` is the store's time before the last probe began, if any."""
 
     was_well: bool = False
-    failures: int = 0  # in a row
+    failures: int = 0  # consecutive
     detail: str = ""
     at: Micros | None = None
 
     def after(self, probed: ProbeResult, at: Micros) -> ProbeHistory:
-        """With one more answer.  An answer to an earlier question than the last one changes nothing."""
+        """Return the history with one more result, ignoring out-of-order results."""
         if self.at is not None and at < self.at:
             return self
         if probed.ok is None:

@@ -1,10 +1,9 @@
-"""Whose processes are these?  Slot files and live processes brought together, as a pure decision.
+"""Pure rules for matching slot files with live processes.
 
-Neither source is enough alone: a file may be older or newer than the process it names, and a process may live that
-nobody wrote down.  The rules are here and nowhere else.  The process that a file names counts if pid, start time and
-boot agree.  Failing that, a live session leader with the slot's marker is the instance: under the same key only where
-the file is a plan (a spawn that was never recorded), for a later process of an instance that is known to have ended is
-what it left behind.  A second live process under another key is reported beside the first.  Nothing is ended here.
+Neither source suffices: a file can be out of date, and a process can be unrecorded. A recorded process is the instance
+if pid, start time and boot id match. Otherwise a live session leader with the slot's marker is. With the same key, that
+applies only if the file records a planned spawn, since anything else is a leftover of an exited instance. A second live
+process with another key is reported as a duplicate.
 """
 
 from __future__ import annotations
@@ -31,10 +30,10 @@ _TAKEN_AWAY = (SlotState.STOPPING, SlotState.REMOVING)
 
 
 class SlotView(msgspec.Struct, frozen=True, kw_only=True):
-    """One slot: what is written down of it and what lives in it.
+    """A slot's file and live processes.
 
-    `leader`: the instance, alive.  `others`: further live instances of the same slot.  `leftovers`: live processes of
-    an instance that itself has ended.  `counts`: it is one of the slots that we made and did not take away.
+    `leader` is the live instance and `others` are duplicates. `leftovers` are processes of an exited instance. `counts`
+    means that the slot was created and has not been removed.
     """
 
     index: int
@@ -58,14 +57,14 @@ class SlotView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Inventory(msgspec.Struct, frozen=True, kw_only=True):
-    """One service: its slots by index, how far it was started, and by which stop it ended."""
+    """A service's slots by index, its presence, and the key of the action that stopped it."""
 
     service: str
     slots: tuple[SlotView, ...]
     presence: Presence
     stop_key: str = ""
-    doubt: str = ""  # why the service's own file says nothing that can be relied on
-    ran: str = ""  # the version that ran last, where all its slots were taken away
+    doubt: str = ""  # why the service's state file is unreliable
+    ran: str = ""  # last version, if all slots were removed
 
     @property
     def counted(self) -> tuple[SlotView, ...]:
@@ -78,27 +77,27 @@ class Inventory(msgspec.Struct, frozen=True, kw_only=True):
 def take(
     service: str, files: ServiceFiles, table: ProcessTable, *, boot: str, spawning: Iterable[int] = ()
 ) -> Inventory:
-    """The census of one service.  `spawning`: slots that this very plane is making a process for right now."""
+    """Build a service's inventory. `spawning` lists the slots that this plane is starting right now."""
     busy = frozenset(spawning)
     indices = sorted({*files.slots, *table.indices(service)})
     slots = tuple(
         _view(service, index, files.slots.get(index), table, boot=boot, busy=index in busy) for index in indices
     )
-    presence, stop_key, doubt = _presence(files, slots)
+    presence, stop_key, problem = _presence(files, slots)
     ran = files.emptied.version if isinstance(files.emptied, Emptied) else ""
-    return Inventory(service=service, slots=slots, presence=presence, stop_key=stop_key, doubt=doubt, ran=ran)
+    return Inventory(service=service, slots=slots, presence=presence, stop_key=stop_key, doubt=problem, ran=ran)
 
 
 def family(service: str, index: int, recorded: ProcessId | None, table: ProcessTable) -> dict[ProcessId, Stat]:
-    """Every live process that is proven to belong to a slot.
+    """Return every live process proven to belong to a slot.
 
-    Those that carry its marker, and all of a session that is proven to be the instance's: its leader carries the
-    marker, or is the recorded process, or has ended and one that carries the marker is still in it (a session keeps its
-    number while anybody is in it).  A marked process in any other session counts alone: somebody may have copied the
-    environment into a shell of their own.  Servers such as nginx overwrite their environment with a process title; then
-    a member of the recorded session that writes to the slot's log is the proof.
+    That covers processes with its marker and all members of the instance's session. A session is the instance's if its
+    leader is marked or recorded, or has exited while a marked member remains (a session id is not reused while it has
+    members). A marked process in another session counts alone, since someone may have copied the environment into a
+    shell. Servers such as nginx overwrite their environment with a process title; for them the proof is a member of the
+    recorded session that writes to the slot's log.
     """
-    marked = [one.stat for one in table.marked(service, index)]
+    marked = [process.stat for process in table.marked(service, index)]
     found = {stat.id: stat for stat in marked}
     heads = {stat.pid for stat in marked if stat.leads}
     known = table.present(recorded)
@@ -121,13 +120,16 @@ def _view(
     record = file if isinstance(file, SlotRecord) else None
     this_boot = record is None or record.boot == boot
     recorded = record.process if record is not None and this_boot else None
-    heads = sorted((one for one in table.marked(service, index) if one.stat.leads), key=lambda one: one.stat.ticks)
+    heads = sorted(
+        (process for process in table.marked(service, index) if process.stat.leads),
+        key=lambda process: process.stat.ticks,
+    )
     leader, key = _leader(record, table.living(recorded), heads, this_boot=this_boot)
-    mine = family(service, index, recorded, table)
+    members = family(service, index, recorded, table)
     others: tuple[Marked, ...] = ()
     leftovers: tuple[Stat, ...] = ()
     if leader is None:
-        leftovers = tuple(sorted(mine.values(), key=lambda stat: stat.ticks))
+        leftovers = tuple(sorted(members.values(), key=lambda stat: stat.ticks))
     else:
         others = _others(leader, key, heads)
     return SlotView(
@@ -149,35 +151,35 @@ def _leader(
     if living is not None and record is not None:
         return living, record.key
     if record is not None and this_boot:
-        ours = [one for one in heads if one.marker.key == record.key]
+        ours = [process for process in heads if process.marker.key == record.key]
         if record.state is SlotState.SPAWNING and ours:
-            return ours[0].stat, record.key  # the first of them: whatever it started came later
-        heads = [one for one in heads if one.marker.key != record.key]
+            return ours[0].stat, record.key  # the oldest; the others are its children
+        heads = [process for process in heads if process.marker.key != record.key]
     if not heads:
         return None, ""
     newest = heads[-1].marker.key
-    first = next(one for one in heads if one.marker.key == newest)
+    first = next(process for process in heads if process.marker.key == newest)
     return first.stat, newest
 
 
 def _others(leader: Stat, key: str, heads: list[Marked]) -> tuple[Marked, ...]:
     """The first process of every other key that lives in the slot."""
     found: dict[str, Marked] = {}
-    for one in heads:
-        if one.marker.key != key and one.stat.id != leader.id:
-            found.setdefault(one.marker.key, one)
+    for process in heads:
+        if process.marker.key != key and process.stat.id != leader.id:
+            found.setdefault(process.marker.key, process)
     return tuple(found.values())
 
 
 def _counts(file: SlotRecord | Unreadable | None, *, this_boot: bool, empty: bool) -> bool:
-    """Whether a slot without a live instance is still a slot.  `empty`: nothing at all is left of its processes."""
+    """Whether a slot without a live instance still counts. `empty` means that none of its processes remain."""
     match file:
         case None:
             return False
         case Unreadable():
             return True
     if file.state in _TAKEN_AWAY and this_boot:
-        return not empty  # where all of it is gone, the taking away is done but for the paperwork
+        return not empty  # with no processes left, only the file remains to be removed
     return not (file.state is SlotState.SPAWNING and file.fresh)
 
 

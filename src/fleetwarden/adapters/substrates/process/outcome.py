@@ -1,8 +1,7 @@
-"""The honest account of one call: what was done, what was not and why, and what cannot be known.
+"""Builds an actuator call's outcome, including every side effect that was started.
 
-Whatever happens, every effect that was begun is in the outcome.  `partial` means that something changed and something
-did not; a refusal's own code means that nothing changed; unknown means that signals are on their way whose effect was
-not seen.  Nothing here touches a process.
+`partial` means that some changes were made and some failed. Any other refusal code means that nothing changed. Unknown
+means that signals were sent but their effect was not observed.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from fleetwarden.domain.identifiers import JsonValue
 
 __all__ = ["DEADLINE", "OutcomeBuilder"]
 
-DEADLINE = "deadline"  # the code of what was not begun because the time was up
+DEADLINE = "deadline"  # code for a step skipped at the deadline
 
 
 class OutcomeBuilder:
@@ -35,21 +34,21 @@ class OutcomeBuilder:
 
     @property
     def failed(self) -> bool:
-        """Whether something did not go as asked."""
+        """Whether any step failed or any process survived termination."""
         return bool(self._failures or self._remaining)
 
     @property
     def started(self) -> bool:
-        """Whether any process was made."""
+        """Whether any process was spawned."""
         return bool(self._started)
 
     def start(self, index: int, pid: int, version: str = "") -> None:
-        """A process of that version was made for that slot."""
+        """Record a spawned process."""
         self._started[index] = pid
         self._version = version
 
     def end(self, ending: Termination) -> None:
-        """Processes were ended, or were meant to be."""
+        """Record a termination attempt."""
         self._ended += [pid for pid in ending.signalled if pid not in ending.remaining]
         self._killed += [pid for pid in ending.killed if pid not in ending.remaining]
         if ending.complete:
@@ -63,35 +62,35 @@ class OutcomeBuilder:
             self._failures.append((DEADLINE, f"the deadline passed before pid {pids} could be ended"))
 
     def remove(self, indices: Iterable[int]) -> None:
-        """These slots were taken away."""
+        """Record removed slots."""
         self._removed += indices
 
     def note(self, text: str) -> None:
-        """Something that a reader should know, and that is no failure."""
+        """Add an informational note."""
         self._notes.append(text)
 
     def fail(self, error: FleetError) -> None:
-        """One part could not be done, for that reason."""
+        """Record a failed step."""
         self._failures.append((error.code, str(error)))
 
     def late(self, what: str) -> None:
-        """One part was not begun because the deadline had passed."""
+        """Record a step that was skipped because the deadline had passed."""
         self._failures.append((DEADLINE, f"{what}: the deadline had passed"))
 
     def outcome(self, done: str) -> Outcome:
-        """The result; `done` is the sentence for a call that did all it was asked.
+        """Build the outcome. `done` is the message for full success.
 
-        Raises NotCalled if nothing at all was begun because the deadline had passed.
+        Raises NotCalled if the deadline passed before anything was started.
         """
         changed = bool(self._started or self._ended or self._removed or self._remaining)
         if self._failures and not changed and all(code == DEADLINE for code, _ in self._failures):
             raise NotCalled("; ".join(reason for _, reason in self._failures))
-        told = [done] if not self.failed else []
-        told += [reason for _, reason in self._failures]
+        parts = [done] if not self.failed else []
+        parts += [reason for _, reason in self._failures]
         if self._remaining:
-            told.append(f"pid {_listed(self._remaining)} was signalled and had not ended when the time was up")
-        told += self._deeds() + self._notes
-        detail = "; ".join(told)
+            parts.append(f"pid {_listed(self._remaining)} was signalled and had not ended when the time was up")
+        parts += self._deeds() + self._notes
+        detail = "; ".join(parts)
         if self._remaining:
             return Outcome(
                 ok=False, unknown_outcome=True, code="still_ending", detail=detail, evidence=self._evidence()
@@ -102,14 +101,14 @@ class OutcomeBuilder:
         return Outcome(ok=True, detail=detail, evidence=self._evidence())
 
     def _deeds(self) -> list[str]:
-        deeds = []
+        effects = []
         if self._ended:
             killed = f" ({_listed(self._killed)} needed SIGKILL)" if self._killed else ""
-            deeds.append(f"ended pid {_listed(self._ended)}{killed}")
+            effects.append(f"ended pid {_listed(self._ended)}{killed}")
         if self._started:
             pairs = (f"{self._service}#{index} (pid {pid})" for index, pid in sorted(self._started.items()))
-            deeds.append(f"started {', '.join(pairs)}")
-        return deeds
+            effects.append(f"started {', '.join(pairs)}")
+        return effects
 
     def _evidence(self) -> dict[str, JsonValue]:
         found: dict[str, JsonValue] = {

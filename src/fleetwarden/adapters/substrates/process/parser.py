@@ -7,7 +7,7 @@ Whether the command exists is checked when it is started.
 
 from __future__ import annotations
 
-import posixpath  # text only: joining two paths looks at no disk
+import posixpath  # string operations only, no I/O
 import re
 from collections.abc import Callable, Mapping
 
@@ -33,7 +33,7 @@ Check = Callable[[str, Node, tuple[str, ...] | None], None]
 
 
 def read_versions(findings: Findings, node: Node, check: Check) -> dict[str, VersionSpec]:
-    """The versions by name, with a finding for each that cannot be used.  `check` looks at a command's placeholders."""
+    """Parse the versions by name, recording invalid ones. `check` validates a command's placeholders."""
     if not node.mapping or not node.pairs():
         example = '{"1.1": {command: [..]}}'
         findings.problem(node, f"versions: {quoted(node)} is {node.shape}, versions are needed, such as {example}")
@@ -50,7 +50,7 @@ def read_versions(findings: Findings, node: Node, check: Check) -> dict[str, Ver
 
 
 def _name(findings: Findings, key: Node, found: dict[str, VersionSpec]) -> str | None:
-    """A version's name: text, because a number has lost its zeros already."""
+    """Parse a version name. It must be a string, since a YAML number loses trailing zeros."""
     name = key.value
     if type(name) in (int, float):
         findings.problem(key, f'versions: {key.text} is a number to YAML, a version is text: quote it: "{key.text}"')
@@ -109,12 +109,12 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
     port = _port(findings, keys.get("port"), replicas)
     filled = _Filled(findings, {"port": keys.get("port") is not None, "version": bool(version)})
     versions = read_versions(findings, keys["versions"], filled.check_each) if "versions" in keys else {}
-    command: tuple[str, ...] | None = () if versions and all(one.command for one in versions.values()) else None
+    command: tuple[str, ...] | None = () if versions and all(spec.command for spec in versions.values()) else None
     if "command" in keys:
         command = texts(findings, "command", keys["command"])
         filled.check_each("command", keys["command"], command)
     elif command is None:
-        missing = [name for name, one in versions.items() if not one.command]
+        missing = [name for name, spec in versions.items() if not spec.command]
         findings.problem(node, "process: command is missing" + (f" (version {missing[0]} has none)" if missing else ""))
     cwd = _cwd(findings, keys.get("cwd"), folder, filled)
     env = _env(findings, keys.get("env"), filled)
@@ -138,7 +138,7 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
 
 
 class _Filled:
-    """Refuses placeholders that are unknown, or that this service has nothing for."""
+    """Rejects placeholders that are unknown or have no value for this service."""
 
     def __init__(self, findings: Findings, available: Mapping[str, bool]) -> None:
         self.findings = findings
@@ -147,7 +147,7 @@ class _Filled:
     def check(self, field: str, node: Node, value: str | None) -> None:
         for name in placeholders(value) if value else ():
             if name not in KNOWN:
-                known = ", ".join(f"{{{one}}}" for one in KNOWN)
+                known = ", ".join(f"{{{placeholder}}}" for placeholder in KNOWN)
                 reason = f"{field}: unknown placeholder {{{name}}}{close(name, KNOWN)}; known are {known}"
                 self.findings.problem(node, f"{reason}; {{{{{name}}}}} stands for the plain text {{{name}}}")
             elif not self.available.get(name, True):
@@ -215,8 +215,8 @@ def _health(findings: Findings, node: Node | None, filled: _Filled) -> HealthChe
     keys = findings.keys(node, (*_HEALTH_KINDS, *_HEALTH_OPTIONS))
     kinds = [name for name in _HEALTH_KINDS if name in keys]
     if len(kinds) != 1:
-        said = " and ".join(kinds) if kinds else "none of them"
-        findings.problem(node, f"health: one of http, tcp and command is needed (or the word alive), here {said}")
+        given = " and ".join(kinds) if kinds else "none of them"
+        findings.problem(node, f"health: one of http, tcp and command is needed (or the word alive), here {given}")
         return HealthCheck()
     kind = kinds[0]
     values: dict[str, object] = {"kind": HealthKind(kind), kind: _PROBES[kind](findings, keys[kind], filled)}
@@ -251,9 +251,9 @@ def _tcp(findings: Findings, node: Node, filled: _Filled) -> str | None:
 
 
 def _command(findings: Findings, node: Node, filled: _Filled) -> tuple[str, ...] | None:
-    words = texts(findings, "health command", node)
-    filled.check_each("health command", node, words)
-    return words
+    argv = texts(findings, "health command", node)
+    filled.check_each("health command", node, argv)
+    return argv
 
 
 _PROBES: Mapping[str, Callable[[Findings, Node, _Filled], str | tuple[str, ...] | None]] = {

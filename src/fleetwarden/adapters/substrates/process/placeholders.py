@@ -1,9 +1,8 @@
-"""Placeholders in the texts of a process block: `{port}`, `{index}`, `{version}`, `{name}`.
+"""Placeholders in a process block: `{port}`, `{index}`, `{version}` and `{name}`.
 
-One small grammar for everybody: the reader of the registry refuses what it cannot fill, the substrate fills it.  A
-misspelt placeholder must never reach a command line as it stands, so there is no "leave it if unknown".  Only a word
-in braces is a placeholder; JSON and other braces pass through.  `{{word}}` is the literal `{word}`, and `${word}`
-belongs to the shell.
+The parser and the substrate share this grammar. Unknown placeholders are errors, so a typo never reaches a command
+line. Only a word in braces is a placeholder; JSON and other braces pass through. `{{word}}` is a literal `{word}`, and
+`${word}` is left to the shell.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ _PATTERN = re.compile(r"\{\{(?P<literal>[A-Za-z_][A-Za-z0-9_]*)\}\}|(?<!\$)\{(?P
 
 
 def placeholders(text: str) -> tuple[str, ...]:
-    """The names that `text` wants filled, in their order, doubled ones included."""
+    """Return the placeholder names in `text`, in order, with duplicates."""
     if "{" not in text:
         return ()
     return tuple(found["name"] for found in _PATTERN.finditer(text) if found["name"])

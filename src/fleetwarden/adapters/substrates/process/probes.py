@@ -1,9 +1,8 @@
-"""Asking an instance how it is: one HTTP request, one connection, or one command, each within its time.
+"""HTTP, TCP and command health probes.
 
-A probe's timeout bounds the whole of it, not each read: a server that sends a byte a second has not answered.  That is
-why the HTTP probe is a few lines on a socket and no client library, whose timeouts start over with every byte, and
-which would follow redirects and proxies.  Probes run on daemon threads of a bounded pool, so that one that hangs in the
-kernel can hold neither a pass nor the end of the plane.
+The timeout covers the whole probe, not each read. The HTTP probe therefore uses a raw socket: client libraries reset
+their timeout on every byte, and follow redirects and proxies. Probes run on a bounded pool of daemon threads, so one
+stuck in the kernel blocks neither a pass nor shutdown.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from fleetwarden.adapters.substrates.process.health import ProbeResult
 
 __all__ = ["ProbePool", "command_probe", "http_probe", "tcp_probe"]
 
-# Faults of this machine or of the declaration, not of the instance that was to be asked.
+# Errors caused by this machine or the configuration, not by the probed instance.
 _NOT_ASKED = frozenset(
     getattr(errno, name)
     for name in ("EMFILE", "ENFILE", "ENOMEM", "ENOBUFS", "EAGAIN", "EACCES", "EPERM", "EADDRNOTAVAIL")
@@ -37,13 +36,13 @@ _ANSWER_BYTES_MAX = 65536
 
 
 class _Clockwork:
-    """Time left of one probe."""
+    """A probe's deadline."""
 
     def __init__(self, timeout_s: float) -> None:
         self._end = time.monotonic() + timeout_s
 
     def left(self) -> float:
-        """Seconds; raises TimeoutError when there are none."""
+        """Return the remaining seconds, or raise TimeoutError."""
         left = self._end - time.monotonic()
         if left <= 0:
             raise TimeoutError
@@ -51,18 +50,18 @@ class _Clockwork:
 
 
 def http_probe(url: str, timeout_s: float) -> ProbeResult:
-    """GET, well if the final status is 200 to 399.  A redirect is an answer like any other; it is not followed."""
-    clockwork = _Clockwork(timeout_s)
+    """GET `url`. Healthy if the final status is 200 to 399; redirects are not followed."""
+    deadline = _Clockwork(timeout_s)
     try:
         parts = urlsplit(url)
         secure, host = parts.scheme == "https", parts.hostname or ""
         port = parts.port or (443 if secure else 80)
-        with _connected((host, port), clockwork) as plain:
+        with _connected((host, port), deadline) as plain:
             if not secure:
-                return _http_status(_exchange(plain, parts.netloc, parts.path, parts.query, clockwork))
-            plain.settimeout(clockwork.left())
+                return _http_status(_exchange(plain, parts.netloc, parts.path, parts.query, deadline))
+            plain.settimeout(deadline.left())
             with ssl.create_default_context().wrap_socket(plain, server_hostname=host) as wrapped:
-                return _http_status(_exchange(wrapped, parts.netloc, parts.path, parts.query, clockwork))
+                return _http_status(_exchange(wrapped, parts.netloc, parts.path, parts.query, deadline))
     except TimeoutError:
         return ProbeResult(False, f"no answer within {timeout_s:g} s")
     except (OSError, ValueError) as error:
@@ -70,7 +69,7 @@ def http_probe(url: str, timeout_s: float) -> ProbeResult:
 
 
 def tcp_probe(port: int, timeout_s: float) -> ProbeResult:
-    """Well if 127.0.0.1 accepts a connection on that port."""
+    """Healthy if 127.0.0.1 accepts a connection on the port."""
     try:
         with _connected(("127.0.0.1", port), _Clockwork(timeout_s)):
             return ProbeResult(True, f"port {port} accepts")
@@ -81,7 +80,7 @@ def tcp_probe(port: int, timeout_s: float) -> ProbeResult:
 
 
 def command_probe(argv: Sequence[str], cwd: str, environment: Mapping[str, str], timeout_s: float) -> ProbeResult:
-    """Well if the command exits with 0 in time.  It runs in a session of its own, all of which ends with the probe."""
+    """Healthy if the command exits with 0 in time. It runs in its own session, which is killed afterwards."""
     try:
         process = subprocess.Popen(  # noqa: S603 - the registry declares the command
             argv,
@@ -97,7 +96,7 @@ def command_probe(argv: Sequence[str], cwd: str, environment: Mapping[str, str],
     try:
         code = process.wait(timeout_s)
     except subprocess.TimeoutExpired:
-        os.killpg(process.pid, signal.SIGKILL)  # our own child, not waited for yet: the number is still its
+        os.killpg(process.pid, signal.SIGKILL)  # not yet reaped, so its pid cannot have been reused
         process.wait()
         return ProbeResult(False, f"health command took longer than {timeout_s:g} s")
     return ProbeResult(code == 0, f"health command exited with {code}")
@@ -116,7 +115,7 @@ class ProbePool:
         self._closed = False
 
     def submit(self, probe: Callable[[], ProbeResult]) -> Future[ProbeResult]:
-        """Run it when a thread is free.  The future holds its answer; cancelled if the pool is closed before."""
+        """Queue a probe. Its future is cancelled if the pool closes first."""
         future: Future[ProbeResult] = Future()
         with self._lock:
             if self._closed:
@@ -130,7 +129,7 @@ class ProbePool:
         return future
 
     def close(self) -> None:
-        """Begin no further probe; those that run end by their own timeouts."""
+        """Stop starting probes. Running ones end by their own timeouts."""
         with self._lock:
             self._closed = True
             for _ in range(self._threads):
@@ -144,7 +143,7 @@ class ProbePool:
             elif future.set_running_or_notify_cancel():
                 try:
                     future.set_result(probe())
-                except Exception as error:  # noqa: BLE001 - the asker hears of it; the thread must serve the next one
+                except Exception as error:  # noqa: BLE001 - passed to the caller; the thread must survive
                     future.set_exception(error)
             with self._lock:
                 self._open -= 1
@@ -153,14 +152,14 @@ class ProbePool:
 def _connected(address: tuple[str, int], clockwork: _Clockwork) -> socket.socket:
     connection = socket.create_connection(address, timeout=clockwork.left())
     if connection.getsockname() == connection.getpeername():
-        # Nobody listens, and the kernel chose the very port as our own: we are talking to ourselves.
+        # TCP self-connect: nothing is listening, and the kernel picked the same port as our source port.
         connection.close()
         raise ConnectionRefusedError("connection refused")
     return connection
 
 
 def _exchange(connection: socket.socket, netloc: str, path: str, query: str, clockwork: _Clockwork) -> bytes:
-    """Ask, and read until the final status line is there."""
+    """Send the request and read up to the final status line."""
     target = (path or "/") + (f"?{query}" if query else "")
     host = netloc.rpartition("@")[2]
     request = (
@@ -168,20 +167,20 @@ def _exchange(connection: socket.socket, netloc: str, path: str, query: str, clo
     )
     connection.settimeout(clockwork.left())
     connection.sendall(request.encode("utf-8"))
-    answer = b""
+    response = b""
     while True:
-        line, ended, _ = answer.partition(b"\n")
-        interim = _INTERIM.match(line) is not None  # "100 Continue" and its like: the answer is yet to come
-        if (ended and not interim) or len(answer) >= _ANSWER_BYTES_MAX:
+        line, ended, _ = response.partition(b"\n")
+        interim = _INTERIM.match(line) is not None  # a 1xx response precedes the final one
+        if (ended and not interim) or len(response) >= _ANSWER_BYTES_MAX:
             return line
-        if interim and b"\r\n\r\n" in answer:
-            answer = answer.partition(b"\r\n\r\n")[2]
+        if interim and b"\r\n\r\n" in response:
+            response = response.partition(b"\r\n\r\n")[2]
             continue
         connection.settimeout(clockwork.left())
         part = connection.recv(4096)
         if not part:
             return line
-        answer += part
+        response += part
 
 
 def _http_status(line: bytes) -> ProbeResult:
@@ -193,9 +192,9 @@ def _http_status(line: bytes) -> ProbeResult:
 
 
 def _failed(error: Exception, what: str = "") -> ProbeResult:
-    """A failed probe, or one that could not even be made."""
-    said = isinstance(error, ssl.SSLError)  # its error numbers are a language of their own
-    not_asked = not said and (
+    """Convert an error to a failed or inconclusive result."""
+    is_ssl = isinstance(error, ssl.SSLError)  # SSL error numbers are not errno values
+    not_asked = not is_ssl and (
         not isinstance(error, OSError) or isinstance(error, socket.gaierror) or error.errno in _NOT_ASKED
     )
     return ProbeResult(None if not_asked else False, what + _because(error))

@@ -1,9 +1,8 @@
-"""What the kernel says about processes, read from /proc and from nowhere else.
+"""Read-only process information from /proc.
 
-A pid alone names nobody: it is reused.  What tells one process from any later one on this boot is its pid together with
-its start time in clock ticks since boot (field 22 of /proc/PID/stat), which no step of the wall clock can move.  The
-marker that every instance carries in its environment says whose it is, also when nobody wrote it down.  Nothing here
-changes a process, and a process that ends while it is being read is simply not there.
+Pids are reused, so a process is identified by its pid and its start time in clock ticks since boot (field 22 of
+/proc/PID/stat), which is unaffected by wall-clock steps. An environment marker identifies an instance's owner even
+without a slot file. A process that exits during a read is treated as absent.
 """
 
 from __future__ import annotations
@@ -26,12 +25,12 @@ __all__ = ["MARKER_VARIABLE", "Marked", "Marker", "ProcessId", "ProcessTable", "
 
 MARKER_VARIABLE = "FLEETWARDEN_INSTANCE"
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
-_DEAD = frozenset("ZXx")  # a zombie has ended; somebody only has to hear of it
+_DEAD = frozenset("ZXx")  # a zombie has exited but has not been reaped
 _ANCESTORS_MAX = 1000
 
 
 class ProcessId(NamedTuple):
-    """One process of this boot, told from any earlier or later holder of its pid."""
+    """Identifies a process within this boot, despite pid reuse."""
 
     pid: int
     ticks: int
@@ -54,12 +53,12 @@ class Stat(msgspec.Struct, frozen=True):
 
     @property
     def lives(self) -> bool:
-        """Not ended.  Where only the first of several threads has ended, the process still runs."""
+        """Whether the process is running, including when only its main thread has exited."""
         return self.state not in _DEAD or self.threads > 1
 
     @property
     def leads(self) -> bool:
-        """Whether it leads a session, as everything does that we start."""
+        """Whether it is a session leader, as every process that we spawn is."""
         return self.session == self.pid
 
 
@@ -80,7 +79,7 @@ class Marker(NamedTuple):
         parts = text.split("/", 3)
         if len(parts) != 4 or not (parts[2].isascii() and parts[2].isdigit() and len(parts[2]) <= 9):
             return None
-        if name_problem(parts[1]) is not None:  # it becomes a folder's name; the environment is not ours to trust
+        if name_problem(parts[1]) is not None:  # untrusted input that becomes a folder name
             return None
         return cls(parts[0], parts[1], int(parts[2]), parts[3])
 
@@ -93,7 +92,7 @@ class Marked(NamedTuple):
 
 
 def require_linux() -> None:
-    """Raise Misconfigured where /proc is not what this adapter reads."""
+    """Raise Misconfigured unless this is Linux with /proc mounted."""
     if not sys.platform.startswith("linux") or not Path("/proc/self/stat").exists():
         raise Misconfigured(
             f"local processes can only be supervised on Linux with /proc mounted, not on {sys.platform}",
@@ -103,17 +102,14 @@ def require_linux() -> None:
 
 @cache
 def boot_id() -> str:
-    """The kernel's own name for this boot."""
+    """Return the kernel's boot id."""
     return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
 
 
 def stat_of(pid: int) -> Stat | None:
-    """What the kernel says of `pid` now, zombies included, or None if there is no such process.
-
-    Raises Retryable if the kernel could not be asked.
-    """
+    """Read a process's status, including zombies, or None if it does not exist. Raises Retryable on other errors."""
     line = _read(f"/proc/{pid}/stat")
-    # The command name stands in brackets and may itself hold brackets and blanks: only the last one ends it.
+    # The parenthesised command name can contain parentheses and spaces, so split at the last one.
     head, bracket, rest = line.rpartition(b")")
     if not bracket or not head:
         return None
@@ -133,7 +129,7 @@ def command_of(pid: int) -> str:
 
 
 def own_line() -> frozenset[int]:
-    """This process and all its parents: what must never be signalled."""
+    """Return the pids of this process and its ancestors, which must never be signalled."""
     pid, found = os.getpid(), set[int]()
     while pid > 0 and pid not in found and len(found) < _ANCESTORS_MAX:
         found.add(pid)
@@ -149,7 +145,7 @@ def own_markers(fleet: str) -> frozenset[tuple[str, int]]:
 
 
 class ProcessTable:
-    """One look at all processes: who lives, who is in whose session, who carries a marker of our fleet."""
+    """A snapshot of all processes, indexed by pid, session and marker."""
 
     def __init__(self, stats: Iterable[Stat], marked: Iterable[Marked], outputs: Mapping[int, str] = {}) -> None:
         self.outputs = outputs  # by pid: the file name of stdout, for processes whose session leader has exited
@@ -159,16 +155,16 @@ class ProcessTable:
         for stat in self._stats.values():
             if stat.lives:
                 self._sessions.setdefault(stat.session, []).append(stat)
-        for one in marked:
-            self._marked.setdefault((one.marker.service, one.marker.slot), []).append(one)
+        for process in marked:
+            self._marked.setdefault((process.marker.service, process.marker.slot), []).append(process)
 
     def living(self, who: ProcessId | None) -> Stat | None:
-        """The process, if it is still that very one and has not ended."""
+        """Return the process if its identity matches and it is running."""
         stat = self.present(who)
         return stat if stat is not None and stat.lives else None
 
     def present(self, who: ProcessId | None) -> Stat | None:
-        """As `living`, but a zombie counts: its pid cannot be anybody else's yet."""
+        """Like `living`, but includes zombies, whose pids cannot have been reused."""
         stat = self._stats.get(who.pid) if who is not None else None
         return stat if stat is not None and stat.id == who else None
 
@@ -190,10 +186,7 @@ class ProcessTable:
 
 
 def scan(fleet: str) -> ProcessTable:
-    """Look at all processes now.  A few milliseconds; nothing is remembered from one look to the next.
-
-    Raises Retryable if the kernel could not be asked about all of them.
-    """
+    """Scan all processes, which takes a few milliseconds and is not cached. Raises Retryable if incomplete."""
     needle = _needle(fleet)
     stats, marked = [], []
     for pid in _pids():
@@ -201,7 +194,7 @@ def scan(fleet: str) -> ProcessTable:
         if stat is None:
             continue
         stats.append(stat)
-        # A kernel thread is in no session; everything of ours is in one that we made.
+        # Skip kernel threads, which have no session.
         marker = _marker_of(pid, needle) if stat.lives and stat.session else None
         if marker is not None and (again := stat_of(pid)) is not None and again.id == stat.id:
             marked.append(Marked(stat, marker))
@@ -218,7 +211,7 @@ def _output_of(pid: int) -> str:
 
 def _pids() -> list[int]:
     try:
-        return [int(name) for name in os.listdir("/proc") if name.isdigit()]  # noqa: PTH208 - names, and many of them
+        return [int(name) for name in os.listdir("/proc") if name.isdigit()]  # noqa: PTH208 - only names are needed
     except OSError as error:
         raise Retryable(f"/proc cannot be read: {error.strerror}", code="kernel_unreadable") from error
 
@@ -237,9 +230,9 @@ def _marker_of(pid: int, needle: bytes) -> Marker | None:
 
 
 def _read(path: str) -> bytes:
-    """The whole of a small kernel file; empty if its process is gone or it is not ours to read.
+    """Read a small /proc file. Returns empty if the process is gone or access is denied.
 
-    Raises Retryable for any other reason: that this plane has run out of descriptors must not look like a death.
+    Other errors raise Retryable, so that descriptor exhaustion is not mistaken for a dead process.
     """
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)

@@ -1,8 +1,7 @@
-"""Whether one instance is well: asking it once, and waiting until a fresh one has come up.
+"""Probes an instance, and waits for a new one to become ready.
 
-A rollout ends the next replica only once the one before serves, so somebody has to wait for that; the observer asks the
-same question on every look.  Both ask in the same way: as the health check is declared now, at the port and in the
-version that the instance was started with.  Nothing is ended or started here.
+A rolling update replaces the next replica only after the previous one is ready. It shares its probe with the observer:
+the currently declared health check, with the port and version that the instance was started with.
 """
 
 from __future__ import annotations
@@ -26,27 +25,27 @@ POLL_S = 0.1
 
 
 def arrival_s(check: HealthCheck) -> float:
-    """How long it may take until a fresh instance has come up, or is known not to have, in seconds."""
+    """Return the maximum seconds needed to decide whether a new instance came up."""
     return SETTLE_S if check.kind is HealthKind.ALIVE else check.start_grace_s + check.timeout_s
 
 
 class Prober:
-    """Asks one instance, blocking for at most the check's time limit.  `environment`: the plane's own."""
+    """Probes an instance, blocking for at most the check's timeout. `environment` is the plane's own."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self._environment = environment
 
     def probe(self, service: Service, spec: ProcessSpec, index: int, record: SlotRecord | None) -> ProbeResult:
-        """One answer.  `record`: how the instance was started, where that is written down.  Never raises."""
+        """Run one probe. `record` is the instance's slot record, if any. Never raises."""
         try:
             return self._as_declared(service, spec, index, record)
-        except Refused as error:  # the declaration cannot be asked as it stands; that says nothing about the instance
+        except Refused as error:  # an unusable declaration implies nothing about the instance
             return ProbeResult(None, error.message)
 
     def _as_declared(self, service: Service, spec: ProcessSpec, index: int, record: SlotRecord | None) -> ProbeResult:
         check = spec.health
         values = placeholder_values(service, spec, index)
-        if record is not None and record.port is not None:  # where it was started, also if the files say another by now
+        if record is not None and record.port is not None:  # use its actual port, even if the declared one changed
             values["port"] = record.port
         if record is not None and record.version:
             values["version"] = record.version
@@ -65,7 +64,7 @@ class Prober:
 
 
 class ReadinessWaiter:
-    """Waits for fresh instances."""
+    """Waits for new instances to become ready."""
 
     def __init__(self, clock: Clock, prober: Prober) -> None:
         self._clock = clock
@@ -73,35 +72,35 @@ class ReadinessWaiter:
         self._never = Event()
 
     def await_up(self, service: Service, index: int, pid: int, deadline: float) -> str | None:
-        """Wait until the process has come up; returns why it has not.
+        """Wait for the process to become ready. Return the reason on failure, else None.
 
-        Up: its health check answered well once and it lives; without a check: it has lived for a second.  It has its
-        `start_grace_s` for that, and no time beyond `deadline` (the clock's monotonic scale).
+        It is ready when it is alive and has passed one health check, or without a check has survived for a second. The
+        wait ends after `start_grace_s` or at the monotonic `deadline`.
         """
         spec = service.process
         assert spec is not None
         began = self._clock.monotonic()
         ends = min(deadline, began + arrival_s(spec.health))
-        said, born = "", _ticks(pid)
+        detail, start_ticks = "", _ticks(pid)
         while True:
             if spec.health.kind is not HealthKind.ALIVE:
                 probed = self._prober.probe(service, spec, index, None)
-                up, said = probed.ok is True, probed.detail
+                up, detail = probed.ok is True, probed.detail
             else:
                 up = self._clock.monotonic() - began >= SETTLE_S
-            if born is None or _ticks(pid) != born:
-                return "its process ended at once" + (f" ({said})" if said else "")
+            if start_ticks is None or _ticks(pid) != start_ticks:
+                return "its process ended at once" + (f" ({detail})" if detail else "")
             if up:
                 return None
             now = self._clock.monotonic()
             if now >= ends:
                 late = "the deadline of the action passed" if ends == deadline else f"not well after {ends - began:g} s"
-                return f"{late} ({said})" if said else late
+                return f"{late} ({detail})" if detail else late
             self._clock.wait(self._never, min(POLL_S, max(0.0, ends - now)))
 
 
 def _ticks(pid: int) -> int | None:
-    """What tells the live process of that pid from a later one; None if none lives."""
+    """Return the live process's start ticks, or None."""
     try:
         stat = stat_of(pid)
     except FleetError:

@@ -1,8 +1,7 @@
-"""Signals, only ever to a process that is proven to be the one that is meant.
+"""Sends signals without pid reuse races.
 
-Right before every signal the process is pinned by a pidfd and its start time is compared: a pid that was reused since
-it was looked up gets nothing.  What can never be a target, whatever anybody asks: pid 0 and 1, this process, its
-parents, and everything in this process's own group or session.
+Before each signal, the process is pinned with a pidfd and its start time is checked. Pids 0 and 1, this process, its
+ancestors, and its own process group and session are never signalled.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ class Signaller(Protocol):
 
 
 class PosixSignaller:
-    """The real one.  `group_by_pidfd` false: as on a kernel that cannot signal a group through a pidfd."""
+    """Sends real signals. `group_by_pidfd=False` emulates a kernel that cannot signal a group through a pidfd."""
 
     def __init__(self, *, group_by_pidfd: bool = True) -> None:
         self._group_by_pidfd = group_by_pidfd
@@ -46,7 +45,7 @@ class PosixSignaller:
                 if now is None or now.id != process.id:
                     return False
                 if group and now.group != now.pid:
-                    return False  # it leads no group any more: a group signal would hit somebody else's
+                    return False  # no longer a group leader, so the signal would hit another group
                 self._deliver(process.pid, pidfd, number, group=group)
         except ProcessLookupError:
             return False
@@ -67,7 +66,7 @@ class PosixSignaller:
                 self._group_by_pidfd = False
             else:
                 return
-        # The leader was seen alive under its own start time an instant ago; its group keeps its number reserved.
+        # The leader's identity was just verified, and its group keeps the id reserved.
         if group:
             os.killpg(pid, number)
         else:
