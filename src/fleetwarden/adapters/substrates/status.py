@@ -12,19 +12,19 @@ __all__ = ["roll_up"]
 def roll_up(
     instances: Sequence[ObservedInstance], *, total: int, wanted: int, presence: Presence
 ) -> tuple[ServiceStatus, str]:
-    """Status of a service from the instance of each of its `total` slots.  `wanted`: replicas asked for."""
+    """Derive a service's status from the instances in its `total` slots. `wanted` is the desired count."""
     if total == 0:
         return _empty(wanted, presence)
-    states = [one.status for one in instances]
+    states = [instance.status for instance in instances]
     ready = states.count(InstanceStatus.UP)
-    told = "; ".join(f"#{one.id} {one.detail or one.status.value}" for one in _worst(instances))
+    detail = "; ".join(f"#{instance.id} {instance.detail or instance.status.value}" for instance in _worst(instances))
     if ready == total:
-        return ServiceStatus.UP, told
+        return ServiceStatus.UP, detail
     if all(state is InstanceStatus.UNKNOWN for state in states):
-        return ServiceStatus.UNKNOWN, told
+        return ServiceStatus.UNKNOWN, detail
     if ready or any(state in (InstanceStatus.STARTING, InstanceStatus.UNKNOWN) for state in states):
-        return ServiceStatus.DEGRADED, told
-    return ServiceStatus.DOWN, told
+        return ServiceStatus.DEGRADED, detail
+    return ServiceStatus.DOWN, detail
 
 
 def _empty(wanted: int, presence: Presence) -> tuple[ServiceStatus, str]:
@@ -41,7 +41,7 @@ def _empty(wanted: int, presence: Presence) -> tuple[ServiceStatus, str]:
 
 
 def _worst(instances: Sequence[ObservedInstance]) -> list[ObservedInstance]:
-    """Those that have something to say, at most three, the dead ones first."""
+    """Return up to three instances that are not up or have a detail, worst first."""
     order = [InstanceStatus.DOWN, InstanceStatus.UNKNOWN, InstanceStatus.STARTING, InstanceStatus.UP]
-    telling = [one for one in instances if one.detail or one.status is not InstanceStatus.UP]
-    return sorted(telling, key=lambda one: order.index(one.status))[:3]
+    notable = [instance for instance in instances if instance.detail or instance.status is not InstanceStatus.UP]
+    return sorted(notable, key=lambda instance: order.index(instance.status))[:3]

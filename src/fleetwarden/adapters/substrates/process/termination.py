@@ -1,9 +1,8 @@
-"""Ending instances: ask, wait, insist, and make sure that nothing of them is left.
+"""Graceful termination: SIGTERM, a grace period, then SIGKILL.
 
-SIGTERM goes to each instance's process group, and singly to whatever of it lives outside of that group; after the grace
-time SIGKILL follows.  An instance counts as ended only when every process that is proven to be its own is gone, those
-included that outlived their leader.  No signal is begun at or after the call's deadline, and SIGKILL is brought forward
-so that there is time to see what it did.  What is not proven to belong to the slot is never signalled.
+Signals go to each instance's process group, and individually to its processes outside that group. An instance has ended
+only when all its processes are gone, including orphans. No signal is sent at or after the call's deadline, and SIGKILL
+is sent early enough to observe its effect. Only processes proven to belong to the slot are signalled.
 """
 
 from __future__ import annotations
@@ -28,9 +27,7 @@ _STEP_MAX_S = 0.05
 
 
 class Termination(msgspec.Struct, frozen=True, kw_only=True):
-    """How far it came.  `signalled`: processes that were sent anything; `killed`: those that needed SIGKILL;
-    `remaining`: those that still live; `trouble`: why one could not be signalled.
-    """
+    """Result of a termination: the pids signalled, killed with SIGKILL and still alive, and any signalling errors."""
 
     signalled: tuple[int, ...] = ()
     killed: tuple[int, ...] = ()
@@ -43,7 +40,7 @@ class Termination(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Terminator:
-    """Ends all that lives in some slots of one service, at the same time."""
+    """Terminates all processes in some of a service's slots concurrently."""
 
     def __init__(self, clock: Clock, fleet: str, signaller: Signaller) -> None:
         self._clock = clock
@@ -60,41 +57,41 @@ class Terminator:
     def end(
         self, service: str, recorded: Mapping[int, ProcessId | None], *, grace_s: float, deadline: float
     ) -> Termination:
-        """End them.  `grace_s`: from SIGTERM to SIGKILL; `deadline`: on the monotonic clock.
+        """Terminate the slots' processes, with `grace_s` between SIGTERM and SIGKILL. `deadline` is monotonic.
 
-        Raises Refused (`self_target`) or Retryable before anything is signalled, and nothing after that.
+        Raises Refused (`self_target`) or Retryable, but only before the first signal.
         """
         alive = self.of(service, recorded, scan(self._fleet))
         for stat in alive.values():
             may_signal(stat)
-        begun = self._clock.monotonic()
-        if not alive or begun >= deadline:
+        started = self._clock.monotonic()
+        if not alive or started >= deadline:
             return Termination(remaining=_pids(alive))
-        hunt = _TerminationRun(self._signaller)
-        kill_at = min(begun + grace_s, deadline - min(KILL_WAIT_S, (deadline - begun) / 2))
+        run = _TerminationRun(self._signaller)
+        kill_at = min(started + grace_s, deadline - min(KILL_WAIT_S, (deadline - started) / 2))
         give_up = min(deadline, kill_at + KILL_WAIT_S)
-        hunt.send(alive.values(), signal.SIGTERM)
+        run.send(alive.values(), signal.SIGTERM)
         step, never = _STEP_FIRST_S, Event()
         while True:
             now = self._clock.monotonic()
             try:
                 still = _still(alive)
-                if not still or now >= kill_at:  # what they started in the meantime is found by session and marker
+                if not still or now >= kill_at:  # rescan by session and marker for new children
                     still |= self.of(service, recorded, scan(self._fleet))
                 alive = still
-            except FleetError as error:  # the kernel cannot be asked: as far as one knows, they live on
-                hunt.trouble = error.message
+            except FleetError as error:  # /proc is unreadable, so assume that they are alive
+                run.trouble = error.message
             if not alive or now >= give_up:
-                return hunt.ending(alive)
+                return run.ending(alive)
             if now >= kill_at:
-                hunt.send(alive.values(), signal.SIGKILL)
+                run.send(alive.values(), signal.SIGKILL)
             until = give_up if now >= kill_at else kill_at
             self._clock.wait(never, min(step, until - now))
             step = min(step * 2, _STEP_MAX_S)
 
 
 class _TerminationRun:
-    """What was sent to whom."""
+    """Sends and records the signals of one termination."""
 
     def __init__(self, signaller: Signaller) -> None:
         self._signaller = signaller
@@ -103,7 +100,7 @@ class _TerminationRun:
         self.trouble = ""
 
     def send(self, stats: Iterable[Stat], number: signal.Signals) -> None:
-        """To every group whose leader is among them, and singly to all that no group signal reached."""
+        """Signal each group whose leader is listed, then the remaining processes individually."""
         reached: set[int] = set()
         for stat in sorted(stats, key=lambda stat: (stat.group != stat.pid, stat.ticks)):
             leads = stat.group == stat.pid
@@ -136,7 +133,7 @@ class _TerminationRun:
 
 
 def _still(stats: Mapping[ProcessId, Stat]) -> dict[ProcessId, Stat]:
-    """Those that live on, as they are now."""
+    """Return the current status of the processes that are still alive."""
     found = ((process, stat_of(process.pid)) for process in stats)
     return {process: stat for process, stat in found if stat is not None and stat.id == process and stat.lives}
 
