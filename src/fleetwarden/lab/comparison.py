@@ -145,7 +145,7 @@ def _plain(name: str, run: Backtest, load: Load) -> dict[str, JsonValue]:
 
 
 def cost_of(run: Backtest) -> Decimal | None:
-    """What the replica-hours cost at the block's price, in its currency; None where it names no price."""
+    """Return the cost of the replica-hours at the block's price, or None if it has no price."""
     if run.block.cost is None:
         return None
     return (Decimal(repr(round(run.replica_hours, 6))) * run.block.cost.per_replica_hour).quantize(Decimal("0.01"))

@@ -69,7 +69,7 @@ def read_document(path: Path, name: str) -> Document:
 
 
 def read_tree(path: Path, name: str = "") -> Node:
-    """The located tree of one file, for commands that look at a single one.  Raises Misconfigured."""
+    """Read and parse a single file. Raises Misconfigured."""
     return read_document(path, name or str(path)).tree()
 
 

@@ -260,7 +260,7 @@ def _step(step: Step) -> JsonValue:
 
 
 def _rates(rules: Rules) -> JsonValue:
-    """What one direction of `behavior` allows, in words."""
+    """Describe the rate limits of one direction of `behavior`."""
     if rules.select is Select.DISABLED:
         return "none"
     limits = [

@@ -71,7 +71,7 @@ def _lock_of(settings: Settings) -> Path:
 
 
 def running_plane(settings: Settings) -> RunningPlane | None:
-    """Who holds the lock of this data folder at this moment, or None.  Takes no lock.  Raises Misconfigured."""
+    """Return the current holder of the data folder's lock, or None. Takes no lock. Raises Misconfigured."""
     holder = lock_holder(_lock_of(settings))
     if holder is None or not holder.held:
         return None

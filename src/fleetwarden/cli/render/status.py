@@ -95,7 +95,7 @@ def _row(item: Item, now: Any) -> list[str]:
 
 
 def last_action(item: Item, now: Any) -> str:
-    """What was done last, or is under way, and when."""
+    """Describe the service's open or last action, with its time."""
     opened = item.get("open_action")
     if opened:
         if opened["state"] == "recovery_pending":

@@ -127,11 +127,11 @@ def show_tries(screen: Screen, services: Sequence[Item], command: Command) -> No
 def _tries(services: Sequence[Item], command: Command) -> list[tuple[str, str]]:
     by_size = sorted(services, key=lambda service: -len(service.get("instances") or ()))
     running = [
-        (service["name"], each["id"])
+        (service["name"], replica["id"])
         for service in by_size
         if service.get("acts")
-        for each in service.get("instances") or ()
-        if each.get("pid") and str(each["id"]).isdigit()
+        for replica in service.get("instances") or ()
+        if replica.get("pid") and str(replica["id"]).isdigit()
     ]
     waiting = [service for service in services if (service.get("approval") or {}).get("status") == "pending"]
     tries: list[tuple[str, str]] = []

@@ -269,7 +269,7 @@ def _writers(catalogue: Catalogue) -> list[ContractProblem]:
         subject, known = f"unit {unit.name}", by_unit[unit.name]
         writers = [candidate for candidate in known if candidate.writes_replicas]
         if len(writers) != 1:
-            writer_names = ", ".join(sorted(one.controller for one in writers)) or "nobody"
+            writer_names = ", ".join(sorted(writer.controller for writer in writers)) or "nobody"
             reason = f"exactly one controller may write its replicas, registered are {len(writers)} ({writer_names})"
             found.append(_problem("writers", subject, reason, [unit.name]))
         found += _strangers(unit, known)

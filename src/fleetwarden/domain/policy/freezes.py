@@ -1,6 +1,6 @@
-"""What a freeze covers: everything, one group, one kind of action, or one service.
+"""Freeze scopes: the whole fleet, a group, an action kind or a service.
 
-A scope that is not known covers everything: a freeze that a newer release wrote must never be read as none.
+An unknown scope covers everything, so a freeze written by a newer release is never ignored.
 """
 
 from __future__ import annotations

@@ -90,7 +90,7 @@ class SentSample(Record):
 
 
 def signed_bytes(sample: SentSample) -> bytes:
-    """What a source signs: every field but the attestation, in canonical JSON, times as RFC 3339 in UTC."""
+    """Return the bytes to sign: all fields except the attestation, in canonical JSON with RFC 3339 UTC times."""
     plain: dict[str, JsonValue] = msgspec.to_builtins(sample)
     del plain["attestation"]
     for name in ("sampled_at", "event_at"):

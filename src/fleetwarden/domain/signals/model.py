@@ -32,7 +32,7 @@ SKEW_MAX_S = 30.0  # how far ahead of the store's clock a sample may be dated
 
 
 class SignalKind(StrEnum):
-    """What is measured: a closed set."""
+    """The measured quantity."""
 
     CPU = "cpu"
     RAM = "ram"
@@ -55,7 +55,7 @@ class Aggregation(StrEnum):
 
 
 class SignalScope(StrEnum):
-    """What a signal is about."""
+    """Whether a signal describes a service, a unit or the fleet."""
 
     SERVICE = "service"
     UNIT = "unit"
@@ -96,7 +96,7 @@ class SampleFault(StrEnum):
     NEGATIVE = "negative"
     TOO_LARGE = "too_large"
     MISMATCH = "mismatch"  # another service, aggregation, unit or scope than is declared
-    WARNINGS = "warnings"  # an answer with warnings and no usable data, or data that a warning taints
+    WARNINGS = "warnings"  # the response had warnings, and its data is missing or unreliable
     TOO_MANY_SERIES = "too_many_series"
     TOO_FEW_SERIES = "too_few_series"  # fewer than ready replicas: never a reason to scale in
     OTHER_VERSION = "other_version"
@@ -137,7 +137,7 @@ class Definition(Record):
     source: str = ""  # a source of signals.yml, or "pushed"
     query: str = ""
     by: str = ""  # the label that carries the service's (or unit's) name
-    age_of: str = ""  # a bare selector whose scrape times date the query's answer
+    age_of: str = ""  # a bare selector whose scrape times date the query's result
     max_age_s: float = AGE_MAX_S
     services: tuple[str, ...] = ()
     series_vary: bool = False

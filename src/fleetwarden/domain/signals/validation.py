@@ -151,7 +151,7 @@ CLEARLY_PERCENT: Final = 10.0
 
 
 def declared_problem(unit: str, target: float) -> str:
-    """What is wrong with a target in that unit, "" if nothing is."""
+    """Return an error if the target is implausible for its unit, else ""."""
     if unit in _PERCENT and target <= 1:
         return f"a target of {target:g} in {unit} looks like a fraction: {target * 100:g} may be meant"
     if unit in _FRACTION and target > 1:

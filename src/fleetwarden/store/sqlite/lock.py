@@ -91,9 +91,9 @@ def lock_path(database: Path) -> Path:
 
 
 def lock_holder(database: Path) -> LockHolder | None:
-    """Who holds, or last held, the lock of this database; None if nobody is known.  Takes no lock.
+    """Return the current or last holder of the database's lock, or None. Takes no lock.
 
-    An unreadable content with the lock held gives a holder with pid 0.
+    If the lock is held but its file is unreadable, the holder has pid 0.
     """
     path = lock_path(database)
     try:

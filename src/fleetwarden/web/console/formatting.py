@@ -78,7 +78,7 @@ def _frozen(status: Item) -> str:
 
 
 def freeze_in_words(freeze: Item, now: str) -> str:
-    """Who froze what, why, and until when."""
+    """Describe a freeze's scope, owner, reason and expiry."""
     until = f"until {clock_time(freeze['until'], now)}" if freeze["until"] else "until somebody lifts it"
     reason = f": {freeze['reason']}" if freeze["reason"] else ""
     scope = f"{freeze['scope']} {freeze['value']} " if freeze["value"] else ""

@@ -63,7 +63,7 @@ class Stat(msgspec.Struct, frozen=True):
 
 
 class Marker(NamedTuple):
-    """What an instance carries in its environment: `<fleet>/<service>/<index>/<outbox key>`."""
+    """The marker in an instance's environment: `<fleet>/<service>/<index>/<outbox key>`."""
 
     fleet: str
     service: str
