@@ -53,19 +53,27 @@ def network_namespaces() -> Path | None:
     )
 
 
-def docker_rig_usable() -> bool:
-    """Whether this machine allows scripts/rigs/docker.sh: root, namespaces, cgroup v1 and micromamba."""
+def rigs_usable() -> bool:
+    """Whether this machine allows scripts/rigs: root, namespaces, cgroup v1 and micromamba."""
     cgroups, unshare = Path("/proc/self/cgroup"), _on_path("unshare")
     if os.geteuid() != 0 or unshare is None or _on_path("micromamba") is None or ":cpu:" not in cgroups.read_text():
         return False
     return subprocess.run([unshare, "--net", "--mount", "true"], capture_output=True, check=False).returncode == 0
 
 
-def docker_engine() -> Path | None:
-    """dockerd, where the rig can start a private engine.  The rig's images need the static busybox."""
-    tools = all(map(_on_path, ("busybox", "tini", "ip", "pgrep"))) and docker_rig_usable()
+def rig_program(name: str) -> Path | None:
+    """A program, where a rig can run it.  The rigs' images need the static busybox."""
+    tools = all(map(_on_path, ("busybox", "tini", "ip", "pgrep"))) and rigs_usable()
     static = tools and subprocess.run(["ldd", "/bin/busybox"], capture_output=True, check=False).returncode != 0
-    return _on_path("dockerd") if static else None
+    return _on_path(name) if static else None
+
+
+def kubernetes_cluster() -> Path | None:
+    """The kubeconfig of a cluster that was set aside for tests, or containerd where the rig can start one."""
+    if kubeconfig := os.environ.get("FLEETWARDEN_TEST_KUBECONFIG"):
+        return Path(kubeconfig) if _on_path("kubectl") and _on_path("helm") else None
+    complete = all(map(_on_path, ("runc", "iptables", "openssl", "curl"))) and Path("/usr/lib/cni/bridge").exists()
+    return rig_program("containerd") if complete else None
 
 
 def _on_path(name: str) -> Path | None:
@@ -117,8 +125,20 @@ COMPONENTS = {
             # docker.io would replace an engine that was installed from another source.
             packages=(*(() if _on_path("dockerd") else ("docker.io",)), "busybox-static", "tini", "iproute2", "procps"),
             elsewhere="the same programs on PATH; the private engine always needs root, cgroup v1 and micromamba",
-            find=docker_engine,
-            usable=docker_rig_usable,
+            find=lambda: rig_program("dockerd"),
+            usable=rigs_usable,
+        ),
+        Component(
+            name="kubernetes",
+            used_for="Deployments, StatefulSets and the Helm chart on a private cluster",
+            packages=(
+                *(() if _on_path("containerd") else ("containerd", "runc")),
+                *("containernetworking-plugins", "iptables", "openssl", "curl"),
+                *("busybox-static", "tini", "iproute2", "procps"),
+            ),
+            elsewhere="FLEETWARDEN_TEST_KUBECONFIG, kubectl and helm; the rig needs root, cgroup v1 and micromamba",
+            find=kubernetes_cluster,
+            usable=rigs_usable,
         ),
     )
 }

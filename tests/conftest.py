@@ -88,6 +88,21 @@ def rig(docker_engine):
     docker_engine.clear()
 
 
+@pytest.fixture(scope="session")
+def kubernetes_cluster():
+    from tests.kubernetes_rig.cluster import running_cluster
+
+    with running_cluster() as running:
+        yield running
+
+
+@pytest.fixture
+def kube(kubernetes_cluster, tmp_path):
+    """A new namespace of a real cluster, started once per worker; mark its tests `@pytest.mark.needs("kubernetes")`."""
+    with kubernetes_cluster.namespace(tmp_path) as namespace:
+        yield namespace
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Name the tests that were skipped for want of a component, and checks that failed before the tests began."""
     skipped: dict[str, list[str]] = {}

@@ -4,19 +4,25 @@ Thin names over the layers.  Give an actuator of your own to `fleetwarden.wiring
 """
 
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
-from fleetwarden.app.plugins.injection import set_fleet_actuator
+from fleetwarden.adapters.substrates.kubernetes.actuator import KubernetesActuator
+from fleetwarden.app.plugins.injection import set_drain_provider, set_fleet_actuator
 from fleetwarden.domain.actions import ActionExecution, Outcome
 from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
+from fleetwarden.ports.drain import DrainEvidence, DrainProvider
 
 __all__ = [
     "ActionExecution",
     "ActuationCall",
+    "DrainEvidence",
+    "DrainProvider",
     "DryRunActuator",
     "FleetActuator",
+    "KubernetesActuator",
     "NotCalled",
     "Outcome",
     "Service",
+    "set_drain_provider",
     "set_fleet_actuator",
 ]

@@ -13,6 +13,7 @@ from __future__ import annotations
 from fleetwarden.app.plugins.injection import (
     reset,
     set_default_notifier,
+    set_drain_provider,
     set_fleet_actuator,
     set_fleet_observer,
     set_scaling_signal_provider,
@@ -21,6 +22,7 @@ from fleetwarden.app.plugins.injection import (
 __all__ = [
     "reset",
     "set_default_notifier",
+    "set_drain_provider",
     "set_fleet_actuator",
     "set_fleet_observer",
     "set_scaling_signal_provider",

@@ -42,7 +42,10 @@ def test_the_locks_hold_what_pyproject_asks_for_and_agree() -> None:
     extras = project["optional-dependencies"]
     runtime, everything = pinned(LOCKS[0]), pinned(LOCKS[1])
     assert (
-        wanted(project["dependencies"] + extras["postgres"] + extras["notify"] + extras["docker"]) - set(runtime)
+        wanted(
+            project["dependencies"] + extras["postgres"] + extras["notify"] + extras["docker"] + extras["kubernetes"]
+        )
+        - set(runtime)
         == set()
     )
     assert wanted(extras["dev"]) - {"fleetwarden"} - set(everything) == set()

@@ -204,6 +204,7 @@ class Service(Record):
     process: ProcessSpec | None = None  # a released field; the core reads `spec`
     substrate_spec: SubstrateSpec | None = None  # the block of any other substrate; the core reads `spec`
     replicas_unmanaged: bool = False  # `replicas` is not enforced: omitted for an adopted workload, or delegated
+    delegated_to: str = ""  # the external controller mode that its substrate block names
     scaling: ScalingBlock | None = None
     scaling_error: ScalingError | None = None
     source: str = ""
@@ -252,6 +253,17 @@ class Service(Record):
     def versions(self) -> Mapping[str, VersionSpec]:
         """See `SubstrateSpec.versions`."""
         return {} if (spec := self.spec) is None else spec.versions
+
+    @property
+    def controller_mode(self) -> str:
+        """The writer of its replica count: `native` or an external autoscaler."""
+        return self.delegated_to or ("native" if self.scaling is None else self.scaling.controller_mode)
+
+    def with_controller_mode(self, mode: str) -> Service:
+        """A copy with this replica writer.  Its declared count is no longer enforced."""
+        scaling = None if self.scaling is None else msgspec.structs.replace(self.scaling, controller_mode=mode)
+        delegated_to = "" if mode == "native" else mode
+        return msgspec.structs.replace(self, scaling=scaling, delegated_to=delegated_to, replicas_unmanaged=True)
 
     @property
     def count_as_found(self) -> bool:
@@ -343,3 +355,7 @@ class ObservedService(Record, gc=False):
     uid: str = ""  # changes when the workload is deleted and created again under the same name
     generation: int | None = None  # rises with each change of the workload's specification
     precondition: str = ""  # opaque token for a conditional write, passed to the actuator in `ActuationCall.observed`
+    template: str = ""  # digest of the definition of its replicas, where that is kept outside the registry
+    action_key: str = ""  # outbox key of our last write, where the workload records it
+    rolling_out: bool = False  # the substrate is replacing its replicas
+    scalers: Mapping[str, str] | None = None  # external autoscalers that target it, by controller mode; None: unknown

@@ -16,6 +16,7 @@ from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.reconciliation.recovery import Judgement
 from fleetwarden.domain.registry.substrates import SubstrateParser
 from fleetwarden.ports.actuation import FleetActuator
+from fleetwarden.ports.drain import DrainProvider
 from fleetwarden.ports.evidence import EvidenceSource
 from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.system import Clock
@@ -43,6 +44,7 @@ class SubstrateContext:
     environment: Mapping[str, str]  # holds the substrate's own settings, such as DOCKER_HOST
     acting: bool  # FLEET_ACTUATOR names this substrate
     on_change: Callable[[str], None]  # call from any thread with a service's name when a replica may have failed
+    drain_provider: DrainProvider | None = None  # from `set_drain_provider`
 
 
 class Substrate(Protocol):

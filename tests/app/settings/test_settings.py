@@ -10,7 +10,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from fleetwarden.app.settings import ALIASES, LATER, PATHS, SECRETS, Settings, load_settings
+from fleetwarden.app.settings import ALIASES, PATHS, SECRETS, Settings, load_settings
 from fleetwarden.domain.errors import Misconfigured, Problem
 
 DOCS = Path(__file__).resolve().parents[3] / "docs"
@@ -120,7 +120,6 @@ def test_the_reference_tells_each_default_and_range_as_it_is(name: str) -> None:
             f"{bounds[name]:,}" if isinstance(bounds[name], int) else f"{bounds[name]:,g}" for name in ("ge", "le")
         )
         assert f"{low} to {high}" in written
-    assert ("not supported yet" in written) == (name in LATER)
 
 
 # ------------------------------------------------------------------------------------------------ places
@@ -222,7 +221,7 @@ def test_the_env_file_cannot_name_its_own_folder(folder: Path) -> None:
         ("FLEET_STORE_URL", "sqlite://", "neither sqlite:///PATH nor postgresql://"),
         ("FLEET_STORE_URL", "sqlite://x.db", "three slashes"),
         ("FLEET_STORE_URL", "sqlite:///:memory:", "forgets what was done"),
-        ("FLEET_ACTUATOR", "prozess", "'prozess' is no actuator; known: dryrun, process, docker, k8s, kubernetes"),
+        ("FLEET_ACTUATOR", "prozess", "'prozess' is no actuator; known: dryrun, process, docker, kubernetes"),
         ("FLEET_ACTUATOR", "process,dryrun", "dryrun changes nothing and stands alone"),
         ("FLEET_ACTUATOR", "process,", "'' is no actuator"),
     ],
@@ -241,9 +240,8 @@ def test_a_value_that_is_wrong_is_refused_with_its_name_its_place_and_the_reason
 
 @pytest.mark.req("ACT-2")
 @pytest.mark.parametrize("word", ["k8s", "kubernetes", "process,k8s"])
-def test_an_actuator_that_comes_later_is_refused_and_never_a_silent_dry_run(folder: Path, word: str) -> None:
-    (found,) = problems(folder, FLEET_ACTUATOR=word)
-    assert "is not supported yet; known now: dryrun, process" in found.reason
+def test_k8s_is_an_alias_of_kubernetes(folder: Path, word: str) -> None:
+    assert load(folder, FLEET_ACTUATOR=word).fleet_actuator[-1] == "kubernetes"
 
 
 @pytest.mark.req("ACT-2")
@@ -255,32 +253,23 @@ def test_actuators_are_a_list_of_known_words(folder: Path, text: str, words: tup
 
 
 @pytest.mark.req("RUN-7", "ORC-1")
-@pytest.mark.parametrize(
-    ("name", "value", "default"),
-    [
-        ("FLEET_ACTUATOR_K8S_NAMESPACE", "prod", "platform"),
-    ],
-)
-def test_a_setting_whose_feature_comes_later_takes_its_default_and_nothing_else(
-    folder: Path, name: str, value: str, default: str
-) -> None:
-    (found,) = problems(folder, f"{name}={value}")
-    assert found.line == 1
-    assert found.reason.startswith(f"{name} is not supported yet: leave it out (default: ")
-    assert load(folder, f"{name}={default}").warnings == ()
+def test_the_discovery_namespace_reaches_providers_only_when_set(folder: Path) -> None:
+    name = "FLEET_ACTUATOR_K8S_NAMESPACE"
+    assert name not in load(folder).client_variables
+    assert load(folder, f"{name}=prod").client_variables[name] == "prod"
 
 
 @pytest.mark.req("RUN-7")
 def test_all_problems_are_named_at_once(folder: Path) -> None:
     env = (
-        'FLEET_RECONCILER_INTERVL=2\nFLEET_HTTP_PORT=99999\nFLEET_ACTUATOR_K8S_NAMESPACE=x\nFLEET_TOKEN="x\n'
+        'FLEET_RECONCILER_INTERVL=2\nFLEET_HTTP_PORT=99999\nFLEET_LOG_LEVEL=x\nFLEET_TOKEN="x\n'
         "fleet_id=x\nRECONCILER\n"
         "ACTION_POLICY_FILE=x\nFLET_RECONCILER=1\n"
     )
     assert [(one.line, one.reason.split(":")[0][:45]) for one in problems(folder, env)] == [
         (1, "unknown setting FLEET_RECONCILER_INTERVL (did"),
         (2, "FLEET_HTTP_PORT '99999'"),
-        (3, "FLEET_ACTUATOR_K8S_NAMESPACE is not supported"[:45]),
+        (3, "FLEET_LOG_LEVEL 'x'"),
         (4, "FLEET_TOKEN"),
         (5, "unknown setting fleet_id (did you mean FLEET_"),
         (6, "is neither NAME=value (without spaces around "),

@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 import structlog
 
 from fleetwarden.adapters.deadlines import DeadlineEvidence
+from fleetwarden.app.plugins.injection import injected
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.errors import Misconfigured
@@ -44,6 +45,7 @@ class Substrates:
                 environment={**os.environ, **settings.client_variables},
                 acting=name in settings.fleet_actuator,
                 on_change=on_change,
+                drain_provider=injected().drain_provider,
             )
             try:
                 self._open[name] = provider.open(context)

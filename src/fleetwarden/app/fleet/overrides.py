@@ -225,7 +225,7 @@ def _checked(
     if not reason.strip():
         raise Misconfigured("an override needs a reason", hint="it stands wherever the override does")
     _refuse_long(reason)
-    owner = "native" if service.scaling is None else service.scaling.controller_mode
+    owner = service.controller_mode
     if owner != "native":
         raise Refused(
             f"the replicas of {name} belong to {owner}: they are not overridden here",

@@ -28,6 +28,7 @@ from fleetwarden.domain.health import HealthStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import freezes
+from fleetwarden.domain.reconciliation.ownership import writer_conflict
 from fleetwarden.domain.reconciliation.planner import NoAction, converge
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -166,7 +167,7 @@ class FleetViews:
             "host": service.host or None,
             "mode": service.mode.value,
             "acts": service.mode is Mode.LIVE and service.substrate in self.facts.acting,
-            "controller_mode": service.scaling.controller_mode if service.scaling else "static",
+            "controller_mode": service.controller_mode if service.scaling or service.delegated_to else "static",
             "desired": {
                 "state": service.desired.value,
                 "replicas": seen.total if service.count_as_found and seen is not None else service.replicas,
@@ -197,6 +198,8 @@ class FleetViews:
         self._scaling.add(item, service, rows.scaling, rows.intents.get(service.name))
         if service.quarantined and service.quarantined not in item["reason"]:
             item["notes"].append(f"{service.name}: {service.quarantined}")
+        if seen is not None and (conflict := writer_conflict(service, seen.scalers)):
+            item["notes"].append(f"{service.name}: {conflict}")
         item["notes"] += _also_waiting(service, [one for one in asked if one is not waiting])
         return item
 
@@ -394,6 +397,8 @@ def _observed(seen: ObservedService | None) -> serializers.Item | None:
         "since": rfc3339(seen.since),
         "source": seen.source,
         "detail": seen.detail,
+        "uid": seen.uid or None,
+        "resource_version": seen.precondition or None,
     }
 
 

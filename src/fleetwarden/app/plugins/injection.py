@@ -15,6 +15,7 @@ from fleetwarden.adapters.notifications.log import JournalNotifier
 from fleetwarden.adapters.signal_sources.sequential import as_provider
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.ports.actuation import FleetActuator
+from fleetwarden.ports.drain import DrainProvider
 from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider
 from fleetwarden.ports.system import Notice, Notifier
@@ -26,6 +27,7 @@ __all__ = [
     "reset",
     "send_notification",
     "set_default_notifier",
+    "set_drain_provider",
     "set_fleet_actuator",
     "set_fleet_observer",
     "set_scaling_signal_provider",
@@ -44,6 +46,7 @@ class Injected:
         self.observers: list[FleetObserver] = []
         self.notifier: Notifier | None = None
         self.signals: ScalingSignalProvider | None = None
+        self.drain_provider: DrainProvider | None = None
 
 
 _lock = Lock()
@@ -72,6 +75,13 @@ def set_fleet_observer(observer: FleetObserver) -> None:
     _require(observer, ("name", "substrates", "observe"))
     with _lock:
         _set.observers = [one for one in _set.observers if one.name != observer.name] + [observer]
+
+
+def set_drain_provider(provider: DrainProvider) -> None:
+    """Require evidence from `provider` before each reduction.  Raises Misconfigured if it lacks part of the port."""
+    _require(provider, ("evidence",))
+    with _lock:
+        _set.drain_provider = provider
 
 
 def set_default_notifier(notifier: Notifier) -> None:
@@ -110,7 +120,7 @@ def injected() -> Injected:
     with _lock:
         copy = Injected()
         copy.actuators, copy.observers, copy.notifier = dict(_set.actuators), list(_set.observers), _set.notifier
-        copy.signals = _set.signals
+        copy.signals, copy.drain_provider = _set.signals, _set.drain_provider
         return copy
 
 
@@ -126,6 +136,7 @@ def reset() -> None:
         _set.observers.clear()
         _set.notifier = None
         _set.signals = None
+        _set.drain_provider = None
 
 
 def _require(part: object, names: tuple[str, ...]) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from fleetwarden.adapters.substrates.docker.provider import DockerProvider
+from fleetwarden.adapters.substrates.kubernetes.provider import KubernetesProvider
 from fleetwarden.adapters.substrates.process.provider import ProcessProvider
 from fleetwarden.app.plugins import discovery
 from fleetwarden.domain.errors import Misconfigured
@@ -17,6 +18,7 @@ __all__ = ["BUILT_IN", "check_count", "providers"]
 BUILT_IN: Mapping[str, SubstrateProvider] = {
     ProcessProvider.name: ProcessProvider(),
     DockerProvider.name: DockerProvider(),
+    KubernetesProvider.name: KubernetesProvider(),
 }
 
 

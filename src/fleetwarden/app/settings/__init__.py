@@ -55,9 +55,8 @@ OURS = (
     "LEDGER_",
     "SCALING_",
 )  # a name of ours that is unknown is a mistake
-CLIENT_VARIABLES = ("DOCKER_HOST", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH")
+CLIENT_VARIABLES = ("DOCKER_HOST", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH", "KUBECONFIG")
 OURS_IN_ENVIRONMENT = OURS[:3]  # SCALING_… may well be somebody else's there
-LATER = ("FLEET_ACTUATOR_K8S_NAMESPACE",)
 
 
 LogLevel = Annotated[Literal["debug", "info", "warning", "error"], BeforeValidator(validators.lower)]
@@ -225,11 +224,11 @@ class Settings(
         default=15.0, ge=1, le=3_600, alias="DEPLOY_WATCH_POLL", description="Seconds between the probes of a watch."
     )
 
-    # --- features to come: the names and defaults hold already
+    # --- Kubernetes
     fleet_actuator_k8s_namespace: str = Field(
         default="platform",
         alias="FLEET_ACTUATOR_K8S_NAMESPACE",
-        description="A Kubernetes namespace for display and discovery, never part of an identity.",
+        description="If set, the namespace that discovery lists; never part of an identity.",
     )
 
     _sources: dict[str, str] = PrivateAttr(default_factory=dict)
@@ -307,7 +306,7 @@ def load_settings(config_dir: Path | None, environ: Mapping[str, str], *, workin
     folder = _folder(config_dir, environ, working_dir)
     written = _from_env_file(folder, problems, warnings)
     written |= _from_environment(environ, working_dir, warnings)
-    client = {name: written.pop(name).value for name in CLIENT_VARIABLES if name in written}
+    client = _client_variables(written)
     defaults, values = _defaults(folder, working_dir), dict[str, Any]()
     written |= _from_secret_files(written, environ, problems)
     for name, one in written.items():
@@ -320,7 +319,6 @@ def load_settings(config_dir: Path | None, environ: Mapping[str, str], *, workin
     if "FLEET_STORE_URL" in written:
         values["FLEET_STORE_URL"] = _store(written["FLEET_STORE_URL"])
     settings = _validated(defaults | values, defaults, written, problems)
-    problems += _not_yet(settings, written)
     problems += _contradictions(settings, written)
     warnings += _weak_tokens(settings, written)
     if problems:
@@ -330,6 +328,13 @@ def load_settings(config_dir: Path | None, environ: Mapping[str, str], *, workin
     settings._client_variables.update(client)  # noqa: SLF001 - made here
     settings._warnings = tuple(sorted(warnings))  # noqa: SLF001 - made here
     return settings
+
+
+def _client_variables(written: dict[str, _Written]) -> dict[str, str]:
+    """Take the clients' variables out of `written`, and add the settings that providers read."""
+    client = {name: written.pop(name).value for name in CLIENT_VARIABLES if name in written}
+    shared = ("FLEET_ACTUATOR", "FLEET_ACTUATOR_K8S_NAMESPACE")
+    return client | {name: written[name].value for name in shared if name in written}
 
 
 def _folder(config_dir: Path | None, environ: Mapping[str, str], working_dir: Path) -> Path:
@@ -459,14 +464,6 @@ def _validated(
                 raise Misconfigured(f"settings: {name} has to be set", problems) from None
             del values[name]
     return Settings.model_validate(dict(defaults) | values)
-
-
-def _not_yet(settings: Settings, written: Mapping[str, _Written]) -> Iterable[Problem]:
-    for name in LATER:
-        field = Settings.model_fields[ALIASES[name]]
-        if name in written and getattr(settings, ALIASES[name]) != field.default:
-            reason = f"{name} is not supported yet: leave it out (default: {_shown(field.default)})"
-            yield written[name].problem(reason)
 
 
 def _contradictions(settings: Settings, written: Mapping[str, _Written]) -> Iterable[Problem]:

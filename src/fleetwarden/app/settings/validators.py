@@ -24,8 +24,7 @@ __all__ = [
     "words",
 ]
 
-ACTUATORS = ("dryrun", "process", "docker")  # spelt out, so that reading the settings imports no provider
-LATER_ACTUATORS = ("k8s", "kubernetes")
+ACTUATORS = ("dryrun", "process", "docker", "kubernetes")  # listed here so that settings import no provider
 WEAK_TOKEN_CHARACTERS = 16
 
 
@@ -43,11 +42,10 @@ def actuators(value: object) -> object:
     if not isinstance(value, str):
         return value
     words = [word.strip().lower() for word in value.split(",")]
+    words = ["kubernetes" if word == "k8s" and word not in _plugged() else word for word in words]
     for word in words:
-        if word in LATER_ACTUATORS and word not in _plugged():
-            raise ValueError(f"{word} is not supported yet; known now: {', '.join(ACTUATORS)}")
         if word not in ACTUATORS and word not in (plugged := _plugged()):
-            raise ValueError(f"{word!r} is no actuator; known: {', '.join((*ACTUATORS, *plugged, *LATER_ACTUATORS))}")
+            raise ValueError(f"{word!r} is no actuator; known: {', '.join((*ACTUATORS, *plugged))}")
     if "dryrun" in words and len(set(words)) > 1:
         raise ValueError("dryrun changes nothing and stands alone: leave it out to let the others act")
     return tuple(dict.fromkeys(words))

@@ -288,7 +288,7 @@ def record_baseline(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outc
     """
     request = record.request
     begun = to is OutboxState.SUCCEEDED or (to is OutboxState.FAILED and outcome.code != "not_called")
-    if not begun or request.dry_run or executed_externally(request):
+    if not begun or outcome.evidence.get("written") is False or request.dry_run or executed_externally(request):
         return
     if to is OutboxState.SUCCEEDED and not settled_by:
         before = tx.baselines.of(request.target)

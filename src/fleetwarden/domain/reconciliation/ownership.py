@@ -6,17 +6,34 @@ the ownership itself, and nobody can wave it aside: policy, grants and broken gl
 
 from __future__ import annotations
 
-from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.fleet import Service
+from collections.abc import Mapping
 
-__all__ = ["not_ours"]
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.fleet import Mode, Service
+
+__all__ = ["not_ours", "writer_conflict"]
 
 _COUNTS = frozenset({Kind.SCALE, Kind.STOP, Kind.START})
 
 
 def not_ours(service: Service, kind: str) -> str | None:
     """Why an action of this kind would write a count that belongs to another controller, or None if it would not."""
-    owner = "native" if service.scaling is None else service.scaling.controller_mode
+    owner = service.controller_mode
     if owner == "native" or kind not in _COUNTS:
         return None
     return f"the count of {service.name} is written by {owner}: {kind} is refused here"
+
+
+def writer_conflict(service: Service, scalers: Mapping[str, str] | None) -> str:
+    """Describe a second replica writer, or a missing one, with the remedy; "" if the observed autoscalers fit."""
+    if scalers is None or service.mode is Mode.OBSERVE:
+        return ""
+    command = f"fleetwarden handover {service.name} --to"
+    for mode, scaler in scalers.items():
+        if mode != service.controller_mode:
+            return f"{scaler} also scales it, and a workload has one replica writer: delete it, or run {command} {mode}"
+    if service.controller_mode not in ("native", *scalers):
+        return (
+            f"its mode is {service.controller_mode}, but no autoscaler targets it: create one, or run {command} native"
+        )
+    return ""

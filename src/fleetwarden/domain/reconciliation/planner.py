@@ -381,6 +381,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
         "version": observed.version,
         "detail": observed.detail[:DETAIL_MAX],
         "seen_by": observed.source,
+        **({"generation": observed.generation, "precondition": observed.precondition} if observed.precondition else {}),
         "instances": [
             {
                 "id": i.id,

@@ -35,7 +35,7 @@ def bounds_of(service: Service) -> CountBounds | None:
         service=service.name,
         low=low,
         high=high,
-        controller_mode="native" if service.scaling is None else service.scaling.controller_mode,
+        controller_mode=service.controller_mode,
         unit=service.unit,
         depends_on=service.depends_on,
     )

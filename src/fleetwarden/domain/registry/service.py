@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
-from fleetwarden.domain.autoscaling.parser import read_block
+from fleetwarden.domain.autoscaling.parser import NATIVE, controller_mode, read_block
 from fleetwarden.domain.contract.parser import read_unit
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.events.matching import read_match
@@ -36,8 +36,7 @@ __all__ = ["OVERRIDABLE", "Entry", "Group", "build_service", "read_entry", "vers
 
 OVERRIDABLE = ("replicas", "desired", "version", "scaling")
 DECLARED = ("name", "group", "owner", "mode", "depends_on", *OVERRIDABLE, "unit", "match", "watch")
-LATER = ("kubernetes",)  # reported as not supported yet, unless a plug-in provides it
-REGISTRY_ONLY = frozenset({*DECLARED, *LATER}) - {"name", *OVERRIDABLE}
+REGISTRY_ONLY = frozenset(DECLARED) - {"name", *OVERRIDABLE}
 VERSION_CHARACTERS_MAX = 128
 _MEANT = {
     **dict.fromkeys(("on", "yes", "true", "up", "start", "started", "run", "enabled"), "running"),
@@ -80,7 +79,7 @@ def read_entry(node: Node, substrates: Collection[str], *, override: bool) -> En
     if override:
         keys = findings.keys(_without_misplaced(findings, node, substrates), ("name", *OVERRIDABLE))
     else:
-        keys = findings.keys(node, (*DECLARED, *substrates), [name for name in LATER if name not in substrates])
+        keys = findings.keys(node, (*DECLARED, *substrates))
     named = keys.get("name")
     if named is None:
         findings.problem(node, "a service without a name")
@@ -152,11 +151,12 @@ def build_service(
         DesiredState(keys["desired"].value) if "desired" in keys and not findings.problems else DesiredState.RUNNING
     )
     version = keys["version"].text if "version" in keys else ""
-    spec = None
+    spec, delegated_to = None, ""
     if parser is not None:
         block = keys[parser.name]
         spec = parser.parse(block, findings, ParseContext(folder=folder, replicas=replicas or 1, version=version))
         _check_version(findings, keys.get("version", block), spec, version)
+        delegated_to = _delegated_to(findings, block, keys.get("scaling"))
     unit = read_unit(findings, keys["unit"]) if "unit" in keys else None
     match = read_match(findings, keys["match"]) if "match" in keys else ()
     watch = read_watch(findings, keys["watch"]) if "watch" in keys else None
@@ -182,7 +182,20 @@ def build_service(
         scaling_error=scaling_error,
         source=entry.node.where if layer is None else f"{entry.node.where}, {layer.node.where}",
     )
+    service = service.with_controller_mode(delegated_to) if delegated_to else service
     return service if spec is None else service.with_spec(spec), warnings
+
+
+def _delegated_to(findings: Findings, block: Node, scaling: Node | None) -> str:
+    """The external `controller_mode` of a substrate block, or "".  A scaling block may repeat it."""
+    own, other = (
+        node.get("controller_mode") if node is not None and node.mapping else None for node in (block, scaling)
+    )
+    if own is None or (mode := controller_mode(own.text)) is None:
+        return ""
+    if other is not None and controller_mode(other.text) not in (mode, None):
+        findings.problem(own, f"controller_mode is {mode} here and {other.text} in the scaling block: keep one")
+    return "" if mode == NATIVE else mode
 
 
 def _parser(

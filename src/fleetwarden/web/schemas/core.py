@@ -116,6 +116,8 @@ class Observed(BaseModel):
     since: Time | None
     source: str
     detail: str
+    uid: str | None = None
+    resource_version: str | None = None
 
 
 class Instance(BaseModel):

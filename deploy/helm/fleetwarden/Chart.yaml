@@ -1,0 +1,6 @@
+apiVersion: v2
+name: fleetwarden
+description: A control plane that restarts, scales, deploys and rolls back workloads under policy
+type: application
+version: 0.1.0
+kubeVersion: ">=1.26.0-0"

@@ -1,0 +1,49 @@
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ .Release.Name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "fleetwarden.labels" . | nindent 4 }}
+{{- $rbac := .Values.rbac }}
+{{- if and $rbac.clusterWide $rbac.namespaces }}
+{{- fail "set either rbac.clusterWide or rbac.namespaces" }}
+{{- end }}
+{{- $kind := ternary "ClusterRole" "Role" $rbac.clusterWide }}
+{{- $name := printf "%s.%s" .Release.Name .Release.Namespace }}
+{{- range $rbac.namespaces | default (list .Release.Namespace) | uniq }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $kind }}
+metadata:
+  name: {{ $name }}
+  {{- if not $rbac.clusterWide }}
+  namespace: {{ . | quote }}
+  {{- end }}
+  labels: {{- include "fleetwarden.labels" $ | nindent 4 }}
+rules:
+  - {apiGroups: [apps], resources: [deployments, statefulsets], verbs: [get, list, watch]}
+  - {apiGroups: [""], resources: [pods], verbs: [list, watch]}
+  - {apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [get, list, watch]}
+  - {apiGroups: [keda.sh], resources: [scaledobjects], verbs: [get, list, watch]}
+  - {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [list, watch]}
+  - {apiGroups: [metrics.k8s.io], resources: [pods], verbs: [list]}
+  {{- if eq $rbac.mode "act" }}
+  - {apiGroups: [apps], resources: [deployments, statefulsets], verbs: [patch]}
+  # Evidence, captured before a restart or rollout.
+  - {apiGroups: [""], resources: [pods/log], verbs: [get]}
+  # A failed pod blocks the rollback of a StatefulSet until it is deleted.
+  - {apiGroups: [""], resources: [pods], verbs: [delete]}
+  {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $kind }}Binding
+metadata:
+  name: {{ $name }}
+  {{- if not $rbac.clusterWide }}
+  namespace: {{ . | quote }}
+  {{- end }}
+  labels: {{- include "fleetwarden.labels" $ | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: {{ $name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $.Release.Name }}, namespace: {{ $.Release.Namespace }}}
+{{- end }}

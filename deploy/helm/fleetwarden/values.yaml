@@ -1,0 +1,59 @@
+# Build the image from deploy/Containerfile and push it to your registry.
+image:
+  repository: ""  # required
+  tag: dev
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+rbac:
+  # observe: read-only roles, and every action is a dry run. act: the plane may also patch workloads.
+  mode: observe
+  namespaces: []      # default: the release's namespace
+  clusterWide: false  # one ClusterRole instead of a Role per namespace
+
+# The contents of fleet.yml, policy.yml and so on, as text (--set-file config.fleet=fleet.yml) or as YAML.
+# A change is loaded without a restart once the kubelet has updated the volume.
+config:
+  fleet: null    # default: no services
+  policy: null   # default: every action needs approval
+  signals: null
+  events: null
+  notify: null
+
+# See docs/reference/settings.md. Put secret ones in a Secret and list it under envFrom.
+settings:
+  FLEET_RECONCILER: true
+  FLEET_RECONCILER_INTERVAL: 10
+  FLEET_AUTOSCALER: true
+  FLEET_AUTOSCALER_INTERVAL: 15
+envFrom: []
+
+replicas: 1           # more than 1 needs postgresql.urlSecret
+adminTokenSecret: ""  # Secret with the key `token`; default: generated on the volume. Required with PostgreSQL.
+postgresql:
+  urlSecret: ""       # Secret with the key `url`; default: SQLite on a volume
+persistence:          # the volume for SQLite; `helm uninstall` keeps it
+  size: 2Gi
+  storageClass: null
+
+# By default the API listens on the pod's loopback address, for kubectl exec and kubectl port-forward.
+# Either setting exposes it through a Service on port 8800.
+http:
+  tlsSecret: ""       # Secret of type kubernetes.io/tls
+  trustedProxies: []  # addresses or networks of an ingress controller that terminates TLS
+
+resources:
+  requests: {cpu: 100m, memory: 256Mi}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+affinity: {}
+extraVolumes: []
+extraVolumeMounts: []

@@ -1,0 +1,232 @@
+"""Change a workload with one conditional patch.
+
+The object is read right before the write.  It must have the uid and generation that were fenced, and the patch carries
+its resourceVersion.  A 409 means that nothing was written: if only the status has changed, every check is repeated and
+the patch is planned again, at no cost in approvals or budget.  A changed spec is a refusal.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from threading import Event
+from typing import Any
+
+import msgspec
+
+from fleetwarden.adapters.substrates.kubernetes import drain
+from fleetwarden.adapters.substrates.kubernetes.objects import ACTION, PODS, USED_VERSION, WORKLOADS, ZEROED, Workload
+from fleetwarden.adapters.substrates.kubernetes.readers import Clusters, Reader
+from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec, spec_of
+from fleetwarden.adapters.substrates.kubernetes.status import pod_status
+from fleetwarden.adapters.system import SystemClock
+from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Outcome
+from fleetwarden.domain.errors import Conflict, FleetError, NotCalled, OutcomeUnknown, Refused, Retryable
+from fleetwarden.domain.fleet import InstanceStatus, Service
+from fleetwarden.domain.reconciliation.ownership import not_ours
+from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.ports.actuation import ActuationCall
+from fleetwarden.ports.drain import DrainEvidence, DrainProvider
+from fleetwarden.ports.system import Clock
+
+__all__ = ["KubernetesActuator"]
+
+ATTEMPTS_MAX = 8
+DEADLINE_S = 30.0
+CONTROLLER_WAIT_S = 10.0
+
+
+class KubernetesActuator:
+    """See `FleetActuator`.  An action succeeds when the API server accepts it; the watch judges the rollout."""
+
+    substrate = KubernetesSpec.substrate
+    kinds: frozenset[str] = frozenset(ACTUATED_KINDS)
+    simulates = False
+    lateness_s: float | None = 60.0  # the API server's request timeout
+    acknowledged_is_final = True
+
+    def __init__(
+        self, clock: Clock | None = None, clusters: Clusters | None = None, drain_provider: DrainProvider | None = None
+    ) -> None:
+        self._clock = clock or SystemClock()
+        self._clusters = clusters or Clusters(os.environ)
+        self._drain_provider = drain_provider
+
+    def deadline_s(self, request: ActionRequest, service: Service) -> float:  # noqa: ARG002
+        return DEADLINE_S
+
+    def refusal(self, request: ActionRequest, service: Service) -> str | None:
+        """Runs the checks on the watch caches, so that most refusals come before an approval or a budget is spent."""
+        try:
+            _check_request(request, service)
+            cache = self._clusters.cached(spec_of(service))
+            workload = cache.workload(spec_of(service))
+            _check_workload(request, service, workload, cache)
+            if self._drain_provider is None:
+                self._drain(request, service, workload, cache)
+        except Refused as error:
+            return f"{error.code}: {error}"
+        except FleetError:  # the cache is unavailable; `actuate` checks in any case
+            return None
+        return None
+
+    def actuate(self, call: ActuationCall) -> Outcome:
+        try:
+            _check_request(call.request, call.service)
+            for attempt in range(ATTEMPTS_MAX):
+                try:
+                    return self._attempt(call)
+                except Conflict:
+                    self._clock.wait(Event(), 0.01 * 2**attempt)
+            raise NotCalled(f"{call.service.spec} was modified during each of {ATTEMPTS_MAX} attempts; try again")
+        except OutcomeUnknown as error:
+            evidence = {"rollback_required": True}
+            return Outcome(ok=False, unknown_outcome=True, code="no_response", detail=str(error), evidence=evidence)
+        except (NotCalled, Retryable) as error:
+            raise NotCalled(str(error)) from error
+        except Refused as error:
+            return Outcome(ok=False, code=error.code, detail=str(error), evidence={"written": False})
+
+    def _attempt(self, call: ActuationCall) -> Outcome:
+        request, spec = call.request, spec_of(call.service)
+        reader = self._clusters.direct(spec)
+        self._check_deadline(call)
+        workload = reader.workload(spec)
+        _check_fence(call, workload)
+        _check_workload(request, call.service, workload, reader)
+        drained = self._drain(request, call.service, workload, reader)
+        patch, detail = _patch(call, workload)
+        self._check_deadline(call)
+        written = reader.api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch)
+        self._clusters.written[spec] = time.monotonic(), written
+        if spec.workload_kind == STATEFUL_SET and _count(request, call.service) is None:
+            try:
+                detail += self._unblock(call, reader, written)
+            except FleetError as error:
+                detail += f"; if a failed pod blocks the rollout, delete it with kubectl: {error}"
+        evidence = {"uid": workload.metadata.uid, "resource_version": workload.metadata.resource_version}
+        if drained is not None:
+            evidence["drain"] = msgspec.to_builtins(drained)
+        return Outcome(ok=True, detail=detail, evidence=evidence)
+
+    def _check_deadline(self, call: ActuationCall) -> None:
+        if self._clock.monotonic() >= call.deadline:
+            raise NotCalled(f"the deadline for changing {call.service.spec} has passed")
+
+    def _drain(
+        self, request: ActionRequest, service: Service, workload: Workload, reader: Reader
+    ) -> DrainEvidence | None:
+        """Valid evidence if the request is a reduction, else None.  Raises Refused."""
+        spec, count = spec_of(service), _count(request, service)
+        if count is None or count >= workload.spec.replicas:
+            return None
+        built_in = drain.assess(reader, spec, workload, count, self._clock.now())
+        try:
+            evidence = built_in if self._drain_provider is None else self._drain_provider.evidence(service, built_in)
+        except Exception as error:  # third-party code; nothing has been written, so the outcome is known
+            message = f"reducing {spec} needs drain evidence, and the drain provider failed: {error!r}"[:900]
+            raise Refused(message, code="drain_missing", hint="fix the provider") from error
+        return drain.validate(evidence, spec, workload, count, self._clock.now())
+
+    def _unblock(self, call: ActuationCall, reader: Reader, written: Workload) -> str:
+        """Delete broken pods of outdated revisions: a StatefulSet would wait for them to become ready for ever."""
+        spec, workload = spec_of(call.service), written
+        if all(pod.ready for pod in reader.pods(spec, workload)):
+            return ""
+        deadline = self._clock.monotonic() + CONTROLLER_WAIT_S
+        while workload.status.observed_generation < written.metadata.generation:
+            if self._clock.monotonic() >= deadline:
+                raise Retryable("the StatefulSet controller has not processed the change")
+            self._clock.wait(Event(), 0.1)
+            workload = reader.workload(spec)
+        if (workload.metadata.uid, workload.metadata.generation) != (written.metadata.uid, written.metadata.generation):
+            raise Conflict(f"{spec} has changed again")
+        deleted = []
+        for pod in reader.pods(spec, workload):
+            revision = pod.metadata.labels.get("controller-revision-hash")
+            broken = pod_status(pod)[0] is InstanceStatus.DOWN or revision != workload.status.current_revision
+            if broken and not pod.ready and revision != workload.status.update_revision:
+                self._check_deadline(call)
+                options = {"preconditions": {"uid": pod.metadata.uid}}
+                reader.api.request("DELETE", PODS.path(spec.namespace, pod.metadata.name), json=options)
+                deleted.append(pod.metadata.name)
+        return f"; deleted failed pods that blocked the rollout: {', '.join(deleted)[:300]}" if deleted else ""
+
+
+def _count(request: ActionRequest, service: Service) -> int | None:
+    """The requested replica count, or None for a change of the pod template."""
+    if request.kind not in (Kind.SCALE, Kind.START, Kind.STOP):
+        return None
+    count = 0 if request.kind == Kind.STOP else request.params.get("replicas", service.replicas)
+    if type(count) is not int or count < 0:
+        raise Refused(f"invalid replicas: {count!r}; expected a whole number of at least 0", code="bad_params")
+    return count
+
+
+def _image(request: ActionRequest) -> str:
+    images = {str(request.params[name]) for name in ("version", "image") if name in request.params}
+    if len(images) != 1 or (image := images.pop()).split() != [image]:
+        raise Refused("expected one image reference as the version, such as shop/web:2", code="bad_params")
+    return image
+
+
+def _check_request(request: ActionRequest, service: Service) -> None:
+    if not isinstance(service.spec, KubernetesSpec):
+        raise Refused(f"{service.name} has no kubernetes block", code="no_identity", hint="add one in fleet.yml")
+    if request.kind not in ACTUATED_KINDS:
+        raise Refused(f"{request.kind} is not supported on Kubernetes", code="unsupported_kind")
+    if "replica" in request.params:
+        hint = "restart the whole service, or use kubectl delete pod"
+        raise Refused("single pods are not restarted", code="bad_params", hint=hint)
+    if (reason := not_ours(service, request.kind)) is not None:
+        raise Refused(reason, code="count_not_ours", hint=f"fleetwarden handover {service.name} --to native")
+
+
+def _check_fence(call: ActuationCall, workload: Workload) -> None:
+    spec, fenced, found = spec_of(call.service), call.observed, workload.metadata
+    hint = "nothing was written; review the workload and request the action again"
+    if fenced is None or not fenced.uid:
+        raise NotCalled(f"{spec} was not observed before the action")
+    if found.uid != fenced.uid:
+        raise Refused(f"{spec} was recreated: its uid is {found.uid}, not {fenced.uid}", code="recreated", hint=hint)
+    if found.generation != fenced.generation:
+        message = f"{spec} changed after it was checked: resourceVersion {fenced.precondition} is stale"
+        raise Refused(message, code="stale_version", hint=hint)
+
+
+def _check_workload(request: ActionRequest, service: Service, workload: Workload, reader: Reader) -> None:
+    spec, found = spec_of(service), workload.metadata
+    if spec.resource_version not in ("", found.resource_version, found.annotations.used_version):
+        message = f"{spec} is at resourceVersion {found.resource_version}, not {spec.resource_version}"
+        raise Refused(message, code="stale_version", hint="update or remove kubernetes.resource_version")
+    if _count(request, service) is not None:
+        for mode, scaler in reader.scalers(spec).items():
+            raise Refused(
+                f"{scaler} also scales {spec}, and a workload has one replica writer",
+                code="two_writers",
+                hint=f"delete it, or run fleetwarden handover {service.name} --to {mode}",
+            )
+    elif blocker := workload.rollout_blocker:
+        raise Refused(f"{blocker} keeps {spec} from replacing its pods", code="rollout_blocked", hint="remove it first")
+    elif request.kind in ROLLOUTS and _image(request) and not workload.container(spec.container):
+        hint = f"set kubernetes.container to one of {', '.join(workload.spec.template.images)}"
+        raise Refused(f"{spec} has several containers", code="unknown_container", hint=hint)
+
+
+def _patch(call: ActuationCall, workload: Workload) -> tuple[dict[str, Any], str]:
+    """The patch and its description.  It records the action's key, which later settles an unknown outcome."""
+    request, spec = call.request, spec_of(call.service)
+    annotations = {ACTION: call.key, USED_VERSION: spec.resource_version or None}
+    change: dict[str, Any]
+    if (count := _count(request, call.service)) is not None:
+        annotations[ZEROED] = None if count else f"{request.kind} {call.key}"
+        change, detail = {"replicas": count}, f"scaled {spec} from {workload.spec.replicas} to {count}"
+    elif request.kind == Kind.RESTART:
+        change = {"template": {"metadata": {"annotations": {ACTION: call.key}}}}
+        detail = f"started a rolling restart of {spec}"
+    else:
+        container = {"name": workload.container(spec.container), "image": _image(request)}
+        change = {"template": {"spec": {"containers": [container]}}}
+        detail = f"set container {container['name']} of {spec} to {container['image']}"
+    metadata = {"uid": workload.metadata.uid, "resourceVersion": workload.metadata.resource_version}
+    return {"metadata": {**metadata, "annotations": annotations}, "spec": change}, detail

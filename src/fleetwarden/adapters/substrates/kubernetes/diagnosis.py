@@ -1,0 +1,55 @@
+"""Checks for `doctor`: connection, identity, permissions and competing autoscalers."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
+
+from fleetwarden.adapters.substrates.kubernetes.api import Api, decode
+from fleetwarden.adapters.substrates.kubernetes.objects import BUDGETS, WORKLOADS
+from fleetwarden.adapters.substrates.kubernetes.readers import CachedReader, Clusters
+from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
+from fleetwarden.domain.errors import FleetError
+from fleetwarden.domain.fleet import Mode, Service
+from fleetwarden.domain.reconciliation.ownership import writer_conflict
+
+__all__ = ["diagnose"]
+
+WAIT_S = 20
+
+
+def diagnose(services: Sequence[Service], environment: Mapping[str, str]) -> list[str]:
+    affected: dict[str, list[str]] = {}  # by problem
+    acting = any(name in environment.get("FLEET_ACTUATOR", "") for name in ("kubernetes", "k8s"))
+    with closing(Clusters(environment)) as clusters:
+        for service in services:
+            cache = clusters.cached(spec_of(service))
+            for problem in _problems(cache, service, acting=acting and service.mode is Mode.LIVE):
+                affected.setdefault(problem, []).append(service.name)
+    return [
+        f"{names[0]}{f' and {len(names) - 1} more' if names[1:] else ''}: {problem}"
+        for problem, names in affected.items()
+    ]
+
+
+def _problems(cache: CachedReader, service: Service, *, acting: bool) -> Iterator[str]:
+    spec = spec_of(service)
+    try:
+        cache.api.context()
+        cache.watch([service], time.monotonic() + WAIT_S)
+        cache.pods(spec, cache.workload(spec))
+        cache.find(BUDGETS, spec.namespace)
+        if conflict := writer_conflict(service, cache.scalers(spec)):
+            yield conflict
+        if acting and not _may_patch(cache.api, spec):
+            yield f"no permission to patch {spec.workload_kind}s in {spec.namespace}; set the chart's rbac.mode to act"
+    except FleetError as error:
+        yield str(error)
+
+
+def _may_patch(api: Api, spec: KubernetesSpec) -> bool:
+    target = {"resource": WORKLOADS[spec.workload_kind].plural, "namespace": spec.namespace, "name": spec.name}
+    review = {"spec": {"resourceAttributes": {"verb": "patch", "group": "apps", **target}}}
+    response = api.request("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", json=review)
+    return bool(decode(response.content, dict).get("status", {}).get("allowed"))

@@ -1,0 +1,90 @@
+"""List workloads as registry entries, and fetch autoscaler manifests for `import hpa`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from contextlib import closing, suppress
+
+from fleetwarden.adapters.substrates.kubernetes.api import Api
+from fleetwarden.adapters.substrates.kubernetes.objects import SCALERS, WORKLOADS, Object, Resource, Workload
+from fleetwarden.adapters.substrates.kubernetes.spec import OBJECT_NAME
+from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
+from fleetwarden.domain.identifiers import name_problem
+from fleetwarden.ports.substrates import Discovery
+
+__all__ = ["autoscaler_manifest", "discover"]
+
+_DAEMON_SETS = Resource("DaemonSet", "/apis/apps/v1", "daemonsets", Object)
+
+
+def discover(environment: Mapping[str, str], options: Mapping[str, str]) -> Discovery:
+    """Entries omit `replicas` and `version`, so loading them changes nothing."""
+    if "endpoint" in options:
+        raise Misconfigured("--endpoint does not apply to Kubernetes", hint="use --context")
+    namespace = options.get("namespace") or environment.get("FLEET_ACTUATOR_K8S_NAMESPACE", "")
+    if namespace and not OBJECT_NAME.fullmatch(namespace):
+        raise Misconfigured(f"invalid namespace: {namespace!r}; expected lowercase letters, digits and '-'")
+    with closing(Api(environment, options.get("context", ""))) as api:
+        try:
+            return _discover(api, namespace, options.get("selector", ""))
+        except Refused as error:
+            if namespace or error.code != "missing_permission":
+                raise
+            raise Refused(error.message, code=error.code, hint="select one namespace with --namespace") from error
+
+
+def _discover(api: Api, namespace: str, selector: str) -> Discovery:
+    context = api.context()
+    modes = {
+        (scaler.metadata.namespace, *scaler.index): mode
+        for mode, resource in reversed(SCALERS.items())  # a ScaledObject outranks the HPA that KEDA creates for it
+        for scaler in api.list(resource, namespace)[0]
+    }
+    listed = [(kind, item) for kind, found in WORKLOADS.items() for item in api.list(found, namespace, selector)[0]]
+    names = Counter(workload.metadata.name for _, workload in listed)
+    services: dict[str, Mapping[str, object]] = {}
+    notes = []
+    for kind, workload in listed:
+        found = workload.metadata
+        label = f"{kind} {found.namespace}/{found.name}"
+        name = found.name if names[found.name] == 1 else f"{found.name}.{found.namespace}"
+        while name in services:
+            name += f".{kind.lower()}"
+        if reason := _skipped(workload, namespace) or name_problem(name):
+            notes.append(f"skipped {label}: {reason}")
+            continue
+        block = {"cluster": context.cluster_name, "context": context.name, "namespace": found.namespace}
+        block |= {"workload_kind": kind, "name": found.name}
+        if mode := modes.get((found.namespace, kind, found.name)):
+            block["controller_mode"] = mode
+        if not workload.container(""):
+            notes.append(f"{label} has several containers: set kubernetes.container before deploying an image")
+        services[name] = {"name": name, "kubernetes": block}
+    with suppress(Refused):  # the roles that we ship cannot list them
+        notes += [
+            f"skipped DaemonSet {item.metadata.namespace}/{item.metadata.name}: unsupported kind"
+            for item in api.list(_DAEMON_SETS, namespace, selector)[0]
+        ]
+    return Discovery(services=tuple(services[name] for name in sorted(services)), notes=tuple(notes))
+
+
+def _skipped(workload: Workload, namespace: str) -> str:
+    found = workload.metadata
+    if not namespace and found.namespace.startswith("kube-"):
+        return "system namespace; select it with --namespace"
+    if found.owner_references:
+        return f"managed by {found.owner_references[0].kind} {found.owner_references[0].name}"
+    return "this is a fleetwarden plane" if found.labels.get("app.kubernetes.io/name") == "fleetwarden" else ""
+
+
+def autoscaler_manifest(environment: Mapping[str, str], context: str, namespace: str, name: str) -> bytes:
+    """The HorizontalPodAutoscaler of that name as JSON, else the ScaledObject."""
+    with closing(Api(environment, context)) as api:
+        for resource in reversed(SCALERS.values()):
+            with suppress(NotFound):
+                return api.request("GET", resource.path(namespace, name)).content
+        raise NotFound(
+            f"no HorizontalPodAutoscaler or ScaledObject {namespace}/{name} in context {api.context().name!r}",
+            hint="list them with kubectl get hpa --all-namespaces",
+        )

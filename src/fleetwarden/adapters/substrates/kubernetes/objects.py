@@ -1,0 +1,347 @@
+"""The fields of Kubernetes objects that the substrate reads.  The decoder skips all others.
+
+The API omits zero counts, so they default to 0.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Generic, TypeVar
+
+import msgspec
+
+from fleetwarden.adapters.substrates.kubernetes.spec import DEPLOYMENT, STATEFUL_SET
+
+FIELD_MANAGER = "fleetwarden"
+ACTION = "fleetwarden/action"  # annotation: the key of our last write; on the pod template, of our last restart
+ZEROED = "fleetwarden/zeroed"  # annotation: "KIND KEY" of our write of 0 replicas
+USED_VERSION = "fleetwarden/resource-version"  # annotation: the declared resource_version that a write has used up
+
+
+class Fields(msgspec.Struct, rename="camel", gc=False):
+    """Base class of all decoded structures."""
+
+
+class Reference(Fields):
+    kind: str = DEPLOYMENT  # KEDA's default
+    name: str = ""
+    api_version: str = "apps/v1"
+
+
+class _OwnedSpec(Fields):
+    replicas: Fields | None = msgspec.field(name="f:replicas", default=None)
+
+
+class _Owned(Fields):
+    spec: _OwnedSpec | None = msgspec.field(name="f:spec", default=None)
+
+
+class _Manager(Fields):
+    manager: str = ""
+    fields_v1: _Owned | None = None
+
+
+class _Annotations(Fields):
+    action: str = msgspec.field(name=ACTION, default="")
+    zeroed: str = msgspec.field(name=ZEROED, default="")
+    used_version: str = msgspec.field(name=USED_VERSION, default="")
+
+
+class Metadata(Fields):
+    name: str = ""
+    namespace: str = ""
+    uid: str = ""
+    resource_version: str = ""
+    generation: int = 0
+    deletion_timestamp: str | None = None
+    labels: dict[str, str] = {}
+    annotations: _Annotations = msgspec.field(default_factory=_Annotations)
+    owner_references: tuple[Reference, ...] = ()
+    managed_fields: tuple[_Manager, ...] = ()
+
+
+class Object(Fields):
+    metadata: Metadata
+
+    @property
+    def index(self) -> tuple[str, str]:
+        """The kind and name that a cache files it under; by default all of a namespace are filed together."""
+        return "", ""
+
+
+class _Requirement(Fields):
+    key: str
+    operator: str
+    values: tuple[str, ...] = ()
+
+    def matches(self, labels: Mapping[str, str]) -> bool:
+        found = labels.get(self.key) in self.values if self.values else self.key in labels
+        return found == (self.operator in ("In", "Exists"))
+
+    def __str__(self) -> str:
+        if self.values:
+            return f"{self.key} {self.operator.lower()} ({','.join(self.values)})"
+        return self.key if self.operator == "Exists" else f"!{self.key}"
+
+
+class Selector(Fields):
+    match_labels: dict[str, str] = {}
+    match_expressions: tuple[_Requirement, ...] = ()
+
+    def matches(self, labels: Mapping[str, str]) -> bool:
+        return self.match_labels.items() <= labels.items() and all(
+            requirement.matches(labels) for requirement in self.match_expressions
+        )
+
+    def __str__(self) -> str:
+        return ",".join([*map("=".join, self.match_labels.items()), *map(str, self.match_expressions)])
+
+
+class Condition(Fields):
+    type: str
+    status: str
+    reason: str = ""
+    message: str = ""
+    last_transition_time: datetime | None = None
+
+
+class _Resources(Fields):
+    requests: dict[str, str] = {}
+
+
+class _Variable(Fields):
+    name: str
+    value: str = ""
+
+
+class Container(Fields):
+    name: str
+    image: str = ""
+    env: tuple[_Variable, ...] = ()
+    resources: _Resources = msgspec.field(default_factory=_Resources)
+    restart_policy: str = ""
+
+
+class _PodSpec(Fields):
+    containers: tuple[Container, ...] = ()
+    init_containers: tuple[Container, ...] = ()
+
+
+class _TemplateMetadata(Fields):
+    labels: dict[str, str] = {}
+    annotations: dict[str, str] = {}
+
+
+class Template(Fields):
+    """A pod template, reduced to its images and a digest.  Our restart does not change the digest."""
+
+    metadata: _TemplateMetadata
+    spec: msgspec.Raw
+    images: dict[str, str] = {}  # by container name
+    digest: str = ""
+
+    def __post_init__(self) -> None:
+        self.metadata.annotations.pop(ACTION, None)
+        self.digest = hashlib.sha256(msgspec.json.encode([self.metadata, self.spec])).hexdigest()[:32]
+        containers = msgspec.json.decode(self.spec, type=_PodSpec).containers
+        self.images = {container.name: container.image for container in containers}
+        self.spec = msgspec.Raw()  # it is a view that would keep the whole response in memory
+
+
+class _RollingUpdate(Fields):
+    partition: int = 0
+
+
+class _UpdateStrategy(Fields):
+    type: str = ""
+    rolling_update: _RollingUpdate = msgspec.field(default_factory=_RollingUpdate)
+
+
+class _Ordinals(Fields):
+    start: int = 0
+
+
+class _WorkloadSpec(Fields):
+    selector: Selector
+    template: Template
+    replicas: int = 0
+    paused: bool = False
+    update_strategy: _UpdateStrategy | None = None
+    ordinals: _Ordinals = msgspec.field(default_factory=_Ordinals)
+
+
+class _WorkloadStatus(Fields):
+    observed_generation: int = 0
+    replicas: int = 0
+    updated_replicas: int = 0
+    ready_replicas: int = 0
+    current_revision: str = ""
+    update_revision: str = ""
+    conditions: tuple[Condition, ...] = ()
+
+
+class Workload(Object):
+    """A Deployment or a StatefulSet."""
+
+    spec: _WorkloadSpec
+    status: _WorkloadStatus
+
+    @property
+    def index(self) -> tuple[str, str]:
+        return "", self.metadata.name
+
+    @property
+    def replica_managers(self) -> list[str]:
+        """The field managers of `spec.replicas`: often stale, and empty after a scale to 0."""
+        return [
+            entry.manager
+            for entry in self.metadata.managed_fields
+            if entry.fields_v1 is not None
+            and entry.fields_v1.spec is not None
+            and entry.fields_v1.spec.replicas is not None
+        ]
+
+    @property
+    def rollout_blocker(self) -> str:
+        """The setting that keeps a template change from reaching all pods, or ""."""
+        if (strategy := self.spec.update_strategy) is None:
+            return "spec.paused" if self.spec.paused else ""
+        if strategy.type == "OnDelete":
+            return "updateStrategy OnDelete"
+        return "updateStrategy.rollingUpdate.partition" if strategy.rolling_update.partition else ""
+
+    @property
+    def rolling_out(self) -> bool:
+        """Until `observedGeneration` catches up, the status describes the previous spec."""
+        status = self.status
+        outdated = status.updated_replicas < status.replicas and not self.rollout_blocker
+        return status.observed_generation < self.metadata.generation or outdated
+
+    def container(self, declared: str) -> str:
+        """The container whose image is the version; "" if that is ambiguous."""
+        images = self.spec.template.images
+        default = self.spec.template.metadata.annotations.get("kubectl.kubernetes.io/default-container", "")
+        return declared or (next(iter(images)) if len(images) == 1 else default if default in images else "")
+
+
+class StateDetail(Fields):
+    reason: str = ""
+    message: str = ""
+    exit_code: int = 0
+    started_at: datetime | None = None
+
+
+class _ContainerState(Fields):
+    waiting: StateDetail | None = None
+    running: StateDetail | None = None
+    terminated: StateDetail | None = None
+
+
+class ContainerStatus(Fields):
+    name: str
+    ready: bool = False
+    restart_count: int = 0
+    state: _ContainerState = msgspec.field(default_factory=_ContainerState)
+    last_state: _ContainerState = msgspec.field(default_factory=_ContainerState)
+
+
+class _PodStatus(Fields):
+    phase: str = ""
+    start_time: datetime | None = None
+    conditions: tuple[Condition, ...] = ()
+    container_statuses: tuple[ContainerStatus, ...] = ()
+    init_container_statuses: tuple[ContainerStatus, ...] = ()
+
+
+class Pod(Object):
+    spec: _PodSpec
+    status: _PodStatus
+
+    @property
+    def index(self) -> tuple[str, str]:
+        """Its workload.  A Deployment names its ReplicaSets NAME-TEMPLATE_HASH."""
+        for owner in self.metadata.owner_references:
+            if owner.kind == STATEFUL_SET:
+                return STATEFUL_SET, owner.name
+            if owner.kind == "ReplicaSet" and (suffix := self.metadata.labels.get("pod-template-hash")):
+                return DEPLOYMENT, owner.name.removesuffix(f"-{suffix}")
+        return "", ""
+
+    @property
+    def active(self) -> bool:
+        """Terminating and evicted pods are not replicas."""
+        return self.metadata.deletion_timestamp is None and self.status.phase not in ("Succeeded", "Failed")
+
+    @property
+    def ready(self) -> bool:
+        return self.condition("Ready").status == "True"
+
+    def condition(self, name: str) -> Condition:
+        return next((found for found in self.status.conditions if found.type == name), Condition(name, "Unknown"))
+
+
+class _ScalerSpec(Fields):
+    scale_target_ref: Reference
+
+
+class Scaler(Object):
+    """A HorizontalPodAutoscaler or a KEDA ScaledObject."""
+
+    spec: _ScalerSpec
+
+    @property
+    def index(self) -> tuple[str, str]:
+        return self.spec.scale_target_ref.kind, self.spec.scale_target_ref.name
+
+
+class _BudgetSpec(Fields):
+    selector: Selector | None = None
+    min_available: int | str | None = None
+    max_unavailable: int | str | None = None
+
+
+class Budget(Object):
+    """A PodDisruptionBudget."""
+
+    spec: _BudgetSpec
+
+
+class _ContainerMetrics(Fields):
+    name: str
+    usage: dict[str, str]
+
+
+class PodMetrics(Object):
+    timestamp: datetime
+    containers: tuple[_ContainerMetrics, ...] = ()
+
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Resource(Generic[T]):
+    """An API collection, and the type that its items are decoded to."""
+
+    kind: str
+    api: str
+    plural: str
+    model: type[T]
+    optional: bool = False  # a custom resource: 404 means that there are no such objects
+
+    def path(self, namespace: str, name: str = "") -> str:
+        """An empty namespace addresses all namespaces."""
+        return "/".join(filter(None, (self.api, namespace and f"namespaces/{namespace}", self.plural, name)))
+
+
+WORKLOADS = {kind: Resource(kind, "/apis/apps/v1", f"{kind.lower()}s", Workload) for kind in (DEPLOYMENT, STATEFUL_SET)}
+SCALERS = {  # by controller mode
+    "external_keda": Resource("ScaledObject", "/apis/keda.sh/v1alpha1", "scaledobjects", Scaler, optional=True),
+    "external_hpa": Resource("HorizontalPodAutoscaler", "/apis/autoscaling/v2", "horizontalpodautoscalers", Scaler),
+}
+PODS = Resource("Pod", "/api/v1", "pods", Pod)
+BUDGETS = Resource("PodDisruptionBudget", "/apis/policy/v1", "poddisruptionbudgets", Budget)
+METRICS = Resource("PodMetrics", "/apis/metrics.k8s.io/v1beta1", "pods", PodMetrics)

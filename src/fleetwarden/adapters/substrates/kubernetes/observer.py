@@ -1,0 +1,93 @@
+"""Observe workloads.
+
+A pass over several services reads the watch caches.  A single service, as observed before a fence or a settlement, is
+read from the API server.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from fleetwarden.adapters.substrates.kubernetes.readers import CachedReader, Clusters, Reader
+from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
+from fleetwarden.adapters.substrates.kubernetes.status import observation
+from fleetwarden.domain.errors import FleetError, Refused, Retryable
+from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.identifiers import SECOND, Micros
+
+__all__ = ["KubernetesFleetObserver"]
+
+FIRST_LIST_S = 6.0
+# Cached readings are backdated by this much.  Otherwise another plane's write could look undone, and count as drift,
+# while its watch event is still on the way.
+WATCH_LAG_S = 2
+
+
+class KubernetesFleetObserver:
+    """See `FleetObserver`.  An outage leaves a service out; a permanent error makes it unknown, with the reason."""
+
+    name = KubernetesSpec.substrate
+    substrates = frozenset({KubernetesSpec.substrate})
+
+    def __init__(self, clusters: Clusters) -> None:
+        self._clusters = clusters
+        self._failing: dict[str, tuple[int | None, Micros]] = {}  # by service: generation, and first failure in it
+
+    def observe(self, services: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
+        groups: dict[CachedReader, list[Service]] = defaultdict(list)
+        for service in services:
+            if isinstance(service.spec, KubernetesSpec):
+                groups[self._clusters.cached(service.spec)].append(service)
+        deadline = time.monotonic() + FIRST_LIST_S
+        observed, outage = {}, None
+        for cache, group in groups.items():
+            cache.watch(group, deadline)
+            for service in group:
+                try:
+                    observed[service.name] = self._service(service, cache, at, direct=len(services) == 1)
+                except Refused as error:
+                    observed[service.name] = ObservedService(
+                        name=service.name,
+                        observed_at=at,
+                        source=self.name,
+                        status=ServiceStatus.UNKNOWN,
+                        detail=str(error),
+                    )
+                except Retryable as error:
+                    outage = error
+        if outage is not None and not observed:
+            raise outage
+        return observed
+
+    def _service(self, service: Service, cache: CachedReader, at: Micros, *, direct: bool) -> ObservedService:
+        spec = spec_of(service)
+        reader = Reader(cache.api) if direct else cache
+        workload = reader.workload(spec)
+        written_at, written = self._clusters.written.get(spec, (-WATCH_LAG_S, workload))
+        if written.metadata.uid == workload.metadata.uid and written.metadata.generation > workload.metadata.generation:
+            workload = written  # the cache has not seen our own write yet
+        if not direct and time.monotonic() - written_at > 2 * WATCH_LAG_S:
+            at -= WATCH_LAG_S * SECOND
+        if service.version and not workload.container(spec.container):
+            names = ", ".join(workload.spec.template.images)
+            raise Refused(f"{spec} has several containers", hint=f"set kubernetes.container to one of {names}")
+        observed = observation(service, workload, reader.pods(spec, workload), at)
+        try:
+            scalers = cache.scalers(spec)
+        except FleetError:  # health is known all the same; the actuator refuses to scale
+            scalers = None
+        return msgspec.structs.replace(observed, scalers=scalers, since=self._failing_since(observed))
+
+    def _failing_since(self, observed: ObservedService) -> Micros | None:
+        """Starts again with each change of the spec, so that Kubernetes has time to apply a repair."""
+        if all(replica.status is not InstanceStatus.DOWN for replica in observed.instances):
+            self._failing.pop(observed.name, None)
+            return None
+        known = self._failing.get(observed.name)
+        if known is None or known[0] != observed.generation:
+            known = self._failing[observed.name] = observed.generation, observed.observed_at
+        return known[1]

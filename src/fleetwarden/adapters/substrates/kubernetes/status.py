@@ -1,0 +1,134 @@
+"""Derive the observation of a service from its workload and pods."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from fleetwarden.adapters.substrates.kubernetes.objects import FIELD_MANAGER, ContainerStatus, Pod, Workload
+from fleetwarden.adapters.substrates.kubernetes.spec import spec_of
+from fleetwarden.adapters.substrates.status import roll_up
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.identifiers import SECOND, Micros
+
+__all__ = ["last_exit", "micros", "observation", "pod_status", "replica"]
+
+_STARTING = ("", "ContainerCreating", "PodInitializing")
+
+
+def micros(moment: datetime | None) -> Micros:
+    return 0 if moment is None else int(moment.timestamp() * SECOND)
+
+
+def observation(service: Service, workload: Workload, pods: Sequence[Pod], at: Micros) -> ObservedService:
+    spec, total = spec_of(service), workload.spec.replicas
+    container, stalled = workload.container(spec.container), _stalled(workload)
+    replicas = tuple(replica(pod, workload, container, stalled) for pod in pods)
+    presence, stop_key = _presence(service, workload)
+    if total:
+        status, detail = _status(workload, replicas, stalled)
+    elif presence is Presence.STOPPED_BY_OTHER:
+        status, detail = ServiceStatus.DOWN, "scaled to 0 outside fleetwarden"
+    else:
+        status, detail = roll_up((), total=0, wanted=service.wanted, presence=presence)
+    return ObservedService(
+        name=service.name,
+        observed_at=at,
+        source=spec.substrate,
+        status=status,
+        detail=detail,
+        presence=presence,
+        stop_key=stop_key,
+        ready=min(total, sum(found.status is InstanceStatus.UP for found in replicas)),  # surge pods do not count
+        existing=min(total, len(replicas)),
+        total=total,
+        version=workload.spec.template.images.get(container, ""),
+        instances=replicas,
+        writer=", ".join(name for name in workload.replica_managers if name != FIELD_MANAGER)[:100],
+        uid=workload.metadata.uid,
+        generation=workload.metadata.generation,
+        precondition=workload.metadata.resource_version,
+        template=workload.spec.template.digest,
+        action_key=workload.metadata.annotations.action,
+        rolling_out=workload.rolling_out and not stalled,
+    )
+
+
+def _presence(service: Service, workload: Workload) -> tuple[Presence, str]:
+    """Tell apart the meanings of 0 replicas.  Our annotation is outdated once another client has written the count."""
+    if workload.spec.replicas or service.controller_mode == "external_keda":
+        return Presence.STARTED, ""
+    kind, _, key = workload.metadata.annotations.zeroed.partition(" ")
+    if kind and FIELD_MANAGER in workload.replica_managers:
+        return (Presence.STOPPED_BY_US, key) if kind == Kind.STOP else (Presence.STARTED, "")
+    idle = (service.replicas if service.scaling is None else service.scaling.min) == 0
+    return Presence.STARTED if idle else Presence.STOPPED_BY_OTHER, ""
+
+
+def _stalled(workload: Workload) -> str:
+    """Why the controller has given up.  `Available` says nothing here: the old pods keep it true."""
+    current = workload.status.observed_generation >= workload.metadata.generation
+    expired = any(condition.reason == "ProgressDeadlineExceeded" for condition in workload.status.conditions)
+    return "ProgressDeadlineExceeded" if current and expired else ""
+
+
+def _status(workload: Workload, replicas: Sequence[ObservedInstance], stalled: str) -> tuple[ServiceStatus, str]:
+    total = workload.spec.replicas
+    status, detail = ServiceStatus.DEGRADED, ""
+    if replicas:
+        status, detail = roll_up(replicas, total=len(replicas), wanted=total, presence=Presence.STARTED)
+    progress = ""
+    if workload.rolling_out:
+        progress = f"rollout stalled: {stalled}" if stalled else "rollout in progress"
+    elif len(replicas) != total:
+        progress = f"{len(replicas)} of {total} pods exist"
+    if progress and status is ServiceStatus.UP:
+        status = ServiceStatus.DEGRADED
+    failures = [condition.message for condition in workload.status.conditions if condition.type == "ReplicaFailure"]
+    return status, "; ".join(filter(None, (progress, *failures, detail)))
+
+
+def replica(pod: Pod, workload: Workload, container: str, stalled: str = "") -> ObservedInstance:
+    status, detail = pod_status(pod)
+    if stalled and status is InstanceStatus.STARTING:
+        status, detail = InstanceStatus.DOWN, detail or stalled
+    image = next((found.image for found in pod.spec.containers if found.name == container), "")
+    if not (workload.rolling_out or workload.rollout_blocker):  # admission webhooks may rewrite a pod's image
+        image = workload.spec.template.images.get(container, "")
+    return ObservedInstance(
+        id=pod.metadata.name,
+        status=status,
+        detail=detail,
+        version=image,
+        started_at=micros(pod.status.start_time) or None,
+        identity=pod.metadata.uid,
+    )
+
+
+def pod_status(pod: Pod) -> tuple[InstanceStatus, str]:
+    """A pod is down once it has failed; one that is pending or has never been ready is starting."""
+    if pod.ready:
+        return InstanceStatus.UP, ""
+    for container in (*pod.status.init_container_statuses, *pod.status.container_statuses):
+        if not container.ready and (failure := _failure(container)):
+            return InstanceStatus.DOWN, f"{container.name}: {failure}"
+    if (scheduled := pod.condition("PodScheduled")).status == "False":
+        return InstanceStatus.STARTING, f"{scheduled.reason}: {scheduled.message}"[:200]
+    runs = [found.state.running for found in pod.status.container_statuses]
+    changed = micros(pod.condition("Ready").last_transition_time)
+    if runs and all(run is not None and micros(run.started_at) < changed for run in runs):
+        return InstanceStatus.DOWN, "no longer ready"
+    return InstanceStatus.STARTING, ""
+
+
+def _failure(container: ContainerStatus) -> str:
+    waiting = container.state.waiting
+    if waiting is not None and waiting.reason not in _STARTING:
+        return f"{waiting.reason} ({last_exit(container) or waiting.message[:150]})"
+    return last_exit(container)
+
+
+def last_exit(container: ContainerStatus) -> str:
+    ended = container.state.terminated or container.last_state.terminated
+    return "" if ended is None else f"{ended.reason or 'terminated'}, exit code {ended.exit_code}"

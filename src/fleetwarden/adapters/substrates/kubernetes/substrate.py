@@ -1,0 +1,59 @@
+"""The open Kubernetes substrate of one plane."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+from fleetwarden.adapters.substrates.kubernetes.actuator import KubernetesActuator
+from fleetwarden.adapters.substrates.kubernetes.kubeconfig import require_client
+from fleetwarden.adapters.substrates.kubernetes.logs import PodLogs
+from fleetwarden.adapters.substrates.kubernetes.observer import KubernetesFleetObserver
+from fleetwarden.adapters.substrates.kubernetes.readers import Clusters
+from fleetwarden.adapters.substrates.kubernetes.usage import measure
+from fleetwarden.domain.actions import OutboxRecord
+from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.reconciliation import recovery
+from fleetwarden.domain.reconciliation.recovery import Judgement
+from fleetwarden.ports.substrates import SubstrateContext, Usage
+
+__all__ = ["KubernetesSubstrate"]
+
+
+class KubernetesSubstrate:
+    """See `Substrate` and `UsageSource`.  No kubeconfig is read until a Kubernetes service is observed."""
+
+    def __init__(self, context: SubstrateContext) -> None:
+        if context.acting:
+            require_client()
+        self._clusters = Clusters(context.environment, context.on_change)
+        self.observer = KubernetesFleetObserver(self._clusters)
+        self.actuator = KubernetesActuator(context.clock, self._clusters, context.drain_provider)
+        self.evidence = PodLogs(self._clusters)
+
+    def judge(self, record: OutboxRecord, observed: ObservedService) -> Judgement:
+        """A patch is atomic and records its key.  Without the key, only an unchanged generation proves a failure."""
+        request = record.request
+        if request.dry_run or record.started_at is None or observed.observed_at < record.started_at:
+            return recovery.judge(record, observed)
+        evidence = {"observed_at": observed.observed_at, "resource_version": observed.precondition}
+        if observed.uid != request.identity.get("uid"):
+            reason = "the workload was recreated: settle this action manually" if observed.uid else observed.detail
+            return Judgement(done=None, by_person=True, reason=reason)
+        if observed.action_key == record.key:
+            return Judgement(done=True, reason="the workload carries this action's key", evidence=evidence)
+        if not recovery.after_horizon(record, observed.observed_at):
+            return Judgement(done=None, reason="the write is not visible yet, and may still be applied")
+        if observed.generation != request.evidence.facts.get("generation"):
+            reason = "another client has changed the workload and may have removed our key: settle this action manually"
+            return Judgement(done=None, by_person=True, reason=reason)
+        return Judgement(done=False, code="not_done", reason="the workload is unchanged", evidence=evidence)
+
+    def usage(self, services: Sequence[Service]) -> Mapping[str, Usage]:
+        return measure(self._clusters, services)
+
+    def unmanaged(self, _known: Collection[str]) -> Mapping[str, int]:
+        """The plane creates no workloads, so it leaves none behind."""
+        return {}
+
+    def close(self) -> None:
+        self._clusters.close()

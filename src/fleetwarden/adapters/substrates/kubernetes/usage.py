@@ -1,0 +1,72 @@
+"""CPU and memory use from metrics.k8s.io, with one list per namespace."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+
+from fleetwarden.adapters.substrates.kubernetes.objects import METRICS, Pod, PodMetrics
+from fleetwarden.adapters.substrates.kubernetes.observer import FIRST_LIST_S
+from fleetwarden.adapters.substrates.kubernetes.readers import CachedReader, Clusters
+from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
+from fleetwarden.adapters.substrates.kubernetes.status import micros
+from fleetwarden.domain.errors import FleetError, NotFound
+from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.parsing.quantities import parse_quantity
+from fleetwarden.ports.substrates import ReplicaUsage, Usage
+
+__all__ = ["measure"]
+
+
+def measure(clusters: Clusters, services: Sequence[Service]) -> dict[str, Usage]:
+    groups: dict[tuple[CachedReader, str], list[Service]] = defaultdict(list)
+    for service in services:
+        groups[clusters.cached(spec_of(service)), spec_of(service).namespace].append(service)
+    measured: dict[str, Usage] = {}
+    deadline = time.monotonic() + FIRST_LIST_S
+    for (cache, namespace), group in groups.items():
+        cache.watch(group, deadline)
+        try:
+            metrics = {item.metadata.name: item for item in cache.api.list(METRICS, namespace)[0]}
+        except FleetError as error:
+            absent = "the cluster does not serve metrics.k8s.io; install metrics-server"
+            problem = absent if isinstance(error, NotFound) else str(error)
+            measured |= {service.name: Usage(problem=problem) for service in group}
+        else:
+            measured |= {service.name: _service(cache, spec_of(service), metrics) for service in group}
+    return measured
+
+
+def _service(cache: CachedReader, spec: KubernetesSpec, metrics: Mapping[str, PodMetrics]) -> Usage:
+    """Only ready pods count: a starting pod's use says nothing about load."""
+    try:
+        pods = [pod for pod in cache.pods(spec, cache.workload(spec)) if pod.ready]
+        replicas = tuple(_replica(pod, metrics.get(pod.metadata.name)) for pod in pods)
+    except (FleetError, ValueError) as error:
+        return Usage(problem=str(error))
+    times = [micros(metrics[pod.metadata.name].timestamp) for pod in pods if pod.metadata.name in metrics]
+    if not times:
+        return Usage(problem=f"metrics.k8s.io has no sample for a ready pod of {spec}")
+    return Usage(replicas=replicas, at=min(times))
+
+
+def _replica(pod: Pod, metrics: PodMetrics | None) -> ReplicaUsage:
+    sidecars = [container for container in pod.spec.init_containers if container.restart_policy == "Always"]
+    containers = (*pod.spec.containers, *sidecars)
+    samples = {} if metrics is None else {container.name: container.usage for container in metrics.containers}
+    used = [samples.get(container.name, {}) for container in containers]
+    requested = [container.resources.requests for container in containers]
+    return ReplicaUsage(
+        cpu_percent=_total(used, "cpu", 100),
+        ram_bytes=_total(used, "memory", 1),
+        cpu_request_percent=_total(requested, "cpu", 100),
+        ram_request_bytes=_total(requested, "memory", 1),
+    )
+
+
+def _total(containers: Sequence[Mapping[str, str]], resource: str, factor: int) -> float | None:
+    """The sum over all containers, or None if one has no value."""
+    if not all(resource in values for values in containers):
+        return None
+    return float(factor * sum(parse_quantity(values[resource]) for values in containers))
