@@ -67,7 +67,9 @@ class Cluster:
         view = json.loads(self.kubectl("config", "view", "--minify", "--flatten", "-o", "json"))
         self.entry, self.admin = view["clusters"][0]["cluster"], view["users"][0]["user"]
         pem = folder / "admin.pem"
-        pem.write_bytes(b"".join(base64.b64decode(self.admin[f"client-{part}-data"]) for part in ("certificate", "key")))
+        pem.write_bytes(
+            b"".join(base64.b64decode(self.admin[f"client-{part}-data"]) for part in ("certificate", "key"))
+        )
         tls = self.tls()
         tls.load_cert_chain(pem)
         self.http = httpx2.Client(base_url=self.entry["server"], verify=tls, timeout=120, trust_env=False)
@@ -227,7 +229,14 @@ def running_cluster():
             stack.callback(run, SCRIPT, "down", folder)
             run(SCRIPT, "up", folder)
             listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
-            relay = [SCRIPT, "run", folder, sys.executable, Path(__file__).with_name("relay.py"), str(listener.fileno())]
+            relay = [
+                SCRIPT,
+                "run",
+                folder,
+                sys.executable,
+                Path(__file__).with_name("relay.py"),
+                str(listener.fileno()),
+            ]
             stack.enter_context(subprocess.Popen(relay, stdin=subprocess.PIPE, pass_fds=[listener.fileno()]))
             kubeconfig = folder / "admin.conf"
             inside = (folder / "state/admin.conf").read_text()

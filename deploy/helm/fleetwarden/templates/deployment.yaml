@@ -72,10 +72,10 @@ spec:
             - {name: {{ $name }}, value: {{ $value | quote }}}
             {{- end }}
           envFrom: {{- toYaml .Values.envFrom | nindent 12 }}
-          startupProbe: {{- include "fleetwarden.probe" (dict "http" $http "path" "/healthz") | nindent 12 }}
+          startupProbe: {{- include "fleetwarden.probe" (dict "http" $http "path" "/livez") | nindent 12 }}
             periodSeconds: 3
             failureThreshold: 100
-          livenessProbe: {{- include "fleetwarden.probe" (dict "http" $http "path" "/healthz") | nindent 12 }}
+          livenessProbe: {{- include "fleetwarden.probe" (dict "http" $http "path" "/livez") | nindent 12 }}
             periodSeconds: 30
           readinessProbe: {{- include "fleetwarden.probe" (dict "http" $http "path" "/readyz") | nindent 12 }}
           resources: {{- toYaml .Values.resources | nindent 12 }}

@@ -22,6 +22,8 @@ class Bench:
     """A substrate opened through its provider.  Subclasses give `entry(name)` and `create(service)`."""
 
     marks_replicas = False  # every replica that an action starts carries the action's key
+    restarts_replicas = True
+    next_version = "1.1"
 
     def __init__(self, provider, folder, *, fleet="conformance", environment=None):
         self.provider, self.folder, self.clock, self.changes = provider, folder, SystemClock(), []

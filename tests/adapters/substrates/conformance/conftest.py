@@ -9,6 +9,7 @@ from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
 from fleetwarden.domain.actions import ACTUATED_KINDS
 from tests.adapters.substrates.conformance.benches import DockerBench, OrchestratorBench, ProcessBench
+from tests.adapters.substrates.kubernetes.bench import ConformanceBench
 from tests.adapters.substrates.orchestrator import Orchestrator
 
 KINDS = {
@@ -16,9 +17,10 @@ KINDS = {
     "process, bounded": ACTUATED_KINDS,
     "dry run": ACTUATED_KINDS,
     "docker": DockerActuator.kinds,
+    "kubernetes": ACTUATED_KINDS,
     "orchestrator": Orchestrator.kinds,
 }
-MARKS = {"docker": pytest.mark.needs("docker")}
+MARKS = {"docker": pytest.mark.needs("docker"), "kubernetes": pytest.mark.needs("kubernetes")}
 
 
 def pytest_generate_tests(metafunc):
@@ -33,6 +35,8 @@ def pytest_generate_tests(metafunc):
 def bench(request, tmp_path):
     if request.param == "docker":
         made = DockerBench(tmp_path, request.getfixturevalue("rig"))
+    elif request.param == "kubernetes":
+        made = ConformanceBench(tmp_path, request.getfixturevalue("kube"))
     else:
         made = OrchestratorBench(tmp_path) if request.param == "orchestrator" else ProcessBench(tmp_path)
     if request.param == "dry run":

@@ -104,7 +104,7 @@ def test_an_outcome_is_ok_and_true(bench: Bench, kind: str) -> None:
         assert traces(after)[:2] == traces(before)
     elif kind in (Kind.RESTART, Kind.DEPLOY, Kind.ROLLBACK):
         assert len(made) == 2
-        assert after.version == (before.version if kind == Kind.RESTART else "1.1")
+        assert after.version == (before.version if kind == Kind.RESTART else bench.next_version)
         assert not {one.identity for one in after.instances} & {one.identity for one in before.instances}
     else:
         assert (after.total, after.status, len(made)) == (3, ServiceStatus.UP, 3)
@@ -189,10 +189,11 @@ def test_a_healthy_service_is_observed_as_up_and_observing_changes_nothing(bench
 def test_one_replica_is_restarted_alone_and_keeps_its_id(bench):
     service = bench.running()
     first, second = bench.see(service).instances
-    assert well_formed(bench.act(Kind.RESTART, service, replica=replica_param(second.id)), bench).ok
+    outcome = well_formed(bench.act(Kind.RESTART, service, replica=replica_param(second.id)), bench)
+    assert outcome.ok is bench.restarts_replicas
     after = bench.see(service).instances
     assert (after[0].identity, after[1].id) == (first.identity, second.id)
-    assert (after[1].identity == second.identity) is bench.actuator.simulates
+    assert (after[1].identity == second.identity) is (bench.actuator.simulates or not outcome.ok)
 
 
 def test_an_unknown_outcome_is_judged_done_only_if_the_call_took_effect(bench, kind):

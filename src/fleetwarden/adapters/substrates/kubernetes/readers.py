@@ -110,9 +110,7 @@ class CachedReader(Reader):
             self._services[spec.namespace, spec.workload_kind, spec.name] = service.name
             wanted[spec.namespace, spec.workload_kind] = WORKLOADS[spec.workload_kind]
         needed = {
-            (resource, namespace)
-            for (namespace, _), workloads in wanted.items()
-            for resource in (workloads, *_RELATED)
+            (resource, namespace) for (namespace, _), workloads in wanted.items() for resource in (workloads, *_RELATED)
         }
         if len({namespace for namespace, _ in wanted}) > NAMESPACES_MAX:
             self._start({(resource, "") for resource, _ in needed}, deadline)

@@ -1,0 +1,254 @@
+"""Writes, refusals and unknown outcomes on a real cluster, under the chart's RBAC."""
+
+import json
+from contextlib import closing
+from itertools import count
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from fleetwarden.actuation import KubernetesActuator, NotCalled
+from fleetwarden.adapters.substrates.kubernetes.readers import Clusters
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.fleet import InstanceStatus, Presence
+from tests.kubernetes_rig.cluster import MISSING, V1, V2, until, workload_spec
+from tests.kubernetes_rig.proxy import DROP, on_write
+
+pytestmark = pytest.mark.needs("kubernetes")
+STATEFUL = "StatefulSet"
+
+
+def refused(bench, call, code, *words):
+    """The call fails with this code and these words, and writes nothing."""
+    target = call.service.spec.name, call.service.spec.workload_kind
+    before = bench.kube.generation(*target)
+    outcome = bench.actuator.actuate(call)
+    assert (outcome.ok, outcome.unknown_outcome, outcome.code) == (False, False, code), outcome
+    assert all(word in outcome.detail for word in words), outcome.detail
+    assert bench.kube.generation(*target) == before
+
+
+@pytest.mark.req("K8S-2", "K8S-9")
+@pytest.mark.parametrize("moment", ["before the read", "before the write"])
+def test_a_recreated_object_is_refused(proxy, bench, kube, moment):
+    uid = kube.create(replicas=0)["metadata"]["uid"]
+    call = bench.call(Kind.SCALE, bench.declare(), replicas=1)
+
+    def recreate():
+        kube.delete()
+        kube.create(replicas=0)
+
+    if moment == "before the read":
+        recreate()
+    else:
+        proxy.before = on_write(recreate)
+    refused(bench, call, "recreated", uid, "request the action again")
+    refused(bench, bench.call(Kind.RESTART, bench.declare(uid=uid)), "recreated", "remove kubernetes.uid")
+
+
+@pytest.mark.req("K8S-2")
+def test_a_context_that_now_points_at_another_cluster_is_refused(bench, kube):
+    kube.create(replicas=0)
+    call = bench.call(Kind.SCALE, bench.declare(), replicas=1)
+    kube.write_kubeconfig(cluster="staging")
+    refused(bench, call, "wrong_cluster", "'staging', not 'test'", "correct the kubeconfig")
+
+
+@pytest.mark.req("K8S-2")
+def test_a_change_that_races_with_the_write_is_never_overwritten(proxy, bench, kube):
+    kube.create(replicas=0)
+    call = bench.call(Kind.SCALE, bench.declare(), replicas=3)
+    proxy.before = on_write(lambda: kube.patch({"spec": {"replicas": 1}}) and None)
+    assert bench.actuator.actuate(call).code == "stale_version"
+    refused(bench, call, "stale_version", call.observed.precondition, "request the action again")
+    assert ([status for status, _ in proxy.writes], kube.replicas()) == ([409], 1)
+
+
+@pytest.mark.req("K8S-10")
+def test_a_conflict_without_a_spec_change_is_planned_again_a_bounded_number_of_times(proxy, bench, kube):
+    kube.create(replicas=0)
+    serial = count()
+
+    def disturb():
+        if len(proxy.writes) < 11:
+            kube.patch({"metadata": {"labels": {"serial": str(next(serial))}}})
+
+    proxy.before = on_write(disturb)
+    with pytest.raises(NotCalled, match="8 attempts"):
+        bench.act(Kind.ROLLBACK, bench.declare(), version=V2)
+    assert kube.image() == V1
+    assert bench.act(Kind.ROLLBACK, bench.declare(), version=V2).ok
+    assert ([status for status, _ in proxy.writes], kube.image()) == ([409] * 11 + [200], V2)
+
+
+@pytest.mark.req("K8S-9")
+def test_a_declared_resource_version_binds_only_the_next_write(bench, kube):
+    kube.create(replicas=0)
+    refused(bench, bench.call(Kind.RESTART, bench.declare(resource_version=1)), "stale_version", "update or remove")
+    service = bench.declare(resource_version=kube.get()["metadata"]["resourceVersion"])
+    assert bench.act(Kind.RESTART, service).ok
+    assert bench.act(Kind.DEPLOY, service, version=V2).ok
+
+
+@pytest.mark.req("K8S-1", "K8S-10")
+def test_an_approval_is_bound_to_the_template_but_survives_our_restart(bench, kube):
+    kube.create(replicas=0)
+    service = bench.declare()
+    approved = bench.call(Kind.ROLLBACK, service, version=V2).request.digest()
+    assert bench.act(Kind.RESTART, service).ok
+    assert bench.call(Kind.ROLLBACK, service, version=V2).request.digest() == approved
+    kube.kubectl("set", "env", "deployment/web", "A=1")
+    assert bench.call(Kind.ROLLBACK, service, version=V2).request.digest() != approved
+
+
+@pytest.mark.req("K8S-3", "K8S-4")
+@pytest.mark.parametrize(("mode", "kind"), [("hpa", "HorizontalPodAutoscaler"), ("keda", "ScaledObject")])
+def test_another_autoscaler_blocks_counts_and_is_named(bench, kube, mode, kind):
+    kube.create(replicas=0)
+    (kube.hpa if mode == "hpa" else kube.scaled_object)()
+    native, external, named = bench.declare(), bench.declare(controller_mode=mode), f"{kind} {kube.name}/web-{mode}"
+    for action in (Kind.SCALE, Kind.START, Kind.STOP):
+        call = bench.call(action, native, replicas=2)
+        refused(bench, call, "two_writers", named, f"handover web --to external_{mode}")
+        refused(bench, bench.call(action, external, replicas=2), "count_not_ours", "handover web --to native")
+    assert named in until(lambda: bench.actuator.refusal(call.request, native))
+    assert named in bench.provider.diagnose([native], kube.environment)[0]
+    assert bench.act(Kind.DEPLOY, external, version=V2).ok
+    # KEDA scales to zero and back; an HPA is disabled at zero.
+    assert bench.see(external).presence is (Presence.STOPPED_BY_OTHER if mode == "hpa" else Presence.STARTED)
+
+
+@pytest.mark.req("K8S-5")
+def test_missing_stale_or_negative_drain_evidence_is_refused(bench, kube):
+    kube.create()
+    call, provider = bench.call(Kind.SCALE, bench.declare(), replicas=1), SimpleNamespace()
+    with closing(Clusters(kube.environment)) as clusters:
+        bench.actuator = KubernetesActuator(clusters=clusters, drain_provider=provider)
+        for code, remedy, provider.evidence in [
+            ("drain_missing", "check why", lambda _, found: None),
+            ("drain_missing", "fix the provider", lambda _, found: 1 / 0),
+            (
+                "drain_stale",
+                "assess again",
+                lambda _, found: replace(found, observed_at=found.observed_at - 31_000_000),
+            ),
+            ("drain_stale", "assess again", lambda _, found: replace(found, resource_version="1")),
+            ("drain_stale", "assess again", lambda _, found: replace(found, remaining_replicas=0)),
+            ("not_drained", "3 jobs", lambda _, found: replace(found, drained=False, detail="3 jobs are running")),
+            ("not_stabilized", "retry", lambda _, found: replace(found, stabilized=False)),
+        ]:
+            refused(bench, call, code, remedy)
+        provider.evidence = lambda _, found: found
+        assert bench.actuator.actuate(call).evidence["drain"]["remaining_replicas"] == kube.replicas() == 1
+
+
+@pytest.mark.req("K8S-5")
+def test_a_reduction_respects_disruption_budgets_and_the_stable_window(bench, kube):
+    kube.create(replicas=3)
+    service = bench.declare()
+    refused(bench, bench.call(Kind.SCALE, bench.declare(stable_s=3600), replicas=2), "not_stabilized", "stable_s")
+    selector = {"matchExpressions": [{"key": "app", "operator": "In", "values": ["web", "canary"]}]}
+    kube.apply("PodDisruptionBudget", "two", spec={"minAvailable": 2, "selector": selector})
+    kube.apply("PodDisruptionBudget", "share", spec={"maxUnavailable": "10%", "selector": selector})
+    kube.apply("PodDisruptionBudget", "other", spec={"minAvailable": 9, "selector": {"matchLabels": {"app": "x"}}})
+    for call in (bench.call(Kind.SCALE, service, replicas=1), bench.call(Kind.STOP, service)):
+        refused(bench, call, "not_drained", f"{kube.name}/two requires 2", "change the budget")
+    assert bench.act(Kind.SCALE, service, replicas=2).ok
+    kube.create("canary", 1)
+    assert bench.act(Kind.SCALE, service, replicas=1).ok, "the budget also covers the canary"
+
+
+@pytest.mark.req("K8S-5", "K8S-8")
+def test_a_stateful_set_shrinks_only_with_quorum_evidence(bench, kube):
+    kube.create(replicas=3, kind=STATEFUL, podManagementPolicy="Parallel")
+    refused(
+        bench, bench.call(Kind.SCALE, bench.declare(kind=STATEFUL), replicas=2), "quorum_missing", "set kubernetes.q"
+    )
+    service = bench.declare(kind=STATEFUL, quorum=2)
+    refused(bench, bench.call(Kind.SCALE, service, replicas=1), "quorum_unsafe", "keep more")
+    assert bench.act(Kind.SCALE, service, replicas=2).ok
+    assert kube.settle(kind=STATEFUL)["spec"]["replicas"] == 2
+
+
+@pytest.mark.req("K8S-8")
+def test_the_rollback_of_a_stateful_set_replaces_only_its_broken_pod(bench, kube):
+    kube.create(kind=STATEFUL)
+    service, healthy = bench.declare(kind=STATEFUL), kube.pods()[0]["metadata"]["uid"]
+    assert bench.act(Kind.DEPLOY, service, version=MISSING).ok
+    until(lambda: InstanceStatus.DOWN in {replica.status for replica in bench.see(service).instances})
+    assert "web-1" in bench.act(Kind.ROLLBACK, service, version=V1).detail
+    kube.settle(kind=STATEFUL)
+    assert [pod["spec"]["containers"][0]["image"] for pod in kube.pods()] == [V1, V1]
+    assert kube.pods()[0]["metadata"]["uid"] == healthy
+
+
+@pytest.mark.req("K8S-8")
+def test_an_image_goes_to_the_named_container_only(bench, kube):
+    kube.create(replicas=0, sidecar=True)
+    for service in (bench.declare(), bench.declare(container="typo")):
+        refused(bench, bench.call(Kind.DEPLOY, service, version=V2), "unknown_container", "one of sidecar, main")
+    assert bench.act(Kind.DEPLOY, bench.declare(container="main"), image=V2).ok
+    assert [found["image"] for found in kube.get()["spec"]["template"]["spec"]["containers"]] == [V1, V2]
+    kube.patch({"spec": {"paused": True}})
+    refused(bench, bench.call(Kind.RESTART, bench.declare()), "rollout_blocked", "spec.paused")
+
+
+@pytest.mark.req("K8S-8", "K8S-9")
+def test_missing_permissions_are_named(bench, kube):
+    kube.create(replicas=0)
+    kube.grant("rbac.mode=observe")
+    service = bench.declare()
+    call = bench.call(Kind.SCALE, service, replicas=1)
+    refused(bench, call, "missing_permission", 'cannot patch resource "deployments"', "grant it")
+    assert not bench.provider.diagnose([service], kube.environment)
+    assert "rbac.mode" in bench.provider.diagnose([service], {**kube.environment, "FLEET_ACTUATOR": "k8s"})[0]
+    kube.apply(
+        "Role",
+        f"plane.{kube.name}",
+        rules=[{"apiGroups": ["apps"], "resources": ["deployments/scale"], "verbs": ["*"]}],
+    )
+    until(lambda: not kube.allowed("get"))
+    refused(bench, call, "missing_permission", 'cannot get resource "deployments"')
+
+
+@pytest.mark.req("K8S-6")
+@pytest.mark.parametrize("fault", [DROP, (504, {})], ids=["dropped", "504"])
+@pytest.mark.parametrize("applied", [True, False])
+def test_a_lost_response_is_unknown_and_settled_by_observation(proxy, bench, kube, fault, applied):
+    kube.create(replicas=0)
+    call = bench.call(Kind.DEPLOY, bench.declare(), version=V2)
+    setattr(proxy, "after" if applied else "before", on_write(lambda: fault))
+    outcome = bench.actuator.actuate(call)
+    assert (outcome.unknown_outcome, outcome.evidence) == (True, {"rollback_required": True})
+    assert (len(proxy.writes), kube.image()) == ((1, V2) if applied else (0, V1))
+    assert bench.judge(call).done is applied
+    kube.kubectl("annotate", "deployment/web", "fleetwarden/action-", "edited=1")
+    assert bench.judge(call).by_person
+
+
+def test_a_throttled_write_is_known_not_to_have_happened(proxy, bench, kube):
+    kube.create(replicas=0)
+    proxy.before = on_write(lambda: (429, {}))
+    with pytest.raises(NotCalled, match="429"):
+        bench.act(Kind.RESTART, bench.declare())
+
+
+@pytest.mark.req("K8S-9")
+def test_helm_conflicts_with_a_count_that_it_sets_but_keeps_one_that_it_omits(bench, kube, tmp_path):
+    chart = tmp_path / "chart"
+    (chart / "templates").mkdir(parents=True)
+    (chart / "Chart.yaml").write_text("{apiVersion: v2, name: shop, version: 1.0.0}")
+
+    def upgrade(spec):
+        manifest = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec}
+        (chart / "templates/web.yaml").write_text(json.dumps(manifest))
+        return kube.helm("upgrade", "--install", "shop", chart, check=False)
+
+    spec = workload_spec("web", 0)
+    assert upgrade(spec).returncode == 0
+    assert bench.see(bench.declare()).writer == "helm"
+    assert bench.act(Kind.SCALE, bench.declare(), replicas=2).ok
+    assert 'conflict with "fleetwarden"' in upgrade(spec).stderr
+    del spec["replicas"]
+    assert (upgrade(spec).returncode, kube.replicas()) == (0, 2)

@@ -1,0 +1,98 @@
+"""The `kubernetes:` block and kubeconfig files."""
+
+import base64
+import json
+from contextlib import closing
+
+import pytest
+
+from fleetwarden.adapters.substrates.kubernetes.api import Api
+from fleetwarden.adapters.substrates.kubernetes.kubeconfig import Kubeconfig
+from fleetwarden.adapters.substrates.kubernetes.provider import KubernetesProvider
+from fleetwarden.domain.errors import FleetError, Refused
+from fleetwarden.domain.parsing.nodes import located
+from fleetwarden.domain.registry.parser import read_fleet
+
+BLOCK = {"cluster": "prod", "context": "prod", "namespace": "shop", "workload_kind": "Deployment", "name": "web"}
+SCALING = {"min": 1, "max": 5, "signal": "cpu", "target": 50}
+pytestmark = pytest.mark.req("K8S-1")
+
+
+def read(*entries):
+    registry = located({"version": 1, "services": list(entries)}, "fleet.yml", 1)
+    return read_fleet(registry, None, "/", "", parsers={"kubernetes": KubernetesProvider()})
+
+
+@pytest.mark.req("K8S-3", "K8S-5", "K8S-8")
+@pytest.mark.parametrize(
+    ("block", "entry", "message"),
+    [
+        ({"workload_kind": "DaemonSet"}, {}, "expected Deployment or StatefulSet"),
+        ({"name": "../secrets"}, {}, "invalid kubernetes name"),
+        ({"namespace": ""}, {}, "namespace"),
+        ({"namepsace": "x"}, {}, "did you mean"),
+        ({"controller_mode": "auto"}, {}, "external_hpa"),
+        ({"quorum": 2}, {}, "StatefulSets only"),
+        ({"workload_kind": "StatefulSet", "quorum": 2}, {"scaling": SCALING}, "scaled manually"),
+        ({"workload_kind": "StatefulSet", "quorum": 2, "controller_mode": "hpa"}, {}, "scaled manually"),
+        ({"controller_mode": "hpa"}, {"scaling": {**SCALING, "controller_mode": "native"}}, "keep one"),
+        ({}, {"version": "1.2"}, "only a tag"),
+    ],
+)
+def test_an_invalid_entry_is_rejected(block, entry, message):
+    fleet = read({"name": "web", "kubernetes": BLOCK | block, **entry})
+    assert fleet.rejected == ("web",)
+    assert message in fleet.problems[0].reason
+
+
+def test_a_workload_belongs_to_one_service():
+    assert read({"name": "a", "kubernetes": BLOCK}, {"name": "b", "kubernetes": BLOCK}).rejected == ("b",)
+
+
+@pytest.mark.req("K8S-3")
+def test_the_scaling_block_inherits_the_controller_mode():
+    fleet = read({"name": "web", "kubernetes": BLOCK | {"controller_mode": "hpa"}, "scaling": SCALING})
+    assert (
+        fleet.services["web"].scaling.controller_mode == fleet.catalogue.units["web"].controller_mode == "external_hpa"
+    )
+
+
+def test_kubeconfigs_are_merged_and_paths_are_relative_to_their_file(tmp_path):
+    first, second = tmp_path / "first", tmp_path / "second"
+    first.write_text("{current-context: a, users: null, contexts: [{name: a, context: {cluster: c}}]}")
+    second.write_text(
+        "{current-context: b, contexts: [{name: a, context: {cluster: other}}],"
+        " clusters: [{name: c, cluster: {certificate-authority: ca.pem}}]}"
+    )
+    config = Kubeconfig({"KUBECONFIG": f"{first}:{tmp_path}/absent:{second}"})
+    assert config.context("").cluster == {"certificate-authority": f"{tmp_path}/ca.pem"}
+    with pytest.raises(Refused, match=r"no context 'in-cluster'.*available: a"):
+        config.context("in-cluster")
+
+
+@pytest.mark.parametrize("text", ["users: [{token: s3cret", "- s3cret", "users: s3cret", "contexts: [{s3cret: 1}]"])
+def test_a_malformed_kubeconfig_is_named_but_not_quoted(tmp_path, text):
+    (tmp_path / "config").write_text(text)
+    with pytest.raises(Refused, match=r"invalid kubeconfig .*/config") as caught:
+        Kubeconfig({"KUBECONFIG": f"{tmp_path}/config"}).context("")
+    assert "s3cret" not in str(caught.value).replace(str(tmp_path), "")
+
+
+@pytest.mark.needs("kubernetes")
+def test_exec_plugins_may_issue_certificates_and_their_failures_are_reported(kube):
+    parts = {
+        part: base64.b64decode(kube.cluster.admin[f"client-{part}-data"]).decode() for part in ("certificate", "key")
+    }
+    issued = json.dumps({"status": {f"client{part.title()}Data": pem for part, pem in parts.items()}})
+
+    def request(script):
+        plugin = {"apiVersion": "client.authentication.k8s.io/v1", "command": "sh", "args": ["-c", script]}
+        kube.write_kubeconfig(user={"exec": {**plugin, "env": [{"name": "ISSUED", "value": issued}]}})
+        with closing(Api(kube.environment)) as api:
+            return api.request("GET", "/api/v1/nodes").json()
+
+    assert request('test -n "$KUBERNETES_EXEC_INFO" && printenv ISSUED')["kind"] == "NodeList"
+    with pytest.raises(FleetError, match="exited with code 1: log in first"):
+        request("echo log in first >&2; exit 1")
+    with pytest.raises(FleetError, match="cannot use context"):
+        request("echo {}")

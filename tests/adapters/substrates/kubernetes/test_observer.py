@@ -1,0 +1,199 @@
+"""Observation of real workloads, also through outages of the API."""
+
+import json
+from contextlib import suppress
+from datetime import UTC, datetime
+
+import pytest
+
+from fleetwarden.adapters.substrates.kubernetes import api, informer, readers
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.errors import Retryable
+from fleetwarden.domain.fleet import InstanceStatus, Presence, ServiceStatus
+from fleetwarden.ports.substrates import ReplicaUsage
+from tests.kubernetes_rig.cluster import MISSING, V1, V2, until
+from tests.kubernetes_rig.proxy import DROP
+
+pytestmark = [pytest.mark.needs("kubernetes"), pytest.mark.req("OBS-2")]
+GONE = 200, {"type": "ERROR", "object": {"kind": "Status", "code": 410, "message": "too old resource version"}}
+
+
+def observed(bench, services):
+    with suppress(Retryable):
+        return bench.see_all(*services)
+    return {}
+
+
+def wait_for(bench, service, words):
+    return until(lambda: words in (seen := bench.see(service)).detail and seen, lambda: bench.see(service))
+
+
+@pytest.fixture
+def pair(bench, kube):
+    for name in ("web", "db"):
+        kube.create(name, 0)
+    return [bench.service(name, replicas=0) for name in ("web", "db")]
+
+
+@pytest.mark.req("K8S-7")
+def test_lists_are_paged_and_later_passes_follow_the_watch(proxy, bench, kube, pair, monkeypatch):
+    monkeypatch.setattr(api, "PAGE_SIZE", 1)
+    assert until(lambda: observed(bench, pair))["web"].uid == kube.get()["metadata"]["uid"]
+    assert any("continue=" in path for path in proxy.requests)
+    proxy.requests.clear()
+    kube.delete()
+    uid = kube.create(replicas=1)["metadata"]["uid"]
+
+    def current():
+        seen = bench.see_all(*pair)["web"]
+        return (seen.uid, seen.precondition, seen.ready) == (uid, kube.get()["metadata"]["resourceVersion"], 1)
+
+    until(current)
+    assert [path for path in proxy.requests if "watch=" not in path and "keda.sh" not in path] == []
+
+
+@pytest.mark.parametrize(
+    "fault", [DROP, GONE, (429, {}), (503, {}), (200, "html")], ids=["gap", "410", "429", "503", "junk"]
+)
+def test_an_outage_leaves_services_unobserved_and_loses_no_deletion(proxy, bench, kube, pair, fault):
+    until(lambda: observed(bench, pair))
+    proxy.before = lambda request: fault if fault is not GONE or "watch=" in request.path else None
+    proxy.requests.clear()
+    proxy.cut_watches()
+
+    def unobserved():
+        seen = observed(bench, pair)
+        assert all(service.status is ServiceStatus.UP for service in seen.values())
+        return not seen and any("deployments" in path for path in proxy.requests)
+
+    until(unobserved)
+    kube.delete("db")
+    proxy.heal()
+    seen = until(lambda: len(seen := observed(bench, pair)) == 2 and not seen["db"].uid and seen)
+    assert (seen["web"].status, seen["db"].status) == (ServiceStatus.UP, ServiceStatus.UNKNOWN)
+    assert "does not exist" in seen["db"].detail
+    assert bench.act(Kind.RESTART, pair[0]).ok
+
+
+def test_a_silent_watch_is_an_outage(bench, pair, monkeypatch):
+    monkeypatch.setattr(informer, "SILENCE_S", 1.0)
+    until(lambda: observed(bench, pair))
+    assert until(lambda: not observed(bench, pair))
+
+
+@pytest.mark.parametrize("source", ["tokenFile", "exec"])
+def test_an_expired_token_leaves_services_unobserved_until_it_is_renewed(proxy, bench, kube, pair, tmp_path, source):
+    credential = tmp_path / "credential"
+
+    def issue(token):
+        credential.write_text(token if source == "tokenFile" else json.dumps({"status": {"token": token}}))
+
+    issue(kube.token)
+    plugin = {"apiVersion": "client.authentication.k8s.io/v1", "command": "cat", "args": [str(credential)]}
+    kube.write_kubeconfig(server=proxy.url, user={source: plugin if source == "exec" else "credential"})
+    until(lambda: observed(bench, pair))
+    proxy.before = lambda request: (401, {}) if kube.token in request.headers["Authorization"] else None
+    proxy.cut_watches()
+    until(lambda: not observed(bench, pair))
+    with pytest.raises(Retryable, match="renew the credentials"):
+        bench.see(pair[0])
+    issue(kube.new_token())
+    assert until(lambda: observed(bench, pair).get("web")).status is ServiceStatus.UP
+
+
+@pytest.mark.parametrize("wide", [True, False])
+def test_many_namespaces_share_one_watch_where_rbac_allows_it(proxy, bench, kube, pair, monkeypatch, wide):
+    monkeypatch.setattr(readers, "NAMESPACES_MAX", 0)
+    if wide:
+        kube.delete(f"plane.{kube.name}", "RoleBinding")
+        kube.grant("rbac.mode=observe,rbac.clusterWide=true")
+    assert until(lambda: observed(bench, pair))["web"].status is ServiceStatus.UP
+    assert any("/namespaces/" in path for path in proxy.requests) is not wide
+
+
+@pytest.mark.req("ASC-10")
+def test_a_broken_rollout_is_never_up_and_its_surge_pod_is_not_counted(bench, kube):
+    kube.create(replicas=1)
+    kube.patch({"spec": {"progressDeadlineSeconds": 1}})
+    service, other = bench.declare(), bench.declare("other")
+    assert bench.act(Kind.DEPLOY, service, version=MISSING).ok
+    accepted = bench.see_all(service, other)["web"]
+    assert (accepted.status, accepted.version) == (ServiceStatus.DEGRADED, MISSING)
+    wait_for(bench, service, "ErrImageNeverPull")
+    seen = wait_for(bench, service, "ProgressDeadlineExceeded")
+    assert (seen.status, seen.ready, seen.total, seen.rolling_out) == (ServiceStatus.DEGRADED, 1, 1, False)
+    assert {pod.version: pod.status for pod in seen.instances} == {V1: InstanceStatus.UP, MISSING: InstanceStatus.DOWN}
+    kube.kubectl("rollout", "undo", "deployment/web")
+    kube.settle()
+    assert (bench.see(service).status, bench.see(service).version) == (ServiceStatus.UP, V1)
+
+
+def test_a_crash_loop_is_down_with_its_reason_and_redacted_logs_and_can_be_stopped(bench, kube):
+    container = {
+        "command": ["sh", "-c", "echo starting; echo denied $DB_PASSWORD; exit 3"],
+        "env": [{"name": "DB_PASSWORD", "value": "not-for-logs"}],
+        "readinessProbe": {"tcpSocket": {"port": 8080}},
+    }
+    kube.create(replicas=1, container=container, wait=False)
+    service = bench.declare()
+    seen = wait_for(bench, service, "exit code 3")
+    assert (seen.status, seen.since) == (ServiceStatus.DOWN, seen.observed_at)
+
+    def logged():
+        [pod] = bench.substrate.evidence.capture(service, None, lines_max=10, bytes_max=1000)
+        return len(pod.lines) == 2 and pod
+
+    pod = until(logged)
+    assert (pod.lines[0], pod.ended) == ("starting", "Error, exit code 3")
+    assert "not-for-logs" not in pod.lines[1]
+    assert bench.act(Kind.STOP, service).ok
+
+
+def test_a_pod_that_loses_readiness_is_down_and_wakes_the_plane(bench, kube):
+    probe = {"httpGet": {"port": 8080}, "periodSeconds": 1, "failureThreshold": 2, "timeoutSeconds": 10}
+    kube.create(replicas=1, container={"readinessProbe": probe})
+    service = bench.declare()
+    assert bench.see(service).status is ServiceStatus.UP
+    kube.kubectl("exec", "deployment/web", "--", "rm", "/tmp/index.html")
+    assert until(lambda: bench.changes) == ["web"]
+    assert bench.see(service).status is ServiceStatus.DOWN
+
+
+def test_an_unschedulable_pod_is_starting_because_no_restart_would_help(bench, kube):
+    kube.create(replicas=1, container={"resources": {"requests": {"cpu": "9999"}}}, wait=False)
+    seen = wait_for(bench, bench.declare(), "Insufficient cpu")
+    assert (seen.status, seen.instances[0].status) == (ServiceStatus.DEGRADED, InstanceStatus.STARTING)
+
+
+@pytest.mark.req("K8S-9")
+def test_zero_replicas_are_ours_only_until_another_client_writes_the_count(bench, kube):
+    kube.create(replicas=1)
+    service = bench.declare()
+    assert bench.act(Kind.SCALE, service, replicas=0).ok
+    kube.kubectl("set", "image", "deployment/web", f"main={V2}")
+    assert (bench.see(service).presence, bench.see(service).total) == (Presence.STARTED, 0)
+    kube.kubectl("scale", "deployment/web", "--replicas=1")
+    assert bench.see(service).writer == "kubectl"
+    kube.kubectl("scale", "deployment/web", "--replicas=0")
+    assert (bench.see(service).presence, bench.see(service).writer) == (Presence.STOPPED_BY_OTHER, "")
+
+
+@pytest.mark.req("SGP-12")
+def test_usage_comes_from_the_metrics_api_and_a_missing_sample_is_not_zero(proxy, bench, kube):
+    kube.create(container={"resources": {"requests": {"cpu": "20m", "memory": "16Mi"}}})
+    service, pod = bench.declare(), kube.pods()[0]["metadata"]["name"]
+    proxy.before = lambda request: (404, {}) if "metrics.k8s.io" in request.path else None
+    assert "install metrics-server" in bench.substrate.usage([service])["web"].problem
+    at = datetime(2030, 1, 1, tzinfo=UTC)
+    containers = [{"name": "main", "usage": {"cpu": "250000000n", "memory": "2048Ki"}}]
+    page = {
+        "metadata": {},
+        "items": [{"metadata": {"name": pod}, "timestamp": at.isoformat(), "containers": containers}],
+    }
+    proxy.before = lambda request: (200, page) if "metrics.k8s.io" in request.path else None
+    usage, requests = bench.substrate.usage([service])["web"], {"cpu_request_percent": 2, "ram_request_bytes": 16 << 20}
+    assert set(usage.replicas) == {
+        ReplicaUsage(cpu_percent=25, ram_bytes=2 << 20, **requests),
+        ReplicaUsage(**requests),
+    }
+    assert usage.at == at.timestamp() * 1e6
