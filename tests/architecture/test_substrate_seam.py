@@ -10,6 +10,8 @@ from tests.architecture.test_tidy import PACKAGE, modules, name_of, parsed
 ALLOWED = (
     "adapters/substrates/",
     "testing/",
+    "actuation.py",  # public exports
+    "observation.py",
     "domain/fleet.py",  # the released ProcessSpec and Service.process
     "app/plugins/substrates.py",  # the list of built-in providers
     "app/settings/validators.py",  # the values of FLEET_ACTUATOR

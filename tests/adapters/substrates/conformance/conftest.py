@@ -23,9 +23,19 @@ KINDS = {
 MARKS = {"docker": pytest.mark.needs("docker"), "kubernetes": pytest.mark.needs("kubernetes")}
 
 
+def marks_of(test, name, kind):
+    """Pods are slow, and all kinds share one write path: below full depth, most tests cover a count and an image."""
+    sampled = kind in ("scale_service", "deploy_service") or test.__name__ == "test_an_outcome_is_ok_and_true"
+    return [MARKS[name], pytest.mark.deep] if name == "kubernetes" and not sampled else MARKS.get(name, ())
+
+
 def pytest_generate_tests(metafunc):
     if "kind" in metafunc.fixturenames:
-        cases = [pytest.param(name, kind, marks=MARKS.get(name, ())) for name in KINDS for kind in sorted(KINDS[name])]
+        cases = [
+            pytest.param(name, kind, marks=marks_of(metafunc.function, name, kind))
+            for name in KINDS
+            for kind in sorted(KINDS[name])
+        ]
         metafunc.parametrize(("bench", "kind"), cases, indirect=["bench"])
     elif "bench" in metafunc.fixturenames:
         metafunc.parametrize("bench", [pytest.param(name, marks=MARKS.get(name, ())) for name in KINDS], indirect=True)
