@@ -1,7 +1,6 @@
-"""What a deployment puts in by import, before a plane is built.
+"""Process-wide dependency injection, applied when a plane is built.
 
-The constructor of `Plane` is the real interface; this is for deployments whose entry point is the command line and that
-have a line of Python of their own.  It holds what was set for this process and nothing else.
+The `Plane` constructor is the primary interface. These setters serve deployments that start through the command line.
 """
 
 from __future__ import annotations
@@ -38,8 +37,10 @@ log = structlog.get_logger(__name__)
 
 
 class Injected:
-    """What was set: actuators by substrate, observers, the provider of scaling signals (None: what the settings name),
-    and the notifier (None: the journal alone)."""
+    """The injected parts.
+
+    Without a signal provider the settings apply; without a notifier, notices are only journalled.
+    """
 
     def __init__(self) -> None:
         self.actuators: dict[str, FleetActuator] = {}
@@ -54,10 +55,10 @@ _set = Injected()
 
 
 def set_fleet_actuator(actuator: FleetActuator) -> None:
-    """Use `actuator` for the services of its `substrate` ("": those without a substrate block).
+    """Use `actuator` for services of its `substrate` ("" for those without a substrate block).
 
-    It replaces a built-in one of the same substrate, and acts whatever FLEET_ACTUATOR says: whoever injects an actuator
-    has decided.  Raises Misconfigured if it lacks part of the port.
+    It replaces the built-in one and is enabled regardless of FLEET_ACTUATOR. Raises Misconfigured if it does not
+    implement the port.
     """
     _require(
         actuator,
@@ -68,13 +69,13 @@ def set_fleet_actuator(actuator: FleetActuator) -> None:
 
 
 def set_fleet_observer(observer: FleetObserver) -> None:
-    """Ask `observer` too, for the services of its `substrates`.  Where several answer, the freshest answer counts.
+    """Add an observer for services of its `substrates`. If several report a service, the freshest result wins.
 
-    Raises Misconfigured if it lacks part of the port.
+    Raises Misconfigured if it does not implement the port.
     """
     _require(observer, ("name", "substrates", "observe"))
     with _lock:
-        _set.observers = [one for one in _set.observers if one.name != observer.name] + [observer]
+        _set.observers = [existing for existing in _set.observers if existing.name != observer.name] + [observer]
 
 
 def set_drain_provider(provider: DrainProvider) -> None:
@@ -85,21 +86,21 @@ def set_drain_provider(provider: DrainProvider) -> None:
 
 
 def set_default_notifier(notifier: Notifier) -> None:
-    """Tell notices to `notifier`, besides the journal.  Raises Misconfigured if it lacks part of the port."""
+    """Send notices to `notifier` as well as the journal. Raises Misconfigured if it does not implement the port."""
     _require(notifier, ("name", "notify"))
     with _lock:
         _set.notifier = notifier
 
 
 def send_notification(notice: Notice) -> bool:
-    """Deliver a notice of your own as a plane does: through the notifier that was set, else to the log.
+    """Send a custom notice through the injected notifier, or else to the log.
 
-    Returns whether it was delivered; a notifier that raises has not delivered.  Nothing is written to a store.
+    Returns whether it was delivered; an exception counts as undelivered. Nothing is written to the store.
     """
     notifier = injected().notifier or JournalNotifier()
     try:
         return bool(notifier.notify(notice))
-    except Exception:  # a notifier is anybody's code, and its failure is only a notice that was not delivered
+    except Exception:  # may be third-party code
         log.exception("notifier failed", notifier=notifier.name)
         return False
 
@@ -116,7 +117,7 @@ def set_scaling_signal_provider(provider: SignalProvider) -> None:
 
 
 def injected() -> Injected:
-    """A copy of what is set now."""
+    """Return a copy of the injected parts."""
     with _lock:
         copy = Injected()
         copy.actuators, copy.observers, copy.notifier = dict(_set.actuators), list(_set.observers), _set.notifier
@@ -125,12 +126,15 @@ def injected() -> Injected:
 
 
 def readable(signals: SignalProvider | None) -> ScalingSignalProvider | None:
-    """That provider, or the one that was set; asked before a plane opens anything.  Raises Misconfigured."""
+    """Return the given provider in bulk form, or else the injected one.
+
+    Called before a plane opens anything. Raises Misconfigured.
+    """
     return injected().signals if signals is None else as_provider(signals, time.monotonic)
 
 
 def reset() -> None:
-    """Forget everything that was set; planes that were built keep what they have."""
+    """Clear all injected parts. Existing planes are unaffected."""
     with _lock:
         _set.actuators.clear()
         _set.observers.clear()
@@ -140,9 +144,9 @@ def reset() -> None:
 
 
 def _require(part: object, names: tuple[str, ...]) -> None:
-    lacking = [name for name in names if not hasattr(part, name)]
-    if lacking:
+    missing = [name for name in names if not hasattr(part, name)]
+    if missing:
         raise Misconfigured(
-            f"{type(part).__name__} cannot be used: it has no {', '.join(lacking)}",
+            f"{type(part).__name__} cannot be used: it has no {', '.join(missing)}",
             hint="the Protocols in fleetwarden.ports say what is needed",
         )

@@ -1,10 +1,8 @@
-"""Settings: every knob of a plane, with unit, range, default and reason, from the environment or the folder's `.env`.
+"""Plane settings, from the environment, then the folder's `.env`, then the defaults.
 
-The environment beats `.env`, `.env` beats the default.  A setting is read from the mapping that is handed in and from
-nowhere else, so that a test and a plane see the same rules.  Nothing falls back to a default because it was misspelt or
-out of range: that is an error which names the setting, where it was written, and why it is refused.  A setting whose
-feature does not exist yet keeps its name and its default, and refuses every other value.  Secrets show as asterisks
-wherever a setting is printed, and in no message.
+The environment is passed in explicitly, so tests and planes follow the same rules. A misspelt or out-of-range setting
+is an error that gives its name, location and reason; it never falls back to the default. Settings of unimplemented
+features accept only their default. Secrets print as asterisks and never appear in messages.
 """
 
 from __future__ import annotations
@@ -54,9 +52,9 @@ OURS = (
     "INTENT_",
     "LEDGER_",
     "SCALING_",
-)  # a name of ours that is unknown is a mistake
+)  # unknown names with these prefixes are errors
 CLIENT_VARIABLES = ("DOCKER_HOST", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH", "KUBECONFIG")
-OURS_IN_ENVIRONMENT = OURS[:3]  # SCALING_… may well be somebody else's there
+OURS_IN_ENVIRONMENT = OURS[:3]  # other programs may use SCALING_… there
 
 
 LogLevel = Annotated[Literal["debug", "info", "warning", "error"], BeforeValidator(validators.lower)]
@@ -237,12 +235,12 @@ class Settings(
 
     @property
     def store_url(self) -> str:
-        """The store's address with its password, for whoever opens it and for nobody else."""
+        """The store URL including its password. Use it only to connect."""
         return self.fleet_store_url.get_secret_value()
 
     @property
     def store_address(self) -> str | Callable[[], str]:
-        """The store's address, or what reads it anew for each connection where it lies in a file."""
+        """The store URL, or a function that re-reads its file for each connection."""
         if self.fleet_store_url_file is None or not self.store_url.startswith(SERVERS):
             return self.store_url
         from fleetwarden.store.postgresql.session import place
@@ -264,7 +262,7 @@ class Settings(
 
     @property
     def warnings(self) -> tuple[Problem, ...]:
-        """What was written and has no effect, or should not stay as it is."""
+        """Warnings about ineffective or inadvisable settings."""
         return self._warnings
 
 
@@ -279,7 +277,7 @@ SERVERS = ("postgresql://",)
 
 
 class _Written(msgspec.Struct, frozen=True):
-    """A setting as somebody wrote it.  A relative path starts from `start`."""
+    """A raw setting and its location. Relative paths are resolved from `start`."""
 
     value: str
     file: str
@@ -309,11 +307,11 @@ def load_settings(config_dir: Path | None, environ: Mapping[str, str], *, workin
     client = _client_variables(written)
     defaults, values = _defaults(folder, working_dir), dict[str, Any]()
     written |= _from_secret_files(written, environ, problems)
-    for name, one in written.items():
+    for name, setting in written.items():
         try:
-            values[name] = _as_path(one, environ) if name in PATHS else one.value
+            values[name] = _as_path(setting, environ) if name in PATHS else setting.value
         except ValueError as error:
-            problems.append(one.problem(f"{name}: {error}"))
+            problems.append(setting.problem(f"{name}: {error}"))
     data_dir = values.get("FLEET_DATA_DIR", defaults["FLEET_DATA_DIR"])
     defaults["FLEET_STORE_URL"] = f"sqlite:///{data_dir / STORE_FILE}"
     if "FLEET_STORE_URL" in written:
@@ -324,7 +322,7 @@ def load_settings(config_dir: Path | None, environ: Mapping[str, str], *, workin
     if problems:
         count = len(problems)
         raise Misconfigured(f"settings: {count} problem{'s' if count > 1 else ''}", sorted(problems))
-    settings._sources.update({name: one.source for name, one in written.items()})  # noqa: SLF001 - made here
+    settings._sources.update({name: setting.source for name, setting in written.items()})  # noqa: SLF001 - made here
     settings._client_variables.update(client)  # noqa: SLF001 - made here
     settings._warnings = tuple(sorted(warnings))  # noqa: SLF001 - made here
     return settings
@@ -344,9 +342,9 @@ def _folder(config_dir: Path | None, environ: Mapping[str, str], working_dir: Pa
     source = "--config" if config_dir is not None else "FLEET_CONFIG"
     folder = working_dir / (config_dir if config_dir is not None else named)
     if not folder.is_dir():
-        said = "does not exist" if not folder.exists() else "is no folder"
+        reason = "does not exist" if not folder.exists() else "is no folder"
         raise Misconfigured(
-            f"{source}: {folder} {said}", hint="fleetwarden init DIR makes a configuration folder to start from"
+            f"{source}: {folder} {reason}", hint="fleetwarden init DIR makes a configuration folder to start from"
         )
     return folder
 
@@ -375,18 +373,20 @@ def _from_env_file(folder: Path, problems: list[Problem], warnings: list[Problem
         problems += error.problems
         return written
     problems += found
-    for one in assignments:
-        if one.name == "FLEET_CONFIG":
+    for assignment in assignments:
+        if assignment.name == "FLEET_CONFIG":
             problems.append(
-                Problem(ENV_FILE, one.line, "FLEET_CONFIG names the folder of this very file: set it outside")
+                Problem(ENV_FILE, assignment.line, "FLEET_CONFIG names the folder of this very file: set it outside")
             )
-        elif one.name in ALIASES or one.name in CLIENT_VARIABLES:
-            if one.value.strip():
-                written[one.name] = _Written(one.value.strip(), ENV_FILE, one.line, folder)
-        elif one.name.upper().startswith(OURS) or _close(one.name):
-            problems.append(Problem(ENV_FILE, one.line, f"unknown setting {one.name}{_close(one.name)}"))
+        elif assignment.name in ALIASES or assignment.name in CLIENT_VARIABLES:
+            if assignment.value.strip():
+                written[assignment.name] = _Written(assignment.value.strip(), ENV_FILE, assignment.line, folder)
+        elif assignment.name.upper().startswith(OURS) or _close(assignment.name):
+            problems.append(
+                Problem(ENV_FILE, assignment.line, f"unknown setting {assignment.name}{_close(assignment.name)}")
+            )
         else:
-            warnings.append(Problem(ENV_FILE, one.line, f"{one.name} is no setting, it has no effect"))
+            warnings.append(Problem(ENV_FILE, assignment.line, f"{assignment.name} is no setting, it has no effect"))
     return written
 
 
@@ -401,7 +401,7 @@ def _as_path(one: _Written, environ: Mapping[str, str]) -> Path:
 
 
 def _defaults(folder: Path, working_dir: Path) -> dict[str, Any]:
-    """What depends on where we are; every other default stands in `Settings`."""
+    """Return the defaults that depend on the folders. All others are in `Settings`."""
     return {
         "FLEET_CONFIG": folder,
         "FLEET_REGISTRY_PATH": folder / "fleet.yml",
@@ -413,7 +413,7 @@ def _defaults(folder: Path, working_dir: Path) -> dict[str, Any]:
 def _from_secret_files(
     written: dict[str, _Written], environ: Mapping[str, str], problems: list[Problem]
 ) -> dict[str, _Written]:
-    """The secrets that lie in files.  One that is given both ways in one place is refused; else the environment's."""
+    """Read NAME_FILE secrets. Giving both forms in one source is an error; otherwise the environment wins."""
     found: dict[str, _Written] = {}
     for name in sorted(SECRETS):
         plain, named = written.get(name), written.get(name + FILE_SUFFIX)
@@ -450,15 +450,15 @@ def _address(address: str, start: Path) -> str:
 def _validated(
     values: dict[str, Any], defaults: Mapping[str, Any], written: Mapping[str, _Written], problems: list[Problem]
 ) -> Settings:
-    """The settings, or problems and the settings without what is wrong, so that the rest can be looked at, too."""
+    """Validate the settings, recording and dropping invalid values so that the rest can still be checked."""
     try:
         return Settings.model_validate(values)
     except ValidationError as error:
-        for one in error.errors(include_url=False, include_input=False, include_context=False):
-            name = str(one["loc"][0])
+        for detail in error.errors(include_url=False, include_input=False, include_context=False):
+            name = str(detail["loc"][0])
             source = written[name] if name in written else _Written(str(values[name]), f"default of {name}", 0, Path())
             shown = "" if name in SECRETS else f" {source.value[:80]!r}"
-            reason = one["msg"].removeprefix("Value error, ")
+            reason = detail["msg"].removeprefix("Value error, ")
             problems.append(source.problem(f"{name}{shown}: {reason[:1].lower() + reason[1:]}"))
             if name not in written:
                 raise Misconfigured(f"settings: {name} has to be set", problems) from None
@@ -478,12 +478,12 @@ def _contradictions(settings: Settings, written: Mapping[str, _Written]) -> Iter
 
 
 def _below(settings: Settings, written: Mapping[str, _Written], low: str, high: str, why: str) -> Iterable[Problem]:
-    """Nothing if the one is below the other; else told of the one that is written, and where."""
-    least, most = getattr(settings, ALIASES[low]), getattr(settings, ALIASES[high])
-    if least >= most and low in written:
-        yield written[low].problem(f"{low} ({least:g}) has to be below {high} ({most:g}): {why}")
-    elif least >= most:
-        yield written[high].problem(f"{high} ({most:g}) has to be above {low} ({least:g}): {why}")
+    """Require setting `low` to be below `high`, reporting at whichever was set explicitly."""
+    least, upper = getattr(settings, ALIASES[low]), getattr(settings, ALIASES[high])
+    if least >= upper and low in written:
+        yield written[low].problem(f"{low} ({least:g}) has to be below {high} ({upper:g}): {why}")
+    elif least >= upper:
+        yield written[high].problem(f"{high} ({upper:g}) has to be above {low} ({least:g}): {why}")
 
 
 def _weak_tokens(settings: Settings, written: Mapping[str, _Written]) -> Iterable[Problem]:
@@ -503,5 +503,5 @@ def _shown(default: object) -> str:
 
 
 def evidence_age_s(settings: Settings) -> float:
-    """How old evidence may be: two intervals of the reconciler, and never less than a slow probe needs."""
+    """Return the maximum evidence age: two reconciler intervals, with a minimum that allows for a slow probe."""
     return max(2.0 * settings.fleet_reconciler_interval, 10.0)

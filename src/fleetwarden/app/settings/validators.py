@@ -1,7 +1,4 @@
-"""What the value of a setting has to look like, one function a kind.  A ValueError says what is expected.
-
-A secret's value stands in no message.
-"""
+"""Validators for setting values. They raise ValueError with the expected form, and never echo a secret."""
 
 from __future__ import annotations
 
@@ -29,7 +26,7 @@ WEAK_TOKEN_CHARACTERS = 16
 
 
 class Hidden(Protocol):
-    """A value that shows as asterisks unless it is asked for."""
+    """A secret value that prints as asterisks."""
 
     def get_secret_value(self) -> str: ...
 
@@ -52,17 +49,17 @@ def actuators(value: object) -> object:
 
 
 def _plugged() -> tuple[str, ...]:
-    """Actuators and substrates that are installed beside us."""
-    from fleetwarden.app.plugins import discovery  # asked for only where a word is none of ours
+    """Return the names of installed actuator and substrate plugins."""
+    from fleetwarden.app.plugins import discovery  # only needed for names that are not built in
 
     return (*discovery.installed(discovery.ACTUATORS), *discovery.installed(discovery.SUBSTRATES))
 
 
 def words(value: object) -> object:
-    """A comma list of names; an empty text is none."""
+    """Parse a comma-separated list of names, which may be empty."""
     if not isinstance(value, str):
         return value
-    return tuple(dict.fromkeys(word for one in value.split(",") if (word := one.strip())))
+    return tuple(dict.fromkeys(word for part in value.split(",") if (word := part.strip())))
 
 
 def lower(value: object) -> object:
@@ -114,7 +111,7 @@ def networks(value: object) -> object:
 
 
 def long_enough(token: str) -> str:
-    """A token that cannot be guessed."""
+    """Reject a token short enough to be guessed."""
     if len(token) < WEAK_TOKEN_CHARACTERS:
         raise ValueError(f"has fewer than {WEAK_TOKEN_CHARACTERS} characters: it can be guessed")
     return token

@@ -1,7 +1,6 @@
-"""Whose a service's count is, asked in one place: what another controller writes is not scaled, stopped or started.
+"""Replica count ownership: a service scaled by another controller is never scaled, stopped or started here.
 
-A restart leaves the count alone and is nobody's business but ours, whoever writes it.  Nothing is decided here beyond
-the ownership itself, and nobody can wave it aside: policy, grants and broken glass are about our own actions.
+Restarts do not change the count and are unaffected. Policy, approvals and break-glass cannot override ownership.
 """
 
 from __future__ import annotations

@@ -24,7 +24,7 @@ __all__ = ["bounds_of", "contract_of", "failed_fleet", "read_fleet"]
 
 
 def bounds_of(service: Service) -> CountBounds | None:
-    """What a service says about its count, or None where it is no elastic unit: neither `scaling:` nor `unit:`."""
+    """Return the service's replica bounds, or None if it has neither `scaling:` nor `unit:`."""
     if service.scaling is None and service.unit is None:
         return None
     if service.scaling is not None:
@@ -44,19 +44,19 @@ def bounds_of(service: Service) -> CountBounds | None:
 def contract_of(
     found: Findings, keys: Mapping[str, Node], services: Mapping[str, Service]
 ) -> tuple[Catalogue, Mapping[str, str]]:
-    """The catalogue of this reading, and by service why its count is held.  Findings go to `found`, with their lines.
+    """Build the contract catalogue, and the reason for each service whose count is pinned.
 
-    What does not hold between records is a warning there: the file is in force, and those units stand still.
+    Findings go to `found`. Cross-record violations are warnings: the file stays active, but those units do not scale.
     """
     declared = read_declared(found, keys)
-    elastic = [bounds for one in services.values() if (bounds := bounds_of(one)) is not None]
+    elastic = [bounds for service in services.values() if (bounds := bounds_of(service)) is not None]
     catalogue = assemble(declared, elastic)
-    held: dict[str, str] = {}
+    pinned: dict[str, str] = {}
     for problem in check(catalogue):
         for name in problem.units:
-            held.setdefault(name, f"{problem.about}: {problem.reason}")
+            pinned.setdefault(name, f"{problem.about}: {problem.reason}")
         found.warnings.append(_told(problem, keys, services))
-    return catalogue, held
+    return catalogue, pinned
 
 
 def _told(problem: ContractProblem, keys: Mapping[str, Node], services: Mapping[str, Service]) -> Problem:
@@ -70,8 +70,8 @@ def _told(problem: ContractProblem, keys: Mapping[str, Node], services: Mapping[
     place = None if node is None or not node.mapping else node.get(name)
     where = place or node
     stopped = f" (held: {', '.join(problem.units[:5])})" if problem.units else ""
-    told = f"scaling contract: {problem.about}: {problem.reason}{stopped}"
-    return Problem("" if where is None else where.file, 0 if where is None else where.line, told)
+    message = f"scaling contract: {problem.about}: {problem.reason}{stopped}"
+    return Problem("" if where is None else where.file, 0 if where is None else where.line, message)
 
 
 MIN_HEALTHY_MAX = 1_000_000
@@ -87,11 +87,11 @@ def read_fleet(
     *,
     parsers: Mapping[str, SubstrateParser],
 ) -> Fleet:
-    """The fleet that both files declare.  Never raises: what is wrong is in it.
+    """Parse the registry and its override layer. Never raises; errors are reported in the result.
 
-    `folder`: the absolute path of the configuration folder, from which relative paths of processes start.  `digest`: of
-    the text of both files.  `previous`: the last good fleet, under whose scaling blocks a count is held when a block
-    has become invalid.  `parsers`: the known substrates, by name.
+    `folder` is the absolute base for relative process paths, and `digest` covers both files. `previous` is the last
+    valid fleet, whose scaling blocks pin the count if a block has become invalid. `parsers` maps substrate names to
+    parsers.
     """
     top = Findings()
     keys = _top_level(top, registry, ("version", "groups", "services", *CONTRACT))
@@ -112,13 +112,17 @@ def read_fleet(
     _refuse_doubles(entries)
     _refuse_doubles(layers)
     by_name = _layers_by_name(found, entries, layers)
-    held = {name: service.scaling for name, service in previous.services.items()} if previous is not None else {}
+    previous_blocks = (
+        {name: service.scaling for name, service in previous.services.items()} if previous is not None else {}
+    )
     services_by_name: dict[str, Service] = {}
     for entry in entries:
         layer = by_name.get(entry.name)
         if layer is not None:
             entry.findings.problems += layer.findings.problems
-        service, warnings = build_service(entry, layer, groups, parsers, folder=folder, held=held.get(entry.name))
+        service, warnings = build_service(
+            entry, layer, groups, parsers, folder=folder, held=previous_blocks.get(entry.name)
+        )
         if service is not None:
             services_by_name[entry.name] = service
             found.warnings += entry.said_by(warnings)
@@ -144,7 +148,7 @@ def read_fleet(
 
 
 def failed_fleet(problems: Iterable[Problem], digest: str = "") -> Fleet:
-    """A reading from which nothing may be reconciled, for these reasons (at least one)."""
+    """Return an unusable fleet with these problems, of which there must be at least one."""
     found = tuple(sorted(problems))
     more = f" (and {len(found) - 1} more)" if len(found) > 1 else ""
     return Fleet(problems=found, digest=digest, error=f"the registry cannot be used: {found[0]}{more}")
@@ -202,7 +206,7 @@ def _groups(found: Findings, node: Node | None) -> dict[str, Group]:
             keys = own.keys(value, ("mode", "min_healthy"))
             if "min_healthy" in keys:
                 least = whole(own, "min_healthy", keys["min_healthy"], 0, MIN_HEALTHY_MAX)
-            mode = word(own, "mode", keys["mode"], [one.value for one in Mode]) if "mode" in keys else None
+            mode = word(own, "mode", keys["mode"], [choice.value for choice in Mode]) if "mode" in keys else None
         usable = not own.problems
         groups[str(name)] = Group(
             mode=Mode(mode) if mode is not None and usable else None,
@@ -215,7 +219,7 @@ def _groups(found: Findings, node: Node | None) -> dict[str, Group]:
 
 
 def _refuse_doubles(entries: Sequence[Entry]) -> None:
-    """Of entries with the same name none is used; each names where all of them stand."""
+    """Reject all entries that share a name, reporting each with all their locations."""
     named: dict[str, list[Entry]] = {}
     for entry in entries:
         if entry.name:
@@ -259,17 +263,19 @@ def _refuse_conflicts(
 
 
 def _refuse_dependencies(entries: Sequence[Entry], services: Mapping[str, Service]) -> list[str]:
-    """Names of services that depend on what nobody declares, or in the end on themselves.
+    """Return the services with an undeclared dependency or in a dependency cycle.
 
-    One that depends on an entry which is rejected for another reason stands, and waits.
+    A service whose dependency was rejected for another reason is kept, and waits.
     """
     declared = {entry.name for entry in entries if entry.name}
     nodes = {entry.name: entry for entry in entries if entry.name in services and "depends_on" in entry.keys}
-    refused = [name for name, one in nodes.items() if refuse_unknown(one.findings, one.keys["depends_on"], declared)]
+    refused = [
+        name for name, entry in nodes.items() if refuse_unknown(entry.findings, entry.keys["depends_on"], declared)
+    ]
     needs = {name: services[name].depends_on for name in nodes}
-    for name, (leads_on, ring) in refuse_cycles(needs).items():
+    for name, (leads_on, cycle) in refuse_cycles(needs).items():
         items = nodes[name].keys["depends_on"].items()
         place = next(item for item in items if item.value == leads_on)
-        nodes[name].findings.problem(place, f"depends_on: these wait for each other: {ring}")
+        nodes[name].findings.problem(place, f"depends_on: these wait for each other: {cycle}")
         refused.append(name)
     return list(dict.fromkeys(refused))
