@@ -353,7 +353,7 @@ def _ends_it(approval: ActionApproval, ruling: Ruling, seen: _Seen, configuratio
 
     A registry that cannot be read, or a service that nobody can judge now, proves nothing and ends nothing.
     """
-    if ruling.verdict is Verdict.DENY and ruling.code in ("structure", "tier"):
+    if ruling.permanent:
         return ruling.reason
     if configuration.fleet.error or approval.request.kind in PROPOSALS or executed_externally(approval.request):
         return None

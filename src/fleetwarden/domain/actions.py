@@ -133,7 +133,12 @@ class ActionRequest(Record, gc=False):
     @property
     def asked_by(self) -> str:
         """The requester's display name: a user name or a controller's source."""
-        return self.requested_by if self.source in (Source.OPERATOR, Source.API) else self.source
+        return self.requested_by if self.is_manual else self.source
+
+    @property
+    def is_manual(self) -> bool:
+        """Whether an operator or an API client made the request, and no controller."""
+        return self.source in (Source.OPERATOR, Source.API)
 
     def digest(self) -> str:
         """Digest of kind, target, identity and params (decision 5). Approvals are bound to it."""

@@ -12,7 +12,7 @@ from functools import cached_property
 import msgspec
 
 from fleetwarden.controllers.observation.circuit_breaker import read_storms
-from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Source, Verdict
+from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Verdict
 from fleetwarden.domain.identifiers import Micros, rfc3339
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy import freezes
@@ -25,7 +25,6 @@ __all__ = ["PolicyContext"]
 
 NOT_NUMBERED = 0  # a decision of this transaction: whom it counts for is known before its number is
 FREEZES_TOLD = 3  # named in a denial; `freeze status` names all
-_PEOPLE = frozenset({Source.OPERATOR, Source.API})
 _USES = frozenset({Verdict.ALLOW, Verdict.ALLOW_NOTIFY})
 
 
@@ -73,7 +72,7 @@ class PolicyContext:
 
     def _storm(self, request: ActionRequest) -> str:
         """Why a storm denies a controller's request.  What a person asks, and a start of what did not run, pass."""
-        if request.source in _PEOPLE or request.kind not in ACTUATED_KINDS or request.kind == Kind.START:
+        if request.is_manual or request.kind not in ACTUATED_KINDS or request.kind == Kind.START:
             return ""
         if self._storms is None:
             return "what is stored of the storm breaker cannot be read"

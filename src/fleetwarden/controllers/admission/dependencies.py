@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from fleetwarden.domain.actions import ActionRequest, Source
+from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.reconciliation.dependencies import holds_up, repairs
 from fleetwarden.ports.stores import Tx
@@ -30,6 +30,6 @@ def dependency_wait(
     seen: Mapping[str, ObservedService],
 ) -> str | None:
     """Why this request has to wait for another service now, or None.  `seen`: the dependencies, looked at just now."""
-    if not service.depends_on or request.source in (Source.OPERATOR, Source.API):
+    if not service.depends_on or request.is_manual:
         return None
     return holds_up(service, request, fleet, seen, repairs(list(tx.outbox.open_of_each(service.depends_on).values())))

@@ -51,7 +51,7 @@ def escalate_for_approval(
         if known.status in (ApprovalState.PENDING, ApprovalState.GRANTED):
             return Escalated(approval=known.id, reason=f"{known.id} stands for it already")
     ruling = evaluate_policy(tx, configuration, freeze_file, request)
-    if ruling.verdict is Verdict.DENY and ruling.code in ("structure", "tier"):
+    if ruling.permanent:
         _tell(tx, request, f"{reason}; nobody can be asked: {ruling.reason}")
         return Escalated(approval="", reason=ruling.reason)
     texts.keep(tx, configuration)

@@ -47,6 +47,7 @@ __all__ = [
     "busy_with",
     "draft_of",
     "held_until",
+    "repeated_denial",
     "request_approval",
 ]
 
@@ -210,14 +211,7 @@ class Gate:
         )
 
     def _deny(self, tx: Tx, request: ActionRequest, ruling: policies.Ruling) -> Admission:
-        last = tx.decisions.latest(request.kind, request.target, request.source)
-        if (
-            last is not None
-            and request.source not in (Source.OPERATOR, Source.API)
-            and (last.verdict, last.code, last.rule, last.rule_source, last.policy_digest, last.request_digest)
-            == (ruling.verdict, ruling.code, ruling.rule, ruling.rule_source, ruling.policy_digest, request.digest())
-            and tx.now() - last.at < REPEAT_AFTER
-        ):
+        if (last := repeated_denial(tx, request, ruling)) is not None:
             return Admission(request=request, answer=AdmissionResult.REPEATED, reason=ruling.reason, decision=last)
         decision = tx.decisions.append(draft_of(request, ruling))
         _tell_of_broken_glass(tx, decision)
@@ -270,12 +264,21 @@ class Gate:
         )
 
 
+def repeated_denial(tx: Tx, request: ActionRequest, ruling: policies.Ruling) -> ActionDecision | None:
+    """The recent decision that already records this denial of a controller's request."""
+    last = None if request.is_manual else tx.decisions.latest(request.kind, request.target, request.source)
+    if last is None or tx.now() - last.at >= REPEAT_AFTER or last.request_digest != request.digest():
+        return None
+    fields = ("verdict", "code", "rule", "rule_source", "policy_digest")
+    return last if all(getattr(last, field) == getattr(ruling, field) for field in fields) else None
+
+
 def simulated_already(tx: Tx, configuration: Configuration, request: ActionRequest) -> str | None:
     """Whether a controller's dry run would only repeat the last one: same request, same policy, same sight.
 
     Nothing is changed by a dry run, so its need stays; asking a person or writing rows on every pass would be noise.
     """
-    if not request.dry_run or request.source in (Source.OPERATOR, Source.API):
+    if not request.dry_run or request.is_manual:
         return None
     last = tx.decisions.latest(request.kind, request.target, request.source)
     if last is None or last.action_seq is None or last.policy_digest != configuration.policy.digest:
@@ -384,13 +387,13 @@ def _replaces(request: ActionRequest, pending: ActionApproval) -> bool:
     The same action is another request where it breaks the glass, or is a person's beside a controller's that nobody
     answered yet: that one is void once the fleet does not need it.
     """
-    old, people = pending.request, (Source.OPERATOR, Source.API)
+    old = pending.request
     if pending.digest == request.digest():
         takes_over = request.holds and old.source == Source.RECONCILER and not pending.votes
         return takes_over or (request.break_glass and not old.break_glass)
-    if request.source in people:
+    if request.is_manual:
         return True
-    if old.source in people:
+    if old.is_manual:
         return old.identity != request.identity
     return old.identity != request.identity or old.direction != request.direction or old.kind == Kind.SCALE
 

@@ -150,9 +150,8 @@ def _limits(
     ruling = evaluate_policy(
         tx, configuration, freeze_file, request, waives=waives, exclude_decision=row.decision_seq, standing=standing
     )
-    if ruling.verdict in (Verdict.ALLOW, Verdict.ALLOW_NOTIFY):
+    if ruling.allows:
         return Validation(fate=ValidationResult.PROCEED, reason=ruling.reason)
-    forbidden = ruling.verdict is Verdict.DENY and ruling.code in ("structure", "tier")
     unasked = ruling.verdict is Verdict.QUEUE_APPROVAL and "tier" in ruling.queued_by
-    fate = ValidationResult.REJECTED if forbidden or unasked else ValidationResult.WAIT
+    fate = ValidationResult.REJECTED if ruling.permanent or unasked else ValidationResult.WAIT
     return Validation(fate=fate, reason=f"refused at the last check: {ruling.reason}")

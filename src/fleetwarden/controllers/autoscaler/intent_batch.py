@@ -14,7 +14,7 @@ import msgspec
 
 from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.evaluation import evaluate_policy
-from fleetwarden.controllers.admission.gate import REPEAT_AFTER, draft_of, request_approval
+from fleetwarden.controllers.admission.gate import draft_of, repeated_denial, request_approval
 from fleetwarden.controllers.state.capacity import CapacityCache, unit_refusal
 from fleetwarden.controllers.state.intent_approvals import rate_limited_until
 from fleetwarden.controllers.state.intents import supersede, under_way
@@ -324,13 +324,7 @@ class IntentBatch:
         return rate_limited_until(self._tx, proposal.service.name, self._patience)
 
     def _deny(self, proposal: ScaleProposal, request: ActionRequest, ruling: Ruling) -> WriteResult:
-        last = self._tx.decisions.latest(request.kind, request.target, request.source)
-        if (
-            last is not None
-            and (last.verdict, last.code, last.rule, last.rule_source, last.policy_digest, last.request_digest)
-            == (ruling.verdict, ruling.code, ruling.rule, ruling.rule_source, ruling.policy_digest, request.digest())
-            and self._tx.now() - last.at < REPEAT_AFTER
-        ):
+        if (last := repeated_denial(self._tx, request, ruling)) is not None:
             return _answer(proposal, WriteStatus.REPEATED, ruling.reason, decision=last)
         self._write()
         decision = self._tx.decisions.append(draft_of(request, ruling))

@@ -31,7 +31,6 @@ from fleetwarden.domain.actions import (
     ActionRequest,
     LeaseFence,
     OutboxRecord,
-    Source,
     Verdict,
     stands_for_intent,
 )
@@ -117,16 +116,18 @@ def commit_one(
         return Preflight(fate=PreflightResult.WAITS, reason=why, record=record)
     if stands_for_intent(record.request):
         return _intent_again(tx, record, service, observed, plan, configuration, freeze_file, fence, limits)
-    controllers = record.request.source not in (Source.OPERATOR, Source.API)
-    if controllers and observed is not None and (why := drift_reason(tx, service, observed)) is not None:
+    if (
+        not record.request.is_manual
+        and observed is not None
+        and (why := drift_reason(tx, service, observed)) is not None
+    ):
         return _end(tx, record, approval, why, void=False)
     if (why := still_needed(record.request, service, observed)) is not None:
         return _end(tx, record, approval, why, void=True)
     request = record.request if observed is None else _with_evidence(record.request, observed)
     ruling = _policy_again(tx, record, request, approval, configuration, freeze_file)
-    if ruling.verdict not in (Verdict.ALLOW, Verdict.ALLOW_NOTIFY):
-        lasting = ruling.verdict is Verdict.DENY and ruling.code in ("structure", "tier")
-        return _end(tx, record, approval, f"refused at the last check: {ruling.reason}", void=lasting)
+    if not ruling.allows:
+        return _end(tx, record, approval, f"refused at the last check: {ruling.reason}", void=ruling.permanent)
     started = _start(tx, record, request, plan, fence)
     pin_override(tx, request, service)
     if ruling.verdict is Verdict.ALLOW_NOTIFY:

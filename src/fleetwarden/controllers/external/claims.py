@@ -318,7 +318,7 @@ def _tell(tx: Tx, record: OutboxRecord, by: str) -> None:
 
 def _refused(tx: Tx, action: ExternalAction, ruling: Ruling) -> Refused:
     """Policy says no by now.  What waiting cannot cure makes a grant void, so that it can be asked for anew."""
-    lasting = ruling.verdict is Verdict.QUEUE_APPROVAL or ruling.code in ("structure", "tier")
+    lasting = ruling.verdict is Verdict.QUEUE_APPROVAL or ruling.permanent
     approval = action.approval
     if lasting and approval is not None and approval.status is ApprovalState.GRANTED:
         end_approval(tx, approval, ApprovalState.VOIDED, f"not carried out: {ruling.reason}")

@@ -168,7 +168,7 @@ class RolloutGate:
         if now.verdict in _YES:
             told = f"open since {rfc3339(record.finished_at)} ({last.id})"
             return GateAnswer(go=True, reason=told, decision=last, approval=approval)
-        if now.verdict is Verdict.DENY and now.code not in ("structure", "tier"):
+        if now.verdict is Verdict.DENY and not now.permanent:
             return GateAnswer(go=False, reason=now.reason, decision=last, approval=approval)  # what waiting may cure
         return None
 

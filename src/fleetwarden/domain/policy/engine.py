@@ -75,6 +75,15 @@ class Ruling(Record, gc=False):
     notify: bool = False
     approvers: Approvers | None = None  # of a queued request; None: the owning team
 
+    @property
+    def allows(self) -> bool:
+        return self.verdict in (ALLOW, ALLOW_NOTIFY)
+
+    @property
+    def permanent(self) -> bool:
+        """Whether this is a denial that waiting does not end."""
+        return self.verdict is DENY and self.code in ("structure", "tier")
+
 
 def decide(
     policy: Policy,

@@ -246,7 +246,7 @@ def undecidable(request: ActionRequest, observed: ObservedService | None) -> str
     """
     if observed is None:
         return f"{request.target} cannot be observed now"
-    if observed.status is ServiceStatus.UNKNOWN and request.source not in (Source.OPERATOR, Source.API):
+    if observed.status is ServiceStatus.UNKNOWN and not request.is_manual:
         return f"the state of {request.target} is unknown{_because(observed)}"
     if request.kind == Kind.ROLLBACK and request.source == Source.DEPLOY_WATCH and versions.unclear(observed):
         return f"a replica of {request.target} does not tell its version yet"
@@ -280,7 +280,7 @@ def still_needed(request: ActionRequest, service: Service, observed: ObservedSer
         return f"the mode of {service.name} is dry_run by now"
     if observed is None:
         return f"{service.name} cannot be observed now"
-    if request.source in (Source.OPERATOR, Source.API):
+    if request.is_manual:
         return None
     if service.paused:
         return f"{service.name} is {service.paused}"
