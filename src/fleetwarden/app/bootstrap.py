@@ -65,6 +65,7 @@ from fleetwarden.controllers.maintenance.sealer import Sealer
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
+from fleetwarden.controllers.observation.outages import OutageTracker
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.reconciler.controller import Reconciler
@@ -182,6 +183,7 @@ class Plane:
         age = max(2.0 * settings.fleet_reconciler_interval, 30.0)
         self.supervision = DependencyHealthMonitor(store, max_age_s=age, envelope=self._health)
         self.supervision.configured(store.read(lambda tx: tx.now()), files.current())
+        self._outages = OutageTracker(store)
         self.readiness = Readiness(self.supervision, files)
         shared = self.neighbours
         host = "" if shared is None else shared.host
@@ -227,8 +229,7 @@ class Plane:
         patience = approval_validity_of(settings)
         self.desk = ApprovalService(self.ids, store, files, self.sightings, self.gate, self.wakes, patience=patience)
         self.expiry = Expiry(store, files, self.desk, self.wakes)
-        interval, hold = settings.fleet_reconciler_interval, settings.fleet_rejected_hold_s
-        self.restraint = ProposalFilter(store, interval_s=interval, rejected_hold_s=hold)
+        self.restraint = ProposalFilter(store, rejected_hold_s=settings.fleet_rejected_hold_s)
         self.reconciler = Reconciler(
             self.ids,
             store,
@@ -351,6 +352,8 @@ class Plane:
     def _looked(self, services: Sequence[Service], look: Observation) -> None:
         """Health rests on looks also where another plane leads."""
         self.supervision.looked(look, self.sightings.asked(services))
+        if not self.settings.fleet_reconciler:
+            self._outages.observe(look)
 
     def _pushed(self, _: LeaseFence | None) -> int:
         assert self.push is not None

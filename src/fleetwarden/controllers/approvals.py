@@ -14,19 +14,31 @@ from typing import TypeAlias
 import msgspec
 import structlog
 
+from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.evaluation import evaluate_policy
-from fleetwarden.controllers.admission.gate import Gate, busy_reason, request_approval, stale_reason
+from fleetwarden.controllers.admission.gate import Gate, busy_reason, request_approval, stale_reason, withdraw
 from fleetwarden.controllers.execution.preflight import end_approval
-from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Step, require_claim
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.controllers.state.intents import approval_ended, approval_granted, belongs_to_intent
-from fleetwarden.domain.actions import PROPOSALS, ActionApproval, ActionRequest, Evidence, LeaseFence, Verdict, Vote
+from fleetwarden.controllers.state.watch_start import requeue_rollback
+from fleetwarden.domain.actions import (
+    PROPOSALS,
+    ActionApproval,
+    ActionRequest,
+    Evidence,
+    Kind,
+    LeaseFence,
+    Source,
+    Verdict,
+    Vote,
+)
 from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity, closed
 from fleetwarden.domain.errors import Conflict, Refused
-from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, IntentState
 from fleetwarden.domain.policy.engine import Ruling
@@ -112,6 +124,8 @@ class ApprovalService:
                 return VoteResult.VOIDED, tx.approvals.get(seq), why
             tx.after_commit(self._wakes.waker("fleet_reconciler"))
             next_ = "may be claimed" if executed_externally(granted.request) else "carried out on the next pass"
+            if ruling.verdict is Verdict.QUEUE_APPROVAL:
+                next_ = f"it needs another approval, because {ruling.reason}"
             waits = f"; it waits: {ruling.reason}" if ruling.verdict is Verdict.DENY else f": {next_}"
             return VoteResult.GRANTED, granted, f"{granted.id} is granted{waits}"
 
@@ -192,6 +206,37 @@ class ApprovalService:
             return 1
 
         return self._store.transact("expire", run)
+
+    def review(self, configuration: Configuration, observation: Observation, fence: LeaseFence) -> None:
+        """Decide pending approvals again, and withdraw those that policy or the fleet has made obsolete."""
+        freeze_file = self._configuration.freeze_file()
+
+        def obsolete(tx: Tx) -> list[tuple[ActionApproval, str, bool]]:
+            context, found = PolicyContext(tx, freeze_file), []
+            for approval in tx.approvals.in_state(ApprovalState.PENDING):
+                request = approval.request
+                if request.kind in PROPOSALS or executed_externally(request) or approval.created_at > observation.at:
+                    continue
+                ruling = evaluate_policy(tx, configuration, freeze_file, request, standing=context)
+                if ruling.allows and request.source in (Source.AUTOSCALER, Source.DEPLOY_WATCH):
+                    found.append((approval, "policy now allows it without approval", True))
+                elif (reason := _obsolete(approval, ruling, observation, configuration)) is not None:
+                    found.append((approval, reason, False))
+            return found
+
+        def run(tx: Tx) -> None:
+            tx.lock_admission(exclusive=True)
+            tx.leases.check(fence)
+            for approval, reason, allowed in obsolete(tx):
+                self._note(tx, approval, "reconciler", "withdrew", reason)
+                if allowed and approval.request.kind == Kind.ROLLBACK:  # its watch retries only an expired request
+                    end_approval(tx, approval, ApprovalState.EXPIRED, f"withdrawn: {reason}")
+                    requeue_rollback(tx, approval.request)
+                else:
+                    withdraw(tx, approval, f"withdrawn: {reason}", None)
+
+        if self._store.read(obsolete):
+            self._store.transact("review_approvals", run)
 
     def drain(
         self, most: int, fence: LeaseFence | None = None, unready: Callable[[str], str | None] = lambda _: None
@@ -365,6 +410,19 @@ def _ends_it(approval: ActionApproval, ruling: Ruling, seen: _Seen, configuratio
     if service != seen[0] or undecidable(approval.request, seen[1]) is not None:
         return None
     return still_needed(approval.request, service, seen[1])
+
+
+def _obsolete(
+    approval: ActionApproval, ruling: Ruling, observation: Observation, configuration: Configuration
+) -> str | None:
+    """Why a pending approval can be withdrawn.  An outage or a rejected registry entry may pass, and is no reason."""
+    request, fleet = approval.request, configuration.fleet
+    if request.target in fleet.rejected:
+        return None
+    observed = observation.of(request.target)
+    if request.source != Source.RECONCILER or (observed is not None and observed.status is not ServiceStatus.UP):
+        observed = None  # only the policy and the registry are checked
+    return _ends_it(approval, ruling, (fleet.services.get(request.target), observed), configuration)
 
 
 def _holds_it(tx: Tx, approval: ActionApproval, seen: _Seen, configuration: Configuration) -> str | None:

@@ -74,6 +74,8 @@ class PolicyContext:
         """Why a storm denies a controller's request.  What a person asks, and a start of what did not run, pass."""
         if request.is_manual or request.kind not in ACTUATED_KINDS or request.kind == Kind.START:
             return ""
+        if request.kind == Kind.ROLLBACK:  # a watch only returns to a verified version
+            return ""
         if self._storms is None:
             return "what is stored of the storm breaker cannot be read"
         breaker = self._storms.for_group(request.group)

@@ -21,6 +21,7 @@ from fleetwarden.domain.actions import (
 )
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.effects import Effect, effects_of, strictest
 from fleetwarden.domain.policy.rules import best
@@ -57,6 +58,7 @@ def evaluate_policy(
         situation = msgspec.structs.replace(situation, irreversible=marked)
     if too_few := shortfall(tx, configuration.last_good_fleet, request):
         situation = msgspec.structs.replace(situation, min_healthy=too_few)
+    granted = bool(waives)
     if request.break_glass:
         waives |= BROKEN_GLASS
     try:
@@ -74,6 +76,10 @@ def evaluate_policy(
         exclude_decision=exclude_decision,
         targets_at_most=None if exclude_decision is None else standing.targets_at_most,
     )
+    if granted and "blast" in ruling.queued_by and _only_approvals_exceed(tx, request, ruling, standing):
+        return evaluate_policy(
+            tx, configuration, freeze_file, request, waives=waives | {"blast"}, exclude_decision=exclude_decision
+        )
     for effect in () if declared is None or ruling.verdict is Verdict.DENY else _effects(tx, request, declared):
         other = effect.request
         if not effect.explicit_only or best(rules, other) or configuration.policy.index.best(other):
@@ -88,6 +94,15 @@ def evaluate_policy(
     if refused is None:
         return ruling
     return policies.refuse(configuration.policy, refused.code, refused.reason, rule="scaling contract")
+
+
+def _only_approvals_exceed(tx: Tx, request: ActionRequest, ruling: policies.Ruling, context: PolicyContext) -> bool:
+    """Whether the blast radius holds without the approved targets: a series of approvals needs no second round."""
+    blast = ruling.numbers["blast"]
+    wave = context.targets(request.kind, tx.now() - blast["window_s"] * SECOND, dry_run=request.dry_run)
+    others = wave.newest(request.target, blast["targets"])
+    automatic = sum(not use.decision_seq or tx.decisions.get(use.decision_seq).approval_seq is None for use in others)
+    return bool(automatic < blast["max"])
 
 
 def _effects(tx: Tx, request: ActionRequest, service: Service) -> Iterator[Effect]:

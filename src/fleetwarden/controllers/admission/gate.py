@@ -33,6 +33,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, secon
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, needed_for
+from fleetwarden.domain.policy.effects import DEFINITION, applies_edits
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
@@ -189,7 +190,7 @@ class Gate:
         if ruling.verdict is Verdict.QUEUE_APPROVAL:
             return self._queue(tx, configuration, decision, ruling, waiting)
         for old in waiting:
-            if not _claimed(tx, old):
+            if not _claimed(tx, old) and (DEFINITION not in old.request.params or applies_edits(request)):
                 withdraw(tx, old, f"no longer needed: {decision.id} allows it without a person", None)
         if request.kind not in ACTUATED_KINDS:
             return Admission(request=request, answer=AdmissionResult.ALLOWED, reason=ruling.reason, decision=decision)
@@ -395,6 +396,8 @@ def _replaces(request: ActionRequest, pending: ActionApproval) -> bool:
         return True
     if old.is_manual:
         return old.identity != request.identity
+    if DEFINITION in request.params and DEFINITION not in old.params:
+        return True
     return old.identity != request.identity or old.direction != request.direction or old.kind == Kind.SCALE
 
 

@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 
 from fleetwarden.controllers.admission.gate import AdmissionResult
+from fleetwarden.controllers.observation.outages import page_severity
 from fleetwarden.controllers.reconciler.backoff import BACKING_OFF, REJECTED
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
 from fleetwarden.domain.actions import LeaseFence
@@ -158,7 +159,7 @@ def _tell(tx: Tx, told: Sequence[BlockedRow], commands: Sequence[str], now: Micr
                 f"{row.service} is down and its repair is held up for {_minutes(now - row.since)}: {row.reason}. "
                 f"What releases it: {command}"
             )
-            _notice(tx, "critical", row.service, text, [row], command=command)
+            _notice(tx, page_severity(tx, row.service), row.service, text, [row], command=command)
         return len(told)
     text = (
         f"{len(told)} services are down and their repair is held up: {_names(told)}. "

@@ -16,7 +16,7 @@ from fleetwarden.controllers.observation.collector import Observation
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros
-from fleetwarden.domain.lifecycles import OPEN_RECORDS
+from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
 from fleetwarden.domain.policy.circuit_breaker import (
     FLEET,
     Breaker,
@@ -57,7 +57,10 @@ class CircuitBreaker:
         """Take in a look at some or all of the fleet.  Raises Fenced, StoreUnavailable."""
         services = fleet.services
         with self._lock:
-            looked = [services[name] for name in look.seen if name in services]
+            down = self._memory.newly_down(look.seen)
+        changing = self._store.read(lambda tx: {name for name in down if _changing(tx, name, look.at)}) if down else ()
+        with self._lock:
+            looked = [services[name] for name in look.seen if name in services and name not in changing]
             well = self._memory.look(looked, look.seen, look.at)
             self._memory.keep(services.keys())
             fell = dict(self._memory.fell)
@@ -83,6 +86,14 @@ class CircuitBreaker:
         storms = known_storms(tx)
         found = _found(tx, services, fell, storms)
         return storms, step(storms, found, self._limits, tx.now(), recovered=well)
+
+
+def _changing(tx: Tx, service: str, at: Micros) -> bool:
+    """Whether an observation that began at `at` may show replicas that the plane itself was replacing."""
+    record, last = tx.outbox.open_of(service), tx.executions.latest_of_target(service)
+    if record is not None and record.state is OutboxState.RUNNING and not record.request.dry_run:
+        return True
+    return last is not None and last.ok and not last.dry_run and last.at > at
 
 
 def known_storms(tx: Tx) -> Storms:

@@ -16,7 +16,7 @@ from fleetwarden.controllers.admission.evaluation import evaluate_policy
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
 from fleetwarden.controllers.observation.circuit_breaker import severity_in
 from fleetwarden.controllers.observation.collector import ObservationCollector
-from fleetwarden.controllers.reconciler.backoff import ProposalFilter
+from fleetwarden.controllers.reconciler.backoff import REJECTED, ProposalFilter
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Verdict
@@ -220,7 +220,7 @@ class PlaybookSteps:
             configuration = effective_configuration(tx, files)
             fleet = configuration.last_good_fleet.services
             held = self._restraint.one(tx, request, fleet, {**around, request.target: seen})
-            if held is not None and held.code != "waits_for":
+            if held is not None and held.code == REJECTED:
                 return End(status="left_alone", reason=held.reason)
             if held is not None:
                 return Wait(seconds=POLL_S, reason=held.reason)

@@ -7,21 +7,24 @@ rests on and from the ledger, so that nothing stays held for longer than its rea
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
-from fleetwarden.domain.actions import ActionApproval, ActionRequest, OutboxRecord
+from fleetwarden.controllers.state.watch_finish import PENDING
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS
-from fleetwarden.domain.reconciliation.backoff import SPAN, Streak, held_reason, next_try_at, streak_of
+from fleetwarden.domain.reconciliation.backoff import PAUSE_FIRST_S, SPAN, Streak, held_reason, next_try_at, streak_of
 from fleetwarden.domain.reconciliation.dependencies import holds_up, repairs
 from fleetwarden.domain.records import Record
-from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.ports.stores import Page, Store, Tx
 
 __all__ = ["BACKING_OFF", "REJECTED", "Deferral", "ProposalFilter"]
 
 BACKING_OFF = "backing_off"
 REJECTED = "rejected"
+ROLLBACK_FIRST: Micros = 30 * SECOND  # the longest that a rollback which is not yet decided delays a repair
 
 
 class Deferral(Record):
@@ -37,10 +40,9 @@ class Deferral(Record):
 
 
 class ProposalFilter:
-    """`interval_s`: the reconciler's, with which a back-off starts.  `rejected_hold_s` (≥ 0): how long a request that
-    a person rejected is not asked again; 0 asks at once."""
+    """`interval_s`: the first backoff delay.  `rejected_hold_s`: how long a rejected request is not proposed again."""
 
-    def __init__(self, store: Store, *, interval_s: float, rejected_hold_s: float = 0.0) -> None:
+    def __init__(self, store: Store, *, interval_s: float = PAUSE_FIRST_S, rejected_hold_s: float = 0.0) -> None:
         self._store = store
         self._interval_s = interval_s
         self._rejected_hold = int(rejected_hold_s * SECOND)
@@ -54,7 +56,7 @@ class ProposalFilter:
         """The requests that may be made, in their order, and why the others may not.  Raises StoreUnavailable."""
         if not requests:
             return [], {}
-        known = self._store.read(lambda tx: self._read(tx, [one.target for one in requests]))
+        known = self._store.read(lambda tx: self._read(tx, requests))
         kept: list[ActionRequest] = []
         held: dict[str, Deferral] = {}
         for request in requests:
@@ -69,10 +71,11 @@ class ProposalFilter:
         self, tx: Tx, request: ActionRequest, fleet: Mapping[str, Service], seen: Mapping[str, ObservedService]
     ) -> Deferral | None:
         """The same of one request, for people who ask."""
-        return self._why(request, fleet, seen, self._read(tx, [request.target]))
+        return self._why(request, fleet, seen, self._read(tx, [request]))
 
-    def _read(self, tx: Tx, targets: Sequence[str]) -> _Known:
-        now = tx.now()
+    def _read(self, tx: Tx, requests: Sequence[ActionRequest]) -> _Known:
+        now, targets = tx.now(), [request.target for request in requests]
+        down = {request.target for request in requests if request.kind == Kind.RESTART}
         streaks: dict[str, list[Streak]] = {}
         for row in tx.executions.failing(targets, now - SPAN):
             streaks.setdefault(row.target, []).append(row)
@@ -81,6 +84,8 @@ class ProposalFilter:
             now=now,
             repaired=repairs(tx.outbox.in_state(*OPEN_RECORDS)),
             streaks=streaks,
+            watched_repairs=_watched_repairs(tx, down),
+            rollbacks={name: until for name in down if (until := _rollback_expected_until(tx, name)) > now},
             rejected={one.digest: one for one in refused},
         )
 
@@ -95,6 +100,9 @@ class ProposalFilter:
         waits = None if service is None else holds_up(service, request, fleet, seen, known.repaired)
         if waits is not None:
             return Deferral(code="waits_for", reason=waits, kind=request.kind)
+        if request.kind == Kind.RESTART and (until := known.rollbacks.get(request.target)) is not None:
+            reason = "its version failed, and the rollback goes before a repair"
+            return Deferral(code="waits_for", reason=reason, kind=request.kind, until=until)
         return self._rejected(request, known) or self._failing(request, known)
 
     def _rejected(self, request: ActionRequest, known: _Known) -> Deferral | None:
@@ -110,11 +118,30 @@ class ProposalFilter:
         return Deferral(code=REJECTED, reason=reason, kind=request.kind, until=at)
 
     def _failing(self, request: ActionRequest, known: _Known) -> Deferral | None:
-        row = streak_of(request, known.streaks.get(request.target, ()))
-        at = None if row is None else next_try_at(row, self._interval_s)
-        if row is None or at is None or known.now >= at:
+        streak = streak_of(request, known.streaks.get(request.target, ()))
+        if (repaired_at := known.watched_repairs.get(request.digest())) is not None:
+            # The same repair is needed within its watch: it has failed, although the watch has not recorded that yet.
+            streak = Streak(
+                target=request.target,
+                kind=request.kind,
+                digest=request.digest(),
+                count=1 if streak is None else streak.count + 1,
+                first_at=repaired_at if streak is None else streak.first_at,
+                last_at=repaired_at if streak is None else max(repaired_at, streak.last_at),
+            )
+        if streak is None or known.now >= (until := next_try_at(streak, self._interval_s)):
             return None
-        return Deferral(code=BACKING_OFF, reason=held_reason(row, self._interval_s), kind=request.kind, until=at)
+        return Deferral(code=BACKING_OFF, reason=held_reason(streak, self._interval_s), kind=request.kind, until=until)
+
+    def restart_failed(self, target: str) -> bool:
+        """For a service that needs a repair: whether its last start or repair failed to keep it up."""
+
+        def read(tx: Tx) -> bool:
+            newest = tx.watches.list(Page(target=target, limit=1))
+            failed = any(watch.status is WatchStatus.FAILED for watch in newest)
+            return failed or bool(_watched_repairs(tx, [target]) or tx.executions.failing([target], tx.now() - SPAN))
+
+        return self._store.read(read)
 
 
 class _Known(Record):
@@ -124,3 +151,27 @@ class _Known(Record):
     repaired: Mapping[str, OutboxRecord]
     streaks: Mapping[str, Sequence[Streak]]
     rejected: Mapping[str, ActionApproval]  # by the digest of the request
+    watched_repairs: Mapping[str, Micros]  # by digest: when it was executed
+    rollbacks: Mapping[str, Micros]  # by service: until when repairs wait
+
+
+def _watched_repairs(tx: Tx, targets: Iterable[str]) -> dict[str, Micros]:
+    """Automatic restarts whose watch window is still open and has no verdict, by request digest."""
+    found: dict[str, Micros] = {}
+    for target in targets:
+        for watch in tx.watches.list(Page(target=target, limit=10)):
+            if watch.kind != Kind.RESTART or watch.action_seq is None or watch.deadline <= tx.now():
+                break
+            record = tx.outbox.get(watch.action_seq)
+            if record.request.is_manual:
+                break
+            undecided = watch.status in (WatchStatus.RUNNING, WatchStatus.REPLACED)
+            found.setdefault(record.request_digest, watch.settled if undecided else 0)
+    return {digest: at for digest, at in found.items() if at}
+
+
+def _rollback_expected_until(tx: Tx, service: str) -> Micros:
+    watch = tx.watches.newest_change(service)
+    if watch is None or watch.follow_up != PENDING or watch.ended_at is None:
+        return 0
+    return watch.ended_at + ROLLBACK_FIRST

@@ -40,6 +40,7 @@ from fleetwarden.domain.reconciliation.planner import (
     facts,
     identity,
     other_repairs,
+    with_edited_definition,
 )
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
@@ -149,6 +150,7 @@ class Reconciler:
         self._fence: LeaseFence | None = None  # of the pass that runs
         self._lock = Lock()
         self._standings: dict[str, ReconcileStatus] = {}
+        self._retry_at: dict[str, Micros] = {}
         self.paused = False
         self.last: ReconcileReport | None = None
 
@@ -156,6 +158,14 @@ class Reconciler:
         """Where each service stood at the end of the last pass, for people to read."""
         with self._lock:
             return dict(self._standings)
+
+    def take_due(self, now: Micros) -> set[str]:
+        """The services whose backoff has ended; each is returned once."""
+        with self._lock:
+            due = {name for name, at in self._retry_at.items() if at <= now}
+            for name in due:
+                del self._retry_at[name]
+        return due
 
     def run(self, fence: LeaseFence) -> ReconcileReport:
         """One pass under the reconciler's lease.  Raises Fenced, StoreUnavailable."""
@@ -180,6 +190,7 @@ class Reconciler:
         self._converging.run(look.seen, fence)
         drained = self._desk.drain(self._actions_max, fence, lambda target: unready.get(known.get(target, "")))
         done = self._propose(services, look, unready, fence, most=self._actions_max - drained)
+        self._desk.review(configuration, look, fence)
         with self._lock:
             self._standings = done.standings
         report = self._report(look.at, services, done, drained, expired, configuration, unready, envelopes)
@@ -272,6 +283,8 @@ class Reconciler:
         if fence is None:
             answers = self._gate.rehearse(asked, most=most)
         else:
+            with self._lock:
+                self._retry_at |= {name: deferral.until for name, deferral in held.items() if deferral.until}
             answers = self._gate.admit(asked, fence=fence, most=most)
         told: set[str] = set()
         for one in answers:
@@ -321,6 +334,9 @@ class Reconciler:
                 if now.kind is Kind.SCALE:  # a substrate that cannot scale can still repair
                     needs += self._beside(now, service, observed)
                 continue
+            edited = with_edited_definition(now, service, observed)
+            if edited is not None and self._restraint.restart_failed(service.name):
+                needs.append(self._request(edited, service, observed))
             needs.append(request)
             needs += self._beside(now, service, observed)
         return needs, standings

@@ -18,7 +18,7 @@ from fleetwarden.controllers.runtime.worker import Step, retry_later
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.watch_finish import PENDING, FollowUpResult, end_watch, notify_watch
 from fleetwarden.controllers.state.watch_start import WORK_KIND, had_no_effect
-from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.actions import Kind, LeaseFence
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -260,7 +260,7 @@ class _Batch:
             adopted = _of_version(adopted, service, probe.version)
         probe, judged = checked(adopted, probe, checks, self._values.get(watch.service, {}))
         if probe.sight is Sight.DOWN and self._being_replaced(watch.service):
-            probe = Probe(at=now, sight=Sight.AWAY, detail="the next rollout is stopping its replicas")
+            probe = Probe(at=now, sight=Sight.AWAY, detail="the next action is stopping its replicas")
         last = adopted.probes[-1] if adopted.probes else None
         new = last is None or not _same(last, probe) or judged != adopted.judged
         after = _counted(adopted, probe, judged, changed=last is None or not _same(last, probe))
@@ -282,7 +282,8 @@ class _Batch:
         record = self._tx.outbox.open_of(service)
         if record is None or record.request.dry_run:
             return False
-        return record.state is OutboxState.RUNNING and record.request.kind in versions.ROLLOUTS
+        repair = record.request.kind == Kind.RESTART and not record.request.is_manual
+        return record.state is OutboxState.RUNNING and not repair
 
     def _later(self, item: WorkItem, watch: DeployWatch) -> None:
         self._next[min(self._now + watch.poll, max(watch.deadline, self._now))][item.seq] = item.token

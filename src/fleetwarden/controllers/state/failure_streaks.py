@@ -8,6 +8,7 @@ back by itself; that is read from the same ledger when the action is next wanted
 from __future__ import annotations
 
 from fleetwarden.controllers.observation.circuit_breaker import severity_in
+from fleetwarden.controllers.observation.outages import page_severity
 from fleetwarden.domain.actions import OutboxRecord, Outcome
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.reconciliation.backoff import ESCALATE_AT, SPAN, escalation, streak_of
@@ -26,7 +27,7 @@ def escalate(tx: Tx, record: OutboxRecord, outcome: Outcome) -> bool:
         topic="notice",
         actor=request.asked_by,
         subject=request.target,
-        severity=severity_in(tx, "critical", request.group),
+        severity=page_severity(tx, request.target, severity_in(tx, "critical", request.group)),
         summary=escalation(row, outcome.detail or outcome.code),
         detail={
             "incident": "repeated_failure",

@@ -9,6 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from fleetwarden.controllers.observation.circuit_breaker import severity_in
+from fleetwarden.controllers.observation.outages import end_outages, page_severity
 from fleetwarden.controllers.runtime.worker import Step
 from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.quarantine import quarantine
@@ -54,6 +55,8 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
             escalate(tx, tx.outbox.get(ended.action_seq), Outcome(ok=False, detail="down again within its watch"))
     elif verdict.status is WatchStatus.UNOBSERVED:
         notify_watch(tx, ended, "warning", f"{describe_watch(ended)} saw nothing: {verdict.reason}")
+    elif verdict.status is WatchStatus.SUCCESS and ended.probes and ended.probes[-1].ready >= ended.probes[-1].total:
+        end_outages(tx, [ended.service])
     return ended
 
 
@@ -72,7 +75,7 @@ def notify_watch(tx: Tx, watch: DeployWatch, severity: str, summary: str) -> Non
         topic="notice",
         actor="deploy_watch",
         subject=watch.service,
-        severity=severity_in(tx, severity, group),
+        severity=page_severity(tx, watch.service, severity_in(tx, severity, group)),
         summary=summary,
         detail={
             "watch": watch.id,

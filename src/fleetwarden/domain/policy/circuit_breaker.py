@@ -1,10 +1,8 @@
 """Circuit breaker rules: stop automatic actions when too many services fail at once.
 
-A service is sick if it went down or unknown within the last ten minutes after it had been up, or if a restart, stop,
-deploy or rollback of it is in flight.  What was never seen up, what is meant to be stopped and what is only being
-scaled is not.  From max(a number, a share) of sick services on, in the whole fleet or in a group of three or more, the
-breaker is open; it closes when there were fewer for five minutes, or when a person closes it.  Pure: looks and times
-in, states out.  It decides nothing; policy reads what is open.
+A service counts as unhealthy for ten minutes after it went from up to down or unknown.  One that was never up, is meant
+to be stopped, or is in an allowed change does not count.  The breaker opens at max(a number, a share) of the fleet or
+of a group of three or more.  It closes after five minutes below that, or when an operator clears it.
 """
 
 from __future__ import annotations
@@ -38,7 +36,7 @@ RECENT: Micros = 600 * SECOND  # how long a service that went down counts as sic
 CALM: Micros = 300 * SECOND  # how long it has to be calmer before the breaker closes by itself
 GROUP_MIN = 3  # members from which a group has a breaker of its own
 FLEET = ""
-IN_FLIGHT = frozenset({Kind.RESTART, Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK})
+IN_FLIGHT = frozenset({Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK})  # a failure stops counting while these run
 NAMES_KEPT = 20
 _WELL = (ServiceStatus.UP, ServiceStatus.DEGRADED)
 
@@ -102,6 +100,11 @@ class BreakerHistory:
         self._up: set[str] = set()
         self.fell: dict[str, Micros] = {}
 
+    def newly_down(self, seen: Mapping[str, ObservedService]) -> list[str]:
+        """The services that were up when last observed, and are not now."""
+        failing = (name for name, observed in seen.items() if observed.status not in _WELL)
+        return [name for name in failing if name in self._up and name not in self.fell]
+
     def look(self, services: Iterable[Service], seen: Mapping[str, ObservedService], at: Micros) -> set[str]:
         """Take in a look; returns who of these was up.  A service that nobody saw keeps what is known of it."""
         well: set[str] = set()
@@ -145,7 +148,7 @@ def count_unhealthy(
     excused = frozenset(storms.excused)
     cleared = storms.cleared_at if storms.cleared_at is not None else -1
     ill = {name for name, at in fell.items() if now - at <= RECENT and at > cleared and name in services}
-    ill |= {name for name, kind in in_flight.items() if kind in IN_FLIGHT and name in services}
+    ill -= {name for name, kind in in_flight.items() if kind in IN_FLIGHT}
     ill -= excused
     members: dict[str, int] = {FLEET: len(services)}
     for service in services.values():

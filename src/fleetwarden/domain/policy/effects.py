@@ -18,8 +18,9 @@ from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.validation import may_ask
 from fleetwarden.domain.records import Record
 
-__all__ = ["IMPLIED_KIND", "Effect", "effects_of", "strictest"]
+__all__ = ["DEFINITION", "IMPLIED_KIND", "Effect", "applies_edits", "effects_of", "strictest"]
 
+DEFINITION = "definition"  # parameter of a controller's restart that applies an edited definition: its digest
 IMPLIED_KIND = "implied_kind"  # in `Ruling.numbers`, where the ruling of an implied kind was the stricter one
 
 
@@ -65,6 +66,27 @@ def effects_of(
     if _starts_declared_version(request, service):
         description = f"the version that {service.name} ran is no longer listed, and {service.version} would replace it"
         yield Effect(request=_restated(request, Kind.DEPLOY, {"version": service.version}), description=description)
+    elif kind == Kind.RESTART and applies_edits(request) and _definition_changes(request, service):
+        deploy = _restated(request, Kind.DEPLOY, {"version": service.version or "unversioned"})
+        description = f"this restart applies an edited definition of {service.name}"
+        yield Effect(request=deploy, description=description, explicit_only=True)
+
+
+def applies_edits(request: ActionRequest) -> bool:
+    """Whether new replicas get the declared definition.  Repairs and scaling keep the one that already runs."""
+    if request.kind == Kind.RESTART:
+        return request.is_manual or DEFINITION in request.params
+    return request.kind != Kind.SCALE
+
+
+def _definition_changes(request: ActionRequest, service: Service) -> bool:
+    replicas = request.evidence.facts.get("instances", ())
+    named = [replica for replica in replicas if replica.get("id") == str(request.params.get("replica"))]
+    return any(
+        replica["definition"] != service.spec.definition(replica["version"])
+        for replica in named or replicas
+        if "definition" in replica and service.spec is not None
+    )
 
 
 def _starts_declared_version(request: ActionRequest, service: Service) -> bool:

@@ -145,7 +145,7 @@ def _whole(low: int, high: int) -> _TypeCheck:
 def _text(value: JsonValue) -> str | None:
     if isinstance(value, str) and value.strip() and len(value) <= MAX_TEXT:
         return None
-    return f"is {_shown(value)}: text of 1 to {MAX_TEXT} characters"
+    return f"is {_shown(value)}: text of 1 to {MAX_text} characters"
 
 
 def replica_param(replica_id: str) -> int | str:
@@ -183,7 +183,7 @@ _COUNT = _whole(0, MAX_REPLICAS)
 IRREVERSIBLE_KINDS: frozenset[str] = frozenset()
 # What each kind's actuator reads; a kind that is absent has free parameters.
 _PARAMS: Mapping[str, Mapping[str, _TypeCheck]] = {
-    Kind.RESTART: {"replica": _replica},
+    Kind.RESTART: {"replica": _replica, "definition": _text},
     Kind.SCALE: {
         "replicas": _COUNT,
         "from_replicas": _COUNT,

@@ -16,6 +16,7 @@ from fleetwarden.domain.records import Record
 
 __all__ = [
     "ESCALATE_AT",
+    "PAUSE_FIRST_S",
     "PAUSE_MAX_S",
     "SPAN",
     "Streak",
@@ -27,7 +28,8 @@ __all__ = [
 ]
 
 ESCALATE_AT = 3  # failures in a row
-PAUSE_MAX_S = 3600.0
+PAUSE_FIRST_S = 10.0
+PAUSE_MAX_S = 300.0
 SPAN: Micros = 7 * 86_400 * SECOND  # how far back a row of failures is counted
 _DOUBLINGS_MAX = 32  # bounds the power, far beyond where the cap holds
 
@@ -44,20 +46,12 @@ class Streak(Record):
 
 
 def backoff_s(count: int, interval_s: float) -> float:
-    """How long a request is left alone after `count` failures in a row, in seconds (0 to PAUSE_MAX_S).
-
-    Nothing before the third; then one interval of the reconciler, twice that, and so on.
-    """
-    if count < ESCALATE_AT:
-        return 0.0
-    doublings = min(count - ESCALATE_AT, _DOUBLINGS_MAX)
-    return min(interval_s * 2.0**doublings, PAUSE_MAX_S)
+    """Seconds from one attempt to the next after `count` consecutive failures: `interval_s`, doubling up to the cap."""
+    return min(interval_s * 2.0 ** min(count - 1, _DOUBLINGS_MAX), PAUSE_MAX_S) if count else 0.0
 
 
-def next_try_at(streak: Streak, interval_s: float) -> Micros | None:
-    """When it may be proposed again, or None while the row is too short to be held back."""
-    if streak.count < ESCALATE_AT:
-        return None
+def next_try_at(streak: Streak, interval_s: float) -> Micros:
+    """When the backoff ends."""
     return streak.last_at + int(backoff_s(streak.count, interval_s) * SECOND)
 
 
@@ -70,9 +64,9 @@ def streak_of(request: ActionRequest, streaks: Iterable[Streak]) -> Streak | Non
 def held_reason(streak: Streak, interval_s: float) -> str:
     """Why it is left alone, until when, and what ends that sooner."""
     at = next_try_at(streak, interval_s)
-    assert at is not None
+    times = "once" if streak.count == 1 else f"{streak.count} times in a row"
     return (
-        f"{streak.kind} {streak.target} failed {streak.count} times in a row: tried again after {rfc3339(at)};"
+        f"{streak.kind} {streak.target} failed {times}: tried again after {rfc3339(at)};"
         f" sooner once it is declared differently or an action on {streak.target} succeeds"
     )
 
@@ -82,5 +76,5 @@ def escalation(streak: Streak, detail: str) -> str:
     why = f" (last: {detail})" if detail else ""
     return (
         f"{streak.kind} {streak.target} failed {streak.count} times in a row{why}:"
-        f" it is tried again after growing pauses, up to {PAUSE_MAX_S / 60:.0f} minutes each"
+        f" retrying with exponential backoff, at most {PAUSE_MAX_S / 60:.0f} minutes apart"
     )

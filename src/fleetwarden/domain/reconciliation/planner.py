@@ -23,6 +23,7 @@ from fleetwarden.domain.fleet import (
     Wish,
 )
 from fleetwarden.domain.identifiers import SECOND, JsonValue
+from fleetwarden.domain.policy.effects import DEFINITION
 from fleetwarden.domain.policy.validation import replica_param
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.records import Record
@@ -40,6 +41,7 @@ __all__ = [
     "other_repairs",
     "still_needed",
     "undecidable",
+    "with_edited_definition",
 ]
 
 LISTED_MAX = 20
@@ -235,6 +237,17 @@ def beside(need: PlannedAction, service: Service, observed: ObservedService) -> 
     return None if differs is None or service.rolled_back or service.quarantined else _rollout(service, differs)
 
 
+def with_edited_definition(need: PlannedAction, service: Service, observed: ObservedService) -> PlannedAction | None:
+    """The same repair with the declared definition, if that differs from the one that the failed replica ran."""
+    for replica in observed.instances if need.kind is Kind.RESTART else ():
+        if replica.definition and str(need.params.get("replica", replica.id)) == replica.id:
+            declared = versions.definition(service, replica.version)
+            if declared != replica.definition:
+                reason = f"{need.reason}; its last definition failed, so the edited one is tried"
+                return PlannedAction(kind=need.kind, params={**need.params, DEFINITION: declared}, reason=reason)
+    return None
+
+
 def _because(observed: ObservedService) -> str:
     return f" ({observed.detail[:DETAIL_MAX]})" if observed.detail else ""
 
@@ -391,6 +404,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
                 "identity": i.identity,
                 "version": i.version,
                 "detail": i.detail[:DETAIL_MAX],
+                **({"definition": i.definition} if i.definition else {}),
             }
             for i in listed
         ],

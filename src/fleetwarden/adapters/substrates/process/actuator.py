@@ -30,6 +30,7 @@ from fleetwarden.adapters.substrates.process.termination import KILL_WAIT_S, Ter
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.errors import FleetError, NotCalled, Refused
 from fleetwarden.domain.fleet import InstanceStatus, ProcessSpec, Service
+from fleetwarden.domain.policy.effects import applies_edits
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.ports.actuation import ActuationCall
 
@@ -56,6 +57,12 @@ class _Job(msgspec.Struct, frozen=True):
         value = self.call.request.params.get(name, default)
         assert isinstance(value, int)
         return value
+
+    def serving(self) -> set[int]:
+        """The slots with a live process that was not observed as down."""
+        observed = () if self.call.observed is None else self.call.observed.instances
+        down = {replica.id for replica in observed if replica.status is InstanceStatus.DOWN}
+        return {slot.index for slot in self.census.counted if slot.leader is not None and str(slot.index) not in down}
 
 
 class ProcessActuator:
@@ -231,9 +238,7 @@ class ProcessActuator:
         slots = [slot for slot in slots if slot not in done]
         for slot in slots:  # a running instance is not ended for one that cannot be started
             self._check(self._as_it_ran(job, slot.index), slot.index)
-        observed = () if job.call.observed is None else job.call.observed.instances
-        down = {replica.id for replica in observed if replica.status is InstanceStatus.DOWN}
-        serving = {slot.index for slot in slots if slot.leader is not None and str(slot.index) not in down}
+        serving = job.serving()
         slots.sort(key=lambda slot: slot.index in serving)
         size = _at_once(job.spec, len(slots))
         for first in range(0, len(slots), size):
@@ -259,6 +264,8 @@ class ProcessActuator:
             reason = f"{name} is not started, so there is nothing to replace"
             raise Refused(reason, code="not_started", hint="start_service")
         old = [slot for slot in slots if slot.leader is None or slot.record is None or slot.record.version != version]
+        serving = job.serving()
+        old.sort(key=lambda slot: slot.index in serving)  # failed replicas first
         for slot in old:
             self._check(service, slot.index)
         for slot in old:
@@ -279,19 +286,28 @@ class ProcessActuator:
         return why is None
 
     def _as_it_ran(self, job: _Job, index: int) -> Service:
-        """The service in the version that the slot had; a slot without one gets its neighbours', or the last one's.
+        """The service in the version and definition that the slot ran; a new slot follows its neighbours.
 
-        Only a rollout changes versions: what is merely started again must not slip past what governs rollouts.
+        Otherwise a crash or a scale-up would release new code without the policy for deploys.
         """
-        if not job.service.version:
-            return job.service
         own = job.census.slot(index)
         slots = [*([own] if own is not None and own.counts else []), *job.census.counted]
-        known = [slot.record.version for slot in slots if slot.record is not None]
-        if not known:
-            emptied = self._supervisor.slots.read(job.service.name).emptied
-            known = [emptied.version] if isinstance(emptied, Emptied) else []
-        return _as_version(job.service, versions.brought_back(job.service, known)[0])
+        records = [slot.record for slot in slots if slot.record is not None]
+        service = job.service
+        if service.version:
+            known = [record.version for record in records] or [job.census.ran]
+            service = _as_version(service, versions.brought_back(service, known)[0])
+        last = next((record for record in records if record.version == service.version and record.definition), None)
+        if last is None or applies_edits(job.call.request):
+            return service
+        if last.launched is not None:
+            return service.with_spec(
+                msgspec.structs.replace(job.spec, versions={}, **msgspec.structs.asdict(last.launched))
+            )
+        if job.call.request.kind == Kind.RESTART and last.definition != versions.definition(service, service.version):
+            reason = f"{service.name}#{index} has been edited, and the definition that it ran was not recorded"
+            raise Refused(reason, code="spawn_failed", hint="a requested restart applies the edited one")
+        return service
 
     def _check(self, service: Service, index: int) -> None:
         assert service.process is not None

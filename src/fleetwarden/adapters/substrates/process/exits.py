@@ -79,6 +79,11 @@ class ExitWatcher:
                 self._thread.start()
         self._nudge()
 
+    def running(self) -> list[tuple[str, int, int]]:
+        """Service, slot and pid of each watched process."""
+        with self._lock:
+            return [(watched.service, watched.index, process.pid) for process, watched in self._watched.items()]
+
     def how(self, process: ProcessId) -> str | None:
         """How a process ended, or None if it lives or was never watched.  Looks by itself, ahead of the thread."""
         with self._lock:

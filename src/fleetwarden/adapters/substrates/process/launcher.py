@@ -15,7 +15,7 @@ import psutil
 
 from fleetwarden.adapters.substrates.process.logs import Logs
 from fleetwarden.adapters.substrates.process.proc import Marker, stat_of
-from fleetwarden.adapters.substrates.process.slots import SlotRecord, SlotState
+from fleetwarden.adapters.substrates.process.slots import LaunchSpec, SlotRecord, SlotState
 from fleetwarden.adapters.substrates.process.spawning import (
     Spawner,
     SpawnOrder,
@@ -76,6 +76,7 @@ class Launcher:
             fresh=fresh,
             version=service.version,
             definition=versions.definition(service, service.version),
+            launched=LaunchSpec(spec.command, spec.cwd, spec.env, spec.port),
             port=port,
             boot=supervisor.boot,
         )

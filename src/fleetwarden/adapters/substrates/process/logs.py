@@ -9,8 +9,10 @@ of microseconds and not of a whole file.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from threading import Event, Lock, Thread
 from typing import BinaryIO
@@ -24,6 +26,7 @@ __all__ = ["Logs", "log_name"]
 
 log = structlog.get_logger(__name__)
 _CATCH_UP_ROUNDS_MAX = 10
+_RECOVER_EVERY = 5  # rounds of rotation
 _CHUNK_BYTES = 1 << 20
 
 
@@ -38,7 +41,16 @@ class Logs:
     can overshoot.  `kept` (1 to 100): rotated files per instance; the oldest goes.
     """
 
-    def __init__(self, clock: Clock, folder: Path, *, bytes_max: int, kept: int, interval_s: float = 1.0) -> None:
+    def __init__(
+        self,
+        clock: Clock,
+        folder: Path,
+        *,
+        bytes_max: int,
+        kept: int,
+        interval_s: float = 1.0,
+        writers: Callable[[], Iterable[tuple[str, int, int]]] = tuple,
+    ) -> None:
         if bytes_max < 1024 or not 1 <= kept <= 100:
             raise Misconfigured(
                 f"log rotation at {bytes_max} bytes with {kept} kept files",
@@ -48,6 +60,7 @@ class Logs:
         self._clock = clock
         self._bytes_max = bytes_max
         self._kept = kept
+        self._writers = writers
         self._interval_s = interval_s
         self._closing = Event()
         self._lock = Lock()
@@ -61,6 +74,10 @@ class Logs:
     def ready(self) -> None:
         """Make the folder, and begin to watch sizes.  Raises OSError."""
         self.folder.mkdir(mode=0o750, parents=True, exist_ok=True)
+        self.watch()
+
+    def watch(self) -> None:
+        """Start the rotation thread, unless it runs."""
         with self._lock:
             if self._thread is None and not self._closing.is_set():
                 self._thread = Thread(target=self._run, name="log-rotation", daemon=True)
@@ -87,9 +104,26 @@ class Logs:
                 self._failing.add(path.name)
         return rotated
 
+    def recover_deleted(self) -> None:
+        """Move output out of deleted log files, which would grow unseen for as long as their process runs."""
+        for service, index, pid in self._writers():
+            output, path = Path(f"/proc/{pid}/fd/1"), self.path(service, index)
+            with contextlib.suppress(OSError):
+                if output.stat().st_nlink == 0 and str(output.readlink()) == f"{path.resolve()} (deleted)":
+                    self.folder.mkdir(mode=0o750, exist_ok=True)
+                    path.touch(mode=0o640)
+                    with output.open("r+b") as source, path.open("ab") as target:
+                        _catch_up(source, target)
+                        source.truncate(0)
+
     def _run(self) -> None:
+        rounds = 0
         while not self._clock.wait(self._closing, self._interval_s):
-            self.rotate()
+            rounds += 1
+            if rounds % _RECOVER_EVERY == 0:
+                self.recover_deleted()
+            with contextlib.suppress(OSError):  # listing the folder fails while descriptors are exhausted
+                self.rotate()
 
     def _rotate(self, path: Path) -> None:
         """The copy takes its place among the kept files before the cut: a stop between doubles lines and loses none."""

@@ -19,6 +19,7 @@ from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotVie
 from fleetwarden.adapters.substrates.process.proc import ProcessId, Stat, age_s
 from fleetwarden.adapters.substrates.process.readiness import Prober
 from fleetwarden.adapters.substrates.process.slots import SlotRecord, SlotState, Unreadable
+from fleetwarden.adapters.substrates.process.spawning import port_in_use
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.fleet import (
@@ -205,6 +206,8 @@ class ProcessObserver:
         record = slot.record
         assert record is not None, "a slot without a file counts only while something lives in it"
         notes = [self._how(slot, record)]
+        if notes == ["exited with code 0"] and (slot.leftovers or (port is not None and port_in_use(port))):
+            notes.append("it seems to have daemonized: run it in the foreground")
         if slot.leftovers:
             notes.append(f"left over of it: pid {', '.join(str(stat.pid) for stat in slot.leftovers)}")
         return ObservedInstance(
@@ -215,6 +218,7 @@ class ProcessObserver:
             started_at=record.started_at,
             identity="" if record.process is None else f"{record.boot}:{record.pid}:{record.ticks}",
             key=record.key,
+            definition=record.definition,
             detail="; ".join(notes),
         )
 

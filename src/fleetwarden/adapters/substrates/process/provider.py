@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import resource
 from bisect import bisect_left, insort
 from collections.abc import Mapping, Sequence
 
@@ -74,6 +75,9 @@ class ProcessProvider:
     def open(self, context: SubstrateContext) -> Substrate:
         from fleetwarden.adapters.substrates.process.substrate import ProcessSubstrate
 
+        if context.acting:  # each watched process takes a descriptor
+            soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+            resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 65_536)), hard))
         return ProcessSubstrate(
             context.clock,
             fleet=context.fleet_id,

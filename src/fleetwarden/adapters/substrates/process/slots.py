@@ -25,11 +25,10 @@ from fleetwarden.adapters.substrates.process.proc import ProcessId
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import Micros
 
-__all__ = ["Emptied", "EmptiedBy", "ServiceFiles", "SlotFiles", "SlotRecord", "SlotState", "Unreadable"]
+__all__ = ["Emptied", "EmptiedBy", "LaunchSpec", "ServiceFiles", "SlotFiles", "SlotRecord", "SlotState", "Unreadable"]
 
 _FORMAT = 1
 _EMPTIED = "emptied.json"
-_FILE_BYTES_MAX = 65536
 _HELD_S = 10.0  # writing a few small files takes milliseconds
 _HELD_STEP_S = 0.005
 R = TypeVar("R", bound="SlotRecord | Emptied")
@@ -50,6 +49,15 @@ class EmptiedBy(StrEnum):
 
     STOP = "stop"
     SCALE = "scale"
+
+
+class LaunchSpec(msgspec.Struct, frozen=True):
+    """The fields of a `ProcessSpec` that a process was started from, kept so that a repair can repeat them."""
+
+    command: tuple[str, ...]
+    cwd: str
+    env: Mapping[str, str]
+    port: int | None
 
 
 class SlotRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -74,6 +82,7 @@ class SlotRecord(msgspec.Struct, frozen=True, kw_only=True):
     started_at: Micros | None = None
     note: str = ""
     definition: str = ""  # digest of what the process was made from; see `domain.rollouts.versions`
+    launched: LaunchSpec | None = None
     format: int = _FORMAT
 
     @property
@@ -212,7 +221,7 @@ class SlotFiles:
 
 def _replace(path: Path, body: bytes) -> None:
     temporary = path.with_name(f".{path.name}.new")
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o640)
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     try:
         os.write(descriptor, body)
         os.fsync(descriptor)
@@ -224,8 +233,7 @@ def _replace(path: Path, body: bytes) -> None:
 def _decode(path: Path, kind: type[R]) -> R | Unreadable | None:
     """The record in `path`; None if there is no such file (any more)."""
     try:
-        with path.open("rb") as file:
-            body = file.read(_FILE_BYTES_MAX + 1)
+        body = path.read_bytes()
         found = msgspec.json.decode(body, type=kind)
     except FileNotFoundError:
         return None

@@ -33,6 +33,7 @@ __all__ = [
     "fill",
     "placeholder_values",
     "port_holder",
+    "port_in_use",
     "preflight",
 ]
 
@@ -130,20 +131,24 @@ def preflight(order: SpawnOrder) -> None:
         raise Refused(f"the command {program!r} was not found, or may not be executed", code="spawn_failed")
 
 
+def port_in_use(port: int) -> bool:
+    """Whether something listens on the port.  Other errors do not count: the service may be privileged."""
+    try:
+        with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind(("127.0.0.1", port))
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
+
+
 def port_holder(port: int) -> str | None:
     """Who listens on `port` of loopback or of all addresses, in words, or None if nobody does.
 
     A question, not a reservation: somebody else may take the port right after.
     """
-    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind(("127.0.0.1", port))
-        except OSError as error:
-            if error.errno != errno.EADDRINUSE:  # a privileged port: the service itself may be allowed
-                return None
-        else:
-            return None
+    if not port_in_use(port):
+        return None
     for connection in psutil.net_connections(kind="tcp"):
         listens = connection.status == psutil.CONN_LISTEN
         if listens and connection.laddr and connection.laddr.port == port and connection.pid:

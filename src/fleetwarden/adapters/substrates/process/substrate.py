@@ -19,6 +19,7 @@ from fleetwarden.adapters.substrates.process.observer import ProcessObserver
 from fleetwarden.adapters.substrates.process.signalling import PosixSignaller, Signaller
 from fleetwarden.adapters.substrates.process.spawning import PosixSpawner, Spawner
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
+from fleetwarden.adapters.substrates.process.usage import ProcessUsage
 from fleetwarden.domain.actions import OutboxRecord
 from fleetwarden.domain.fleet import ObservedService, ProcessSpec
 from fleetwarden.domain.reconciliation import recovery
@@ -56,7 +57,12 @@ class ProcessSubstrate:
     ) -> None:
         inherited = dict(os.environ) if environment is None else dict(environment)
         self.supervisor = Supervisor(clock, fleet=fleet, host=host, data=data, on_exit=on_exit, pidfds=pidfds)
-        self.logs = Logs(clock, data / "logs", bytes_max=log_bytes_max, kept=logs_kept)
+        self.logs = Logs(
+            clock, data / "logs", bytes_max=log_bytes_max, kept=logs_kept, writers=self.supervisor.exits.running
+        )
+        if self.logs.folder.is_dir():  # adopted processes write there, too
+            self.logs.watch()
+        self.usage = ProcessUsage(self.supervisor).measure
         self.observer = ProcessObserver(self.supervisor, inherited, probes_max=probes_max)
         self.evidence = ProcessEvidence(self.supervisor, self.logs)
         self.actuator = ProcessActuator(

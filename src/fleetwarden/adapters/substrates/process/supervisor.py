@@ -168,6 +168,8 @@ class Supervisor:
             key=slot.leader_key,
             version=plan.version if plan is not None and same else "",
             port=plan.port if plan is not None and same else None,
+            definition=plan.definition if plan is not None and same else "",
+            launched=plan.launched if plan is not None and same else None,
             boot=self.boot,
             pid=leader.pid,
             ticks=leader.ticks,

@@ -61,7 +61,7 @@ def _rows() -> Statement:
             asked.c.request_digest,
             sa.func.count(),
             sa.func.min(bad_at),
-            sa.func.max(bad_at),
+            sa.func.max(bad.c.at),
         )
         .select_from(
             target.join(bad, bad.c.target == target.c.value)
