@@ -76,7 +76,7 @@ def by_the_live_parts(one: ScalingBlock, seen: Ticks, current: int) -> list[int]
             pause = cooldown(last, now, one.cooldown_s(up=desired > current))
             if pause.state is CooldownState.OVER:
                 recent = [((now - at) / S, delta) for at, delta in made]
-                desired, reason = with_rates(one, current, desired, reason, recent)
+                desired, reason = with_rates(one, current, desired, reason, recent, int(table.floors(now)[0]))
                 if desired != current:
                     made.append((now, desired - current))
                     current, last = desired, now

@@ -24,7 +24,7 @@ from fleetwarden.app.actions.proposals import ProposalOperations
 from fleetwarden.app.assembly import substrates
 from fleetwarden.app.assembly.components import Components
 from fleetwarden.app.assembly.observe_only import OBSERVATION, ObserveOnlyMode
-from fleetwarden.app.assembly.options import executor_limits, fleet_id, plane_facts, restore_policy
+from fleetwarden.app.assembly.options import executor_limits, fleet_id, plane_facts, restore_last_good
 from fleetwarden.app.auth import initial_token
 from fleetwarden.app.auth.identity import Caller, authenticate, authenticate_digest
 from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
@@ -133,7 +133,7 @@ class Plane:
         self.store: Store = store if store is not None else open_migrated(settings, self.clock)
         if isinstance(self.configuration, ConfigurationFolder):
             try:
-                restore_policy(self.configuration, self.store)
+                restore_last_good(self.configuration, self.store, str(settings.fleet_registry_path.absolute()))
             except Misconfigured:
                 if store is None:
                     self.store.close()
@@ -255,6 +255,7 @@ class Plane:
             self.wakes,
             self.gate.texts,
             self._signals,
+            usage=self._substrates.usage,
             acting=self.acting,
         )
         self.provider: ScalingSignalProvider = self.autoscaling.sources.provider
@@ -315,7 +316,7 @@ class Plane:
     def _subscriptions(self) -> list[Subscription]:
         """Everything that runs.  Read this to know what a plane does."""
         settings, shared = self.settings, self.neighbours  # one plane executes for the fleet, or one for each host
-        monitor = ConfigurationMonitor(self.store, self.configuration)
+        monitor = ConfigurationMonitor(self.store, self.configuration, str(settings.fleet_registry_path.absolute()))
         every = [
             Subscription(
                 name=EXECUTOR, interval_s=1.0, run=self._execute, shard="0" if shared is None else shared.host

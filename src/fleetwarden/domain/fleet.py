@@ -207,6 +207,7 @@ class Service(Record):
     delegated_to: str = ""  # the external controller mode that its substrate block names
     scaling: ScalingBlock | None = None
     scaling_error: ScalingError | None = None
+    removed_scaling: ScalingBlock | None = None  # the block that the last edit removed, unless by `scaling: null`
     source: str = ""
     depends_on: tuple[str, ...] = ()  # services that have to be there before it is started or repaired
     match: tuple[tuple[tuple[str, str], ...], ...] = ()  # labels of events about it, see `domain.events.matching`
@@ -292,6 +293,7 @@ class Fleet(Record):
     rejected: tuple[str, ...] = ()
     digest: str = ""
     error: str = ""
+    outdated: bool = False  # newer files are invalid (see `problems`), and this is their last good content
     catalogue: Catalogue = Catalogue()  # the scaling contract of all elastic services
     unit_problems: Mapping[str, str] = {}  # by service: why the contract lets its count grow no further; see there
 

@@ -241,7 +241,7 @@ class _Run:
         if self._block.behavior is not None:
             self._changes = [change for change in self._changes if now - change[0] < CHANGES_KEPT_US]
             changes = [((now - at) / SECOND, delta) for at, delta in self._changes]
-            desired, reason = with_rates(self._block, before, desired, reason, changes)
+            desired, reason = with_rates(self._block, before, desired, reason, changes, single.floor(now))
             if desired == before:
                 return reason
         self._current = glance.current = glance.existing = glance.ready = desired

@@ -1,9 +1,9 @@
 """The configuration folder as one consistent snapshot: the fleet, the policy in force, and the problems of both.
 
 A change is loaded once the content has been stable for a moment, so that a half-written file is never used.  An invalid
-registry is an error state in which nothing is reconciled.  An invalid policy leaves the last good one in force.  An
-override file that disappears is kept for a grace period.  A file that looks like configuration but is not read is
-reported.
+or missing registry or policy leaves the last good one in force; without one, an invalid registry is an error state in
+which nothing is reconciled.  An override file that disappears is kept for a grace period.  A file that looks like
+configuration but is not read is reported.
 """
 
 from __future__ import annotations
@@ -84,9 +84,10 @@ class ConfigurationFolder:
         self._good_policy: Policy | None = None  # read from a file, at any time of this process
         self._policy_text = SourceText(kind="policy", name=SHIPPED.source, body=SHIPPED_TEXT, digest=SHIPPED.digest)
         self._registry_texts: tuple[SourceText, ...] = ()
+        self._good_fleet: Fleet | None = None
         self._missing_since: float | None = None
         self._seen = self._read_files()
-        fleet = self._read_fleet(self._seen, Fleet())
+        fleet = self._read_fleet(self._seen)
         policy_in_force, problems = self._read_policy(self._seen.policy)
         self._current = Configuration(
             fleet=fleet,
@@ -149,6 +150,24 @@ class ConfigurationFolder:
             texts = (self._policy_text, *self._registry_texts)
             self._current = msgspec.structs.replace(self._current, policy=policy, policy_problems=problems, texts=texts)
 
+    def resume_from(self, registry: str, override: str | None = None) -> None:
+        """Load the files as an edit of these stored texts, so that a restart treats an edit as a reload does."""
+
+        def stored(path: Path, text: str | None) -> Document:
+            absent = Document(path, self._name(path))
+            return absent if text is None else Document(path, absent.name, digest(text.encode()), text.encode())
+
+        with self._lock:
+            before = msgspec.structs.replace(
+                self._seen, registry=stored(self._registry, registry), override=stored(self._override, override)
+            )
+            if before.fingerprint == self._seen.fingerprint:
+                return
+            self._good_fleet, self._seen = None, before
+            self._read_fleet(before)
+            self._seen = self._look()
+            self._current = self._reread(before, self._seen, self._current)
+
     def _look(self) -> _Seen:
         """The files, with an override file that has only just disappeared still in place."""
         seen, previous = self._read_files(), self._seen.override
@@ -198,7 +217,7 @@ class ConfigurationFolder:
             new.override.fingerprint,
             new.warnings,
         ):
-            fleet = self._read_fleet(new, before.last_good_fleet)
+            fleet = self._read_fleet(new)
         if old.policy.fingerprint != new.policy.fingerprint:
             policy, problems = self._read_policy(new.policy)
         return Configuration(
@@ -211,8 +230,8 @@ class ConfigurationFolder:
             texts=(self._policy_text, *self._registry_texts),
         )
 
-    def _read_fleet(self, seen: _Seen, previous: Fleet) -> Fleet:
-        """The fleet of both layers.  Anything that is wrong with either file as a whole is an error state."""
+    def _read_fleet(self, seen: _Seen) -> Fleet:
+        """The fleet of both layers.  If either file is invalid as a whole, the last good fleet or an error state."""
         layered = seen.override.exists or self._override_chosen
         parts = [one.fingerprint for one in ((seen.registry, seen.override) if layered else (seen.registry,))]
         text_digest = parts[0] if len(parts) == 1 else digest(parts)
@@ -227,8 +246,11 @@ class ConfigurationFolder:
             fleet = failed_fleet(problems, text_digest)
         else:
             layer = trees[1] if layered else None
-            fleet = read_fleet(trees[0], layer, str(self._folder), text_digest, previous, parsers=self._parsers)
-        if not fleet.error:
+            fleet = read_fleet(trees[0], layer, str(self._folder), text_digest, self._good_fleet, parsers=self._parsers)
+        if fleet.error and (good := self._good_fleet) is not None:
+            fleet = msgspec.structs.replace(good, outdated=True, problems=(*fleet.problems, *good.problems))
+        elif not fleet.error:
+            self._good_fleet = fleet
             read = (seen.registry, seen.override) if layered else (seen.registry,)
             self._registry_texts = tuple(_source_text("registry", one) for one in read)
         return msgspec.structs.replace(fleet, warnings=(*fleet.warnings, *seen.warnings))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Generic, TypeVar
@@ -10,6 +11,7 @@ from typing import Generic, TypeVar
 import structlog
 
 from fleetwarden.adapters.files.documents import Document, read_document
+from fleetwarden.adapters.files.folder import MISSING_GRACE_S
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.events.parser import EventsDocument, read_events_file
 from fleetwarden.domain.notifications.parser import NotifyDocument, read_notify_file
@@ -38,6 +40,8 @@ log = structlog.get_logger(__name__)
 class ReloadingFile(Generic[T]):
     """`empty` applies if the file is invalid from the start; `missing` (default: the same) if it does not exist."""
 
+    grace_s = 0.0  # how long the content of a file that has disappeared stays in force
+
     def __init__(
         self,
         path: Path,
@@ -58,6 +62,7 @@ class ReloadingFile(Generic[T]):
         self._from_file = False
         self._log_problems = log_problems
         self._fingerprint: object = None
+        self._missing_since: float | None = None
         self._lock = threading.Lock()
         self.refresh()
 
@@ -74,6 +79,9 @@ class ReloadingFile(Generic[T]):
         """Reload the file if it changed; returns whether the content in force did."""
         with self._lock:
             document = read_document(self._path, self._path.name)
+            self._missing_since = None if document.exists else self._missing_since or time.monotonic()
+            if self._from_file and self._missing_since and time.monotonic() - self._missing_since < self.grace_s:
+                return False
             if document.fingerprint == self._fingerprint:
                 return False
             self._fingerprint, self.exists = document.fingerprint, document.exists
@@ -102,6 +110,8 @@ class EventsFile(ReloadingFile[EventsDocument]):
 class PlaybooksFile(ReloadingFile[tuple[PlaybookEntry, ...]]):
     """Without a valid playbooks.yml only the built-in playbooks apply."""
 
+    grace_s = MISSING_GRACE_S
+
     def __init__(self, folder: Path) -> None:
         super().__init__(folder / PLAYBOOKS, lambda file: read_playbooks_file(file.tree()), ())
 
@@ -122,6 +132,8 @@ class NotifyFile(ReloadingFile[NotifyDocument]):
 
 class SignalsFile(ReloadingFile[SignalsDocument]):
     """If signals.yml is invalid from the start, nothing scales.  `default_url`: the settings' Prometheus, or ""."""
+
+    grace_s = MISSING_GRACE_S
 
     def __init__(self, folder: Path, *, default_url: str = "") -> None:
         def parse(file: Document) -> SignalsDocument:

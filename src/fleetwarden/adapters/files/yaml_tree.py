@@ -85,11 +85,11 @@ _PLAIN_WORDS = (
 
 
 def decode(data: bytes, file: str) -> str:
-    """The text of a file, or Misconfigured: over 16 MiB, a byte order mark, or bytes that are not UTF-8."""
+    """The text of a file, or Misconfigured: over 16 MiB, or bytes that are not UTF-8."""
     if len(data) > FILE_BYTES_MAX:
         _refuse(file, 0, f"{len(data):,} bytes, the limit is {FILE_BYTES_MAX:,}")
-    if data.startswith((b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff")):
-        _refuse(file, 1, "begins with a byte order mark: save it as UTF-8 without one")
+    if data.startswith((b"\xff\xfe", b"\xfe\xff")):
+        _refuse(file, 1, "is UTF-16 by its byte order mark: save it as UTF-8")
     try:
         return data.decode("utf-8")
     except UnicodeDecodeError as error:
@@ -108,8 +108,7 @@ def parse(text: str, file: str) -> Node:
     """
     if len(text) > FILE_BYTES_MAX:
         _refuse(file, 0, f"{len(text):,} characters, the limit is {FILE_BYTES_MAX:,}")
-    if text.startswith("\ufeff"):
-        _refuse(file, 1, "begins with a byte order mark: save it as UTF-8 without one")
+    text = text.removeprefix("\ufeff")
     if odd := _UNPRINTABLE.search(text):
         line = text.count("\n", 0, odd.start()) + 1
         _refuse(file, line, f"control character U+{ord(odd.group()):04X}: a text file holds none")

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import base64
 import math
+import re
 import ssl
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from pathlib import Path
 from threading import Lock
@@ -39,6 +40,12 @@ VECTOR_SERIES_MAX = 50_000
 ANSWER_BYTES_MAX = 64 * 1024 * 1024
 TIME_MAX_S = 1e11  # no scrape is dated later; what is, is no time
 MARK = "fleetwarden_part"  # the label that tells a value from a time in the same answer
+_STRING = r""""(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|`[^`]*`"""
+_MATCHERS = rf"""\{{(?:{_STRING}|[^}}"'`])*\}}"""
+_TOKEN = re.compile(  # a selector, or something in which a name is no selector
+    rf"{_STRING}|#.*|{_MATCHERS}|\b(?:by|without|on|ignoring|group_left|group_right)\s*\([^)]*\)"
+    rf"|(?P<metric>[\w:]+)(?:\s*{_MATCHERS})?(?P<modifier>\s*(?:[\[@(]|offset\b))?"
+)
 
 
 class _Series(msgspec.Struct):
@@ -94,7 +101,38 @@ def expression(definition: Definition, *, counted: bool = False) -> str:
     parts = [(definition.query + end, "value"), (times, "at")]
     if counted:
         parts.append((f"count{by} ({selector})", "count"))
+    return _marked(parts)
+
+
+def _live_expression(definition: Definition) -> str | None:
+    """`expression` without series that have ended, or None if the query does not read the metric that dates it.
+
+    A series without a staleness marker keeps answering for the whole lookback period.
+    """
+    selector = definition.age_of or definition.query
+    metric, fresh = selector.partition("{")[0].strip(), f"> time() - {definition.max_age_s:g}"
+    if not any(token["metric"] == metric for token in _TOKEN.finditer(definition.query)):
+        return None
+
+    def filtered(token: re.Match[str]) -> str:
+        instant = token["metric"] == metric and not token["modifier"]  # a range loses ended series by itself
+        return f"({token[0]} and timestamp({token[0]}) {fresh})" if instant else token[0]
+
+    times = f"by ({definition.by}) (timestamp({selector}) {fresh})"
+    return _marked(
+        [(_TOKEN.sub(filtered, definition.query) + "\n", "value"), (f"min {times}", "at"), (f"count {times}", "count")]
+    )
+
+
+def _marked(parts: Iterable[tuple[str, str]]) -> str:
     return " or ".join(f'label_replace({query}, "{MARK}", "{part}", "", "")' for query, part in parts)
+
+
+def _stale(series: _Series, definition: Definition) -> bool:
+    try:
+        return series.metric.get(MARK) == "at" and series.value[0] - float(series.value[1]) > definition.max_age_s
+    except ValueError:
+        return False
 
 
 class PrometheusSource:
@@ -166,9 +204,26 @@ class PrometheusSource:
             self._turn = first + max(1, self._queries - SIGNALS_MAX)
         return [names[(first + n) % len(names)] for n in range(self._queries)]
 
-    def _asking(self, definition: Definition) -> Any:
+    def _asking(self, definition: Definition) -> Callable[[], _Answer]:
         counted = definition.aggregation is Aggregation.PER_REPLICA or not definition.series_vary
-        return lambda: self._ask(expression(definition, counted=counted))
+
+        def ask() -> _Answer:
+            answer = self._ask(expression(definition, counted=counted))
+            stale = {series.metric.get(definition.by) for series in answer.data.result if _stale(series, definition)}
+            if not stale or (live := _live_expression(definition)) is None:
+                return answer
+            retry = self._ask(live)
+            stale &= {
+                series.metric.get(definition.by) for series in retry.data.result if series.metric.get(MARK) == "at"
+            }
+            if not (retry.warnings or retry.partial):
+                answer.data.result = [
+                    *(series for series in answer.data.result if series.metric.get(definition.by) not in stale),
+                    *(series for series in retry.data.result if series.metric.get(definition.by) in stale),
+                ]
+            return answer
+
+        return ask
 
     def _ask(self, query: str) -> _Answer:
         """One instant query, bounded in time as a whole and in bytes.  Raises Retryable with what went wrong."""
@@ -288,6 +343,8 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Answer, so
     if valued > most:
         told = f"{valued} series, {most} are allowed"
         return {one: _none(one, SampleFault.TOO_MANY_SERIES, told, source) for one in pairs}
+    if len({frozenset(entry.metric.items()) for entry in series}) < len(series):
+        return {pair: _none(pair, SampleFault.MISMATCH, "the answer repeats a label set", source) for pair in pairs}
     values: dict[str, list[float]] = {}
     times: dict[str, float] = {}
     versions: dict[str, set[str]] = {}

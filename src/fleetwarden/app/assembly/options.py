@@ -10,12 +10,13 @@ from fleetwarden.app.autoscaling.setup import intent_limits
 from fleetwarden.app.fleet.status import PlaneFacts
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.controllers.execution.executor import ExecutorLimits
-from fleetwarden.controllers.state.config_snapshots import last_good_policy
+from fleetwarden.controllers.state.config_snapshots import last_good_policy, last_good_registry
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.policy.engine import SHIPPED
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
 
-__all__ = ["executor_limits", "fleet_id", "plane_facts", "restore_policy"]
+__all__ = ["executor_limits", "fleet_id", "plane_facts", "restore_last_good"]
 
 
 def plane_facts(
@@ -62,15 +63,19 @@ def fleet_id(settings: Settings, store: Store, ids: IdSource) -> str:
     return store.transact("fleet_id", run)
 
 
-def restore_policy(folder: ConfigurationFolder, store: Store) -> None:
-    """If the policy file is invalid at start, use the last good one from the store, or raise Misconfigured.
+def restore_last_good(folder: ConfigurationFolder, store: Store, registry_path: str) -> None:
+    """Fall back to the stored registry and policy where a file is invalid or has disappeared.
 
-    The built-in policy is no substitute: under it, an action that the file forbids could be approved.
+    Raises Misconfigured for an invalid policy without a stored one.  The built-in policy is no substitute: under it, an
+    action that the file forbids could be approved.
     """
-    if problems := folder.current().policy_problems:
-        stored = store.read(last_good_policy)
-        if stored is not None:
-            folder.fall_back_to(stored.name, stored.body)
-        elif folder.has_policy_file:
-            hint = "correct the file; fleetwarden policy check validates it"
-            raise Misconfigured("the policy is invalid, and the store has no earlier one", problems, hint=hint)
+    registry, policy = store.read(lambda tx: (last_good_registry(tx, registry_path), last_good_policy(tx)))
+    if registry:
+        folder.resume_from(*registry)
+    problems = folder.current().policy_problems
+    if policy is not None:
+        if problems or (registry and not folder.has_policy_file and policy.name != SHIPPED.source):
+            folder.fall_back_to(policy.name, policy.body)
+    elif problems and folder.has_policy_file:
+        hint = "correct the file; fleetwarden policy check validates it"
+        raise Misconfigured("the policy is invalid, and the store has no earlier one", problems, hint=hint)

@@ -18,7 +18,7 @@ from fleetwarden.app.settings import Settings
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.ports.actuation import FleetActuator
 from fleetwarden.ports.evidence import EvidenceSource
-from fleetwarden.ports.substrates import Substrate, SubstrateContext
+from fleetwarden.ports.substrates import Substrate, SubstrateContext, UsageSource
 from fleetwarden.ports.system import Clock
 
 __all__ = ["Substrates", "evidence_of"]
@@ -60,6 +60,7 @@ class Substrates:
                 self.actuators[name] = self._open[name].actuator
         self.observers = tuple(substrate.observer for substrate in self._open.values())
         self.evidence = tuple(substrate.evidence for substrate in self._open.values())
+        self.usage = {name: substrate for name, substrate in self._open.items() if isinstance(substrate, UsageSource)}
         self.judges = {name: substrate.judge for name, substrate in self._open.items()}
 
     def unmanaged(self, known: Collection[str]) -> Mapping[str, int]:

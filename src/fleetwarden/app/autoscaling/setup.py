@@ -25,12 +25,14 @@ from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.signals.ingest import SignalIntake
+from fleetwarden.controllers.signals.usage import UsageSignals
 from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import SignalProvider
 from fleetwarden.ports.stores import Store
+from fleetwarden.ports.substrates import UsageSource
 
 __all__ = ["Autoscaling", "approval_validity_of", "intent_limits"]
 
@@ -66,10 +68,11 @@ class Autoscaling:
         injected: SignalProvider | None,
         *,
         acting: frozenset[str],
+        usage: Mapping[str, UsageSource] = {},
     ) -> None:
         self.settings = settings
         supervision.signals_every(settings.fleet_autoscaler_interval)
-        self.sources = signal_sources.build(settings, store, injected)
+        self.sources = signal_sources.build(settings, store, injected, UsageSignals(configuration, usage))
         self.desk = IntentWriter(
             store, configuration, wakes, texts, skew_s=settings.ledger_skew_s, patience=approval_validity_of(settings)
         )

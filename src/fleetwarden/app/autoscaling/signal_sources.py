@@ -11,6 +11,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from threading import Lock
 
+import msgspec
+
 from fleetwarden.adapters.files.reloading import SignalsFile
 from fleetwarden.adapters.signal_sources.attestation import KeyedAuthenticator
 from fleetwarden.adapters.signal_sources.prometheus import PrometheusSource, read_all
@@ -18,9 +20,10 @@ from fleetwarden.adapters.signal_sources.sequential import as_provider
 from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.signals.gauges import QueueGauges
 from fleetwarden.controllers.signals.pushed import PushedSignals
+from fleetwarden.controllers.signals.usage import UsageSignals
 from fleetwarden.domain.errors import Retryable, StoreUnavailable
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.signals.builtin import shipped_signals, with_shipped
+from fleetwarden.domain.signals.builtin import USAGE, shipped_signals, with_shipped
 from fleetwarden.domain.signals.model import Definition, NoSample, Pair, Reading, SampleFault
 from fleetwarden.domain.signals.parser import LOCAL, PUSHED, SignalsDocument
 from fleetwarden.domain.signals.query import SignalFault
@@ -39,11 +42,17 @@ class DefinedSignals:
     name = "signals.yml"
 
     def __init__(
-        self, document: Callable[[], SignalsDocument], folder: Path, store: Store, gauges: QueueGauges | None = None
+        self,
+        document: Callable[[], SignalsDocument],
+        folder: Path,
+        store: Store,
+        gauges: QueueGauges | None = None,
+        usage: UsageSignals | None = None,
     ) -> None:
         self._document = document
         self._folder = folder
         self._gauges = gauges
+        self._usage = usage
         self._pushed = PushedSignals(store, monotonic=time.monotonic, caps=lambda: document().caps)
         self._lock = Lock()
         self._known: dict[str, PrometheusSource] = {}
@@ -76,6 +85,8 @@ class DefinedSignals:
             failed += [why] if why else []
         if LOCAL in by_source and self._gauges is not None:
             answers.update(self._gauges.signal_values(list(by_source[LOCAL]), at))
+        if LOCAL in by_source and self._usage is not None:
+            answers |= self._usage.read([pair for pair in by_source[LOCAL] if pair.signal in USAGE])
         if failed and len(failed) == len(by_source):
             raise Retryable("; ".join(failed))
         return answers
@@ -138,7 +149,9 @@ class SignalSources:
         return self.document().definition(service, signal)
 
 
-def build(settings: Settings, store: Store, injected: SignalProvider | None) -> SignalSources:
+def build(
+    settings: Settings, store: Store, injected: SignalProvider | None, usage: UsageSignals | None = None
+) -> SignalSources:
     """The provider of this plane.  Raises Misconfigured for an injected one that cannot be read safely."""
     url = "" if settings.scaling_prometheus_url is None else str(settings.scaling_prometheus_url)
     file = SignalsFile(settings.config_dir, default_url=url)
@@ -151,7 +164,10 @@ def build(settings: Settings, store: Store, injected: SignalProvider | None) -> 
 
     def completed(current: SignalsDocument) -> SignalsDocument:
         # A rejected file leaves no source; the local gauges do not step in for a Prometheus that the settings name.
-        return current if url and not current.sources else with_shipped(current, worker)
+        shipped = current if url and not current.sources else with_shipped(current, worker)
+        if usage is None or file.unreadable:  # the file may define cpu or ram differently
+            return shipped
+        return msgspec.structs.replace(shipped, definitions={**USAGE, **shipped.definitions})
 
     known = [(file.current(), completed(file.current()))]  # it is asked for once a pair
 
@@ -163,5 +179,5 @@ def build(settings: Settings, store: Store, injected: SignalProvider | None) -> 
             known[0] = (current, shipped)
         return shipped
 
-    defined = DefinedSignals(document, settings.config_dir, store, gauges)
+    defined = DefinedSignals(document, settings.config_dir, store, gauges, usage)
     return SignalSources(defined, document, file, authenticator, defined.close)

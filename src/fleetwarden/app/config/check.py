@@ -55,6 +55,8 @@ def check_policy(path: Path, *, folder: Path | None = None) -> PolicyFindings:
     except Misconfigured as error:
         return PolicyFindings(file=name, problems=tuple(sorted(error.problems)) or (Problem(name, 0, error.message),))
     fleet, unread = _fleet(folder or path.parent)
+    if fleet.error:
+        return PolicyFindings(file=name, problems=fleet.problems, rules=len(found.rules), digest=found.digest)
     throttled = lint.throttle_warnings(found, fleet)
     warnings = tuple(sorted({*found.warnings, *throttled, *lint.target_warnings(found, fleet), *unread}))
     return PolicyFindings(file=name, warnings=warnings, rules=len(found.rules), digest=found.digest)
@@ -71,7 +73,7 @@ def _fleet(folder: Path) -> tuple[Fleet, tuple[Problem, ...]]:
         declared = read_tree(folder / REGISTRY)
         layer = read_tree(folder / OVERRIDE) if (folder / OVERRIDE).exists() else None
     except Misconfigured as error:
-        return Fleet(), _unread(error.problems or [Problem(REGISTRY, 0, error.message)])
+        return registry_parser.failed_fleet(error.problems or [Problem(REGISTRY, 0, error.message)], ""), ()
     fleet = registry_parser.read_fleet(declared, layer, str(folder.absolute()), "", parsers=providers())
     return fleet, _unread(fleet.problems)
 

@@ -300,6 +300,8 @@ class FleetViews:
         told = [*self.facts.fallbacks]
         if configuration.fleet.error:
             told.append(f"the registry cannot be read, nothing is reconciled: {configuration.fleet.error}")
+        if configuration.fleet.outdated:
+            told.append("the registry is invalid: using its last good content")
         told += [f"rejected: {one}" for one in configuration.fleet.problems]
         told += [
             f"policy rejected, the one in force stays {configuration.policy.source}: {one}"

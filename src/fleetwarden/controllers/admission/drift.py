@@ -8,6 +8,7 @@ so.  Nothing is put back here; a held change is layered over what is asked for, 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 import msgspec
 import structlog
@@ -15,7 +16,8 @@ import structlog
 from fleetwarden.controllers.admission.gate import held_until
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
-from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service
+from fleetwarden.domain.autoscaling.parser import NATIVE
+from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.policy.external import executed_externally
@@ -32,6 +34,7 @@ from fleetwarden.domain.reconciliation.overrides import (
 )
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.desired import ForeignDraft
 from fleetwarden.ports.stores import Store, Tx
@@ -40,6 +43,7 @@ __all__ = ["DriftDetector", "drift_reason", "expire_overrides", "record_baseline
 
 log = structlog.get_logger(__name__)
 ACTOR = "reconciler"
+REMOVED_BLOCK = "its removed scaling block"
 
 
 class _Finding(Record):
@@ -58,6 +62,7 @@ class DriftDetector:
     def __init__(self, store: Store, *, hold_s: float) -> None:
         self._store = store
         self._hold: Micros = int(hold_s * SECOND)
+        self._removals: dict[str, ScalingBlock] = {}  # by service: the removed block that was last handled
 
     def expire(self, fence: LeaseFence) -> int:
         """End what is past its end, visibly; returns how many.  Raises Fenced, StoreUnavailable."""
@@ -81,7 +86,9 @@ class DriftDetector:
             tx.leases.check(fence)
             return self.judge(tx, configuration, seen)
 
-        if not self._store.read(lambda tx: self._find(tx, configuration, seen)):
+        if not self._store.read(
+            lambda tx: self._find(tx, configuration, seen) or any(self._block_edits(tx, configuration, seen))
+        ):
             return 0
         return self._store.transact("foreign", write)
 
@@ -101,7 +108,56 @@ class DriftDetector:
                 _resumed(tx, one.service.name)
             if one.changes:
                 self._record(tx, one)
-        return sum(len(one.changes) + one.resumed for one in found)
+        return sum(len(one.changes) + one.resumed for one in found) + self._hold_counts(tx, configuration, seen)
+
+    def _block_edits(
+        self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]
+    ) -> tuple[list[tuple[Service, ScalingBlock]], list[ForeignChange]]:
+        """Services whose scaling block has just been removed, and the holds of those whose block is back."""
+        services = configuration.fleet.services
+        removed = [
+            (service, block)
+            for name, observed in seen.items()
+            if (service := services.get(name)) is not None
+            and (block := service.removed_scaling) is not None
+            and self._removals.get(name) is not block
+            and observed.status is not ServiceStatus.UNKNOWN
+        ]
+        held = [
+            hold for hold in tx.foreign.standing() if (hold.writer, hold.status) == (REMOVED_BLOCK, ForeignState.HELD)
+        ]
+        return removed, [hold for hold in held if hold.service in services and services[hold.service].scaling]
+
+    def _hold_counts(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> int:
+        """Hold the count that a removed block left: for one cooldown, or indefinitely if the block was external."""
+        removed, restored = self._block_edits(tx, configuration, seen)
+        for hold in restored:
+            _end(tx, hold, ForeignState.REPLACED, "its scaling block is back")
+        for service, block in removed:
+            tx.after_commit(partial(self._removals.__setitem__, service.name, block))
+            observed, native = seen[service.name], block.controller_mode == NATIVE
+            cooldown = int(block.cooldown_s(up=observed.total < service.replicas) * SECOND)
+            if observed.presence is not Presence.STARTED or service.count_as_found:
+                continue
+            if native and (observed.total == service.replicas or not cooldown):
+                continue
+            overridden = any(
+                override.replicas is not None for override in tx.service_overrides.standing([service.name])
+            )
+            if overridden or any(hold.field is ForeignField.REPLICAS for hold in tx.foreign.standing([service.name])):
+                continue
+            draft = ForeignDraft(
+                service=service.name,
+                field=ForeignField.REPLICAS,
+                before=str(service.replicas),
+                after=str(observed.total),
+                writer=REMOVED_BLOCK,
+                hold_until=tx.now() + cooldown if native else None,
+                pauses=False,
+                status=ForeignState.HELD,
+            )
+            _tell(tx, tx.foreign.add(draft))
+        return len(removed) + len(restored)
 
     def _find(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> Sequence[_Finding]:
         known = tx.baselines.all()

@@ -27,7 +27,7 @@ from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.reports import keep_report
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.intent_approvals import PendingScaleApprovals
-from fleetwarden.controllers.state.versions import rollouts_under_way
+from fleetwarden.controllers.state.versions import rollouts_under_way, rollouts_watched
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts, Words, compile_blocks
 from fleetwarden.domain.autoscaling.tracking.state import BLIND_US, TrackingState
@@ -116,7 +116,9 @@ class Autoscaler:
             told = "this plane is stopping" if self.paused else why
             return self._not_ready(envelopes.whole.generated_at, told, plain(envelopes.whole), fence)
         files = self._configuration.current()
-        asked, rollouts = self._store.read(lambda tx: (effective_configuration(tx, files), rollouts_under_way(tx)))
+        asked, rollouts, watched = self._store.read(
+            lambda tx: (effective_configuration(tx, files), rollouts_under_way(tx), rollouts_watched(tx))
+        )
         self._taken_over(fence)
         self._compile(files.fleet)
         self._desk.expire(fence, max_age_s=self._max_age_s)  # also where nothing follows load any more
@@ -137,9 +139,13 @@ class Autoscaler:
             rollouts,
             self._memory,
             look.at,
+            watched,
         )
         self._begin_windows(sight, look.at)
         verdicts = evaluate(self._table, sight.columns, self._memory, look.at)
+        for row in sight.standing:
+            if verdicts.reason[row] in (Reason.BLOCKED_DOWN, Reason.SCALE_DOWN):  # only watched rows get this far
+                verdicts.reason[row], verdicts.desired[row] = Reason.SKIP_ROLLOUT, sight.columns.current[row]
         self.shadowing.note(self._table, services, sight.columns, verdicts, look.at, fence)
         self._missing.note(self._table, services, sight.columns, look.at, fence)
         self._questions.look(self._table, sight.columns, verdicts, look.at, fence)

@@ -10,9 +10,10 @@ from collections.abc import Callable, Mapping, Sequence
 
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Words
 from fleetwarden.domain.autoscaling.tracking.state import Ints, TrackingState
-from fleetwarden.domain.fleet import DesiredState, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import DesiredState, InstanceStatus, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.reconciliation.planner import in_service
+from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.signals.model import (
     CONFIDENT,
     Aggregation,
@@ -23,6 +24,7 @@ from fleetwarden.domain.signals.model import (
     Sample,
     SampleFault,
 )
+from fleetwarden.domain.signals.parser import LOCAL
 from fleetwarden.domain.signals.validation import (
     UTILISATION,
     Use,
@@ -88,6 +90,7 @@ def collect_inputs(
     rollouts: Mapping[str, str],
     memory: TrackingState,
     now: Micros,
+    watched: Mapping[str, str] = {},
 ) -> TickInputs:
     """Fill the columns.  `rollouts`: by service, the rollout that is under way; samples used are noted in `memory`."""
     columns = Seen.blank(table)
@@ -97,6 +100,10 @@ def collect_inputs(
         held = (Reason.SKIP_INVALID, "it is not declared any more") if service is None else _standing(service, rollouts)
         if held is not None:
             columns.reason[row], standing[row] = held
+        elif service is not None and name in watched:  # it may grow once its replicas are replaced, and never shrink
+            columns.no_down[table.pairs_of(row)], standing[row] = True, watched[name]
+            if not _replaced(service, observed.get(name)):
+                columns.reason[row] = Reason.SKIP_ROLLOUT
         _observe(columns, row, service, observed.get(name), now, warmup=bool(table.warmup_us[row]))
         _fewer(table, memory, row, observed.get(name), now)
     readings: list[Reading] = []
@@ -108,6 +115,8 @@ def collect_inputs(
         reading = check(pair, answers.get(pair), definition, now, last)
         if isinstance(reading, Sample) and reading.observed_at == last and not memory.spent[number]:
             reading = _repeated(reading, float(memory.last_value[number]))
+        if isinstance(reading, Sample) and definition is None:
+            reading = _same_unit(reading, memory)
         doubt = ""
         if isinstance(reading, Sample) and reading.unit in UTILISATION:
             reading, doubt = _unit(table, memory, number, reading, int(columns.current[table.pair_row[number]]))
@@ -125,29 +134,60 @@ def collect_inputs(
             if use is Use.GONE:
                 columns.fault[number] = 2
                 continue
-            columns.value[number] = reading.value
+            columns.value[number], overlap = _demand(table, memory, number, reading, definition)
             columns.fault[number] = 0
             columns.per_replica[number] = average
             memory.last_used[number], memory.spent[number] = reading.observed_at, False
             memory.last_value[number] = reading.value
             counted = definition is None or not definition.series_vary
             lost = memory.series.note(number, reading.series, reading.observed_at) if counted else ""
-            if lost := _incomplete(reading, observed.get(pair.service)) or lost or doubt:
+            if lost := _incomplete(reading, observed.get(pair.service)) or lost or doubt or overlap:
                 columns.no_down[number], thin[number] = True, f"{pair.signal}: {lost}"
         elif reading.fault is SampleFault.NOT_ASKED:
             columns.fault[number] = 2
         elif reading.fault in OF_THE_SOURCE:
             failed.add(int(table.pair_row[number]))
-    _hold(table, columns, failed)
+    _hold(table, columns, failed, now)
     return TickInputs(columns, readings, standing, memory.last_used.copy(), thin)
 
 
-def _hold(table: BlockTable, columns: Seen, failed: set[int]) -> None:
-    """Where a row's source failed and it has no other sample, not even a bound moves its count."""
+def _hold(table: BlockTable, columns: Seen, failed: set[int], now: Micros) -> None:
+    """If a row's source failed and it has no other sample, only a floor moves its count."""
+    floors = table.floors(now)
     for row in failed:
         evaluated = columns.reason[row] == _OPEN and columns.status[row] >= Words.DEGRADED
-        if evaluated and columns.fault[table.pairs_of(row)].all():
+        if evaluated and columns.current[row] >= floors[row] and columns.fault[table.pairs_of(row)].all():
             columns.reason[row] = Reason.SKIP_METRICS
+
+
+def _demand(
+    table: BlockTable, memory: TrackingState, number: int, sample: Sample, definition: Definition | None
+) -> tuple[float, str]:
+    """The value to scale on, capped where it overstates the load, and a reason if the sample is in doubt."""
+    target, replicas = float(table.pair_target[number]), int(memory.total[table.pair_row[number]])
+    if sample.aggregation is Aggregation.PER_REPLICA:
+        if 1 < sample.series < replicas and sample.value > target:  # silent replicas count as 0, as in HPA
+            return max(target, sample.value * sample.series / replicas), ""
+        return sample.value, ""
+    surplus = max(sample.series - replicas, 0)
+    grew, memory.surplus[number] = surplus > memory.surplus[number] and sample.series > 1, surplus
+    queried = definition is not None and definition.query and not definition.series_vary
+    if grew and queried and 0 < target * replicas < sample.value:
+        # The oldest series dates a queried sample, so the next sample is new only if all of them are still scraped.
+        return target * replicas, "new series may be summed with ended ones: waiting for the next scrape"
+    return sample.value, ""
+
+
+def _same_unit(sample: Sample, memory: TrackingState) -> Reading:
+    """An undeclared signal keeps the unit, scope and aggregation of its first sample."""
+    unit = f"{sample.unit} ({sample.scope}, {sample.aggregation})"
+    first = memory.first_units.setdefault((sample.service, sample.signal), unit)
+    if unit == first:
+        return sample
+    reason = f"it changed from {first} to {unit}: if that is intended, declare it in signals.yml"
+    return NoSample(
+        service=sample.service, signal=sample.signal, fault=SampleFault.MISMATCH, reason=reason, source=sample.source
+    )
 
 
 def _unit(table: BlockTable, memory: TrackingState, number: int, sample: Sample, current: int) -> tuple[Reading, str]:
@@ -164,7 +204,7 @@ def _unit(table: BlockTable, memory: TrackingState, number: int, sample: Sample,
             source=sample.source,
         )
         return none, ""
-    memory.above_one[number] |= each > 1
+    memory.above_one[number] |= each > 1 or sample.source == LOCAL  # the plane knows its own units
     return sample, "" if memory.above_one[number] else looks_like_a_fraction(sample.unit, target, each)
 
 
@@ -200,6 +240,11 @@ def _standing(service: Service, rollouts: Mapping[str, str]) -> tuple[Reason, st
     return None
 
 
+def _replaced(service: Service, seen: ObservedService | None) -> bool:
+    """Whether all replicas run the version that was rolled out, and that version has not failed."""
+    return seen is not None and set(versions.running(seen)) <= {seen.version} and seen.version not in service.aside
+
+
 def _observe(
     columns: Seen, row: int, service: Service | None, seen: ObservedService | None, now: Micros, *, warmup: bool
 ) -> None:
@@ -210,6 +255,9 @@ def _observe(
     columns.existing[row] = seen.existing
     empty = seen.total == 0 and service is not None and in_service(service, seen)
     columns.status[row] = Words.UP if empty else _STATUS[seen.status]  # 0 of 0 is scaled to zero, not down
+    if seen.ready < seen.total:
+        crashed = sum(replica.status is InstanceStatus.DOWN for replica in seen.instances)
+        columns.crashed[row] = crashed if 2 * crashed < seen.total else 0
     if warmup:
         born = [one.started_at for one in seen.instances if one.started_at is not None]
         if born:

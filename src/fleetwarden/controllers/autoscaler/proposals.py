@@ -89,6 +89,7 @@ class ProposalBuilder:
         names = [table.names[row] for row in chosen]
         behaved = [table.names[row] for row in chosen if table.with_behavior[row]]
         last, unsettled, changes = self._store.read(lambda tx: _ledger(tx, names, behaved, look.at))
+        floors = table.floors(look.at)
         found: dict[str, ScaleCandidate] = {}
         for row in chosen:
             name, block = table.names[row], table.blocks[row]
@@ -106,7 +107,7 @@ class ProposalBuilder:
                 _hold(verdicts, sight, row, Reason.SKIP_COOLDOWN if running else Reason.SKIP_UNKNOWN_COOLDOWN)
                 continue
             reason = Reason(int(verdicts.reason[row]))
-            desired, reason = with_rates(block, current, desired, reason, changes.get(name, ()))
+            desired, reason = with_rates(block, current, desired, reason, changes.get(name, ()), int(floors[row]))
             verdicts.desired[row], verdicts.reason[row] = desired, reason
             if desired == current:
                 continue

@@ -1,8 +1,8 @@
-"""Follow configuration reloads: store each good policy, and notify once when a file or an entry is rejected."""
+"""Follow configuration reloads: store each good version, and notify once when a file or an entry is rejected."""
 
 from __future__ import annotations
 
-from fleetwarden.controllers.state.config_snapshots import remember_policy
+from fleetwarden.controllers.state.config_snapshots import remember_policy, remember_registry
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
@@ -14,7 +14,8 @@ CADENCE = "configuration_monitor"
 class ConfigurationMonitor:
     """Runs on every plane, because each reads its own copy of the files."""
 
-    def __init__(self, store: Store, source: ConfigurationSource) -> None:
+    def __init__(self, store: Store, source: ConfigurationSource, registry_path: str) -> None:
+        self._registry_path = registry_path
         self._store = store
         self._source = source
         self._handled: Configuration | None = None
@@ -29,6 +30,7 @@ class ConfigurationMonitor:
         def write(tx: Tx) -> None:
             tx.lock_admission(exclusive=True)  # decisions write the same rows
             remember_policy(tx, current)
+            remember_registry(tx, current, self._registry_path)
             for severity, subject, summary in sorted(_rejections(current) - notified):
                 tx.journal.write(
                     topic="notice", actor="plane", subject=subject, severity=severity, summary=summary[:1000]
@@ -45,6 +47,8 @@ def _rejections(configuration: Configuration) -> set[tuple[str, str, str]]:
         found.add(("error", "policy", f"using the last good policy: {configuration.policy_problems[0]}"))
     if fleet.error:
         found.add(("critical", "registry", f"repairs and scaling are suspended: {fleet.error}"))
+    elif fleet.outdated:
+        found.add(("error", "registry", f"using the last good registry: {fleet.problems[0]}"))
     elif fleet.problems:
         found.add(("error", "registry", f"entries of the registry are rejected, first: {fleet.problems[0]}"))
     if invalid := sorted(name for name, service in fleet.services.items() if service.scaling_error is not None):

@@ -7,13 +7,14 @@ written while the same texts are in force.
 
 from __future__ import annotations
 
+import hashlib
 from threading import Lock
 
 from fleetwarden.ports.configuration import Configuration, SourceText
 from fleetwarden.ports.ledger import KeptText
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["ConfigSnapshots", "last_good_policy", "remember_policy"]
+__all__ = ["ConfigSnapshots", "last_good_policy", "last_good_registry", "remember_policy", "remember_registry"]
 
 LAST_GOOD_POLICY = "last_good_policy"
 
@@ -51,6 +52,23 @@ def remember_policy(tx: Tx, configuration: Configuration) -> None:
 def last_good_policy(tx: Tx) -> KeptText | None:
     digest = tx.facts.get(LAST_GOOD_POLICY)
     return tx.texts.get(digest) if isinstance(digest, str) else None
+
+
+def remember_registry(tx: Tx, configuration: Configuration, path: str) -> None:
+    """Store the registry in force and its override layer.  Several folders may share a store, hence the `path`."""
+    if texts := [text for text in configuration.texts if text.kind == "registry"]:
+        digests = [tx.texts.keep(kind=text.kind, name=text.name, body=text.body) for text in texts]
+        tx.facts.put(_registry_fact(path), digests)
+
+
+def last_good_registry(tx: Tx, path: str) -> list[str]:
+    """The stored registry and, if there was one, its override layer."""
+    texts = map(tx.texts.get, tx.facts.get(_registry_fact(path)) or ())
+    return [text.body for text in texts if text is not None]
+
+
+def _registry_fact(path: str) -> str:
+    return f"last_good_registry:{hashlib.sha256(path.encode(errors='replace')).hexdigest()[:16]}"
 
 
 def _write(tx: Tx, one: SourceText) -> None:

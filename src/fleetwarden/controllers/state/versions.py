@@ -25,6 +25,7 @@ __all__ = [
     "redeploy_refusal",
     "rolled_back",
     "rollouts_under_way",
+    "rollouts_watched",
 ]
 
 SEPARATOR = ", "
@@ -80,16 +81,18 @@ def _watched(item: WorkItem) -> str:
 
 
 def rollouts_under_way(tx: Tx) -> Mapping[str, str]:
-    """By service, the change of version that has not ended: its record is open, or its watch runs.
-
-    The watch of a restart or of a changed count is no rollout.
-    """
+    """By service, a description of the deploy or rollback whose action is still open."""
     states = (OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
-    found = {
+    return {
         one.request.target: f"{one.id} ({one.request.kind}) is under way"
         for one in tx.outbox.in_state(*states)
         if one.request.kind in ROLLOUTS
     }
+
+
+def rollouts_watched(tx: Tx) -> Mapping[str, str]:
+    """By service, a description of the version watch that runs or has a rollback to propose."""
+    found: dict[str, str] = {}
     for state in (WorkState.READY, WorkState.LEASED):
         before: int | None = None
         while True:

@@ -180,6 +180,7 @@ def build_service(
         watch=watch,
         scaling=scaling,
         scaling_error=scaling_error,
+        removed_scaling=None if "scaling" in keys else held,
         source=entry.node.where if layer is None else f"{entry.node.where}, {layer.node.where}",
     )
     service = service.with_controller_mode(delegated_to) if delegated_to else service

@@ -14,7 +14,7 @@ import msgspec
 from fleetwarden.domain.signals.model import Aggregation, Definition, SignalKind, SignalScope
 from fleetwarden.domain.signals.parser import LOCAL, SignalsDocument
 
-__all__ = ["CONSUMER_LAG", "LOCAL", "QUEUE_DEPTH", "shipped_signals", "with_shipped"]
+__all__ = ["CONSUMER_LAG", "LOCAL", "QUEUE_DEPTH", "USAGE", "shipped_signals", "with_shipped"]
 
 QUEUE_DEPTH: Final = "queue_depth"
 CONSUMER_LAG: Final = "consumer_lag"
@@ -30,6 +30,17 @@ _CPU: Final = Definition(
     by="service",
     age_of=_CPU_SECONDS,
 )
+USAGE: Final = {  # measured by the substrate, unless a definition or a Prometheus takes the name
+    name: Definition(
+        name=name, kind=kind, unit=unit, scope=SignalScope.SERVICE, aggregation=Aggregation.PER_REPLICA, source=LOCAL
+    )
+    for name, kind, unit in (
+        ("cpu", SignalKind.CPU, "percent"),
+        ("ram", SignalKind.RAM, "bytes"),
+        ("cpu_utilization", SignalKind.CPU, "percent"),
+        ("ram_utilization", SignalKind.RAM, "percent"),
+    )
+}
 
 
 def shipped_signals(service: str) -> Mapping[str, Definition]:

@@ -97,7 +97,7 @@ def recommendation_for(
         seen.per_replica[pair] = aggregation.get(name, Aggregation.FLEET_TOTAL) is Aggregation.PER_REPLICA
     verdicts = evaluate(table, seen, memory, now)
     desired, reason = int(verdicts.desired[0]), Reason(int(verdicts.reason[0]))
-    desired, reason = with_rates(block, current, desired, reason, changes)
+    desired, reason = with_rates(block, current, desired, reason, changes, int(table.floors(now)[0]))
     raw = int(verdicts.raw[0])
     return Recommendation(
         desired=desired,
@@ -109,13 +109,15 @@ def recommendation_for(
 
 
 def with_rates(
-    block: ScalingBlock, current: int, desired: int, reason: Reason, changes: Sequence[tuple[float, int]]
+    block: ScalingBlock, current: int, desired: int, reason: Reason, changes: Changes, floor: int = 0
 ) -> tuple[int, Reason]:
     """What `behavior` leaves of a move; without it, everything."""
     if block.behavior is None or reason not in (Reason.SCALE_UP, Reason.SCALE_DOWN):
         return desired, reason
     allowed = limited(block.behavior, current, desired, changes)
-    allowed = min(max(allowed, min(desired, block.min)), block.max)  # no rate holds a count outside its bounds
+    allowed = min(
+        max(allowed, min(desired, max(block.min, floor))), block.max
+    )  # no rate holds a count outside its bounds
     return allowed, reason if allowed != current else Reason.RATE_LIMIT
 
 

@@ -166,6 +166,10 @@ class ScalarTracker:
         """A change was carried out: its streak begins anew."""
         self._begin_anew()
 
+    def floor(self, now: Micros) -> int:
+        """The minimum count at this time, schedules included."""
+        return int(self._table.floors(now)[0]) if self._scheduled else self._low
+
     def tick(self, seen: TickInput, now: Micros) -> tuple[int, int, Reason]:
         """As `evaluate` for a table of just this block: desired, raw and reason."""
         found = self._recommend(seen)
@@ -204,7 +208,7 @@ class ScalarTracker:
             return self._down(current, bounded), replicas, Reason.SCALE_DOWN
         if seen.ready < current or seen.existing < current:
             return current, replicas, Reason.NOT_PLACED
-        desired = self._up(current, bounded)
+        desired = self._up(current, bounded, low)
         return desired, replicas, Reason.SCALE_UP if desired != current else Reason.SKIP_COST
 
     def _into_bounds(self, seen: TickInput, low: int, standing: Reason) -> tuple[int, Reason]:
@@ -212,7 +216,7 @@ class ScalarTracker:
         current = seen.current
         if seen.reason is None and standing in (Reason.SKIP_METRICS, Reason.BLOCKED_DOWN):
             if current < low and min(seen.ready, seen.existing) >= current:
-                desired = self._up(current, low)
+                desired = self._up(current, low, low)
                 return desired, Reason.SCALE_UP if desired != current else Reason.SKIP_COST
             if current > self._high and self._behaved:
                 return self._high, Reason.SCALE_DOWN
@@ -250,8 +254,10 @@ class ScalarTracker:
             for fresh, fault, again in zip(self._fresh, seen.faults, seen.again, strict=True)
         ]
 
-    def _up(self, current: int, bounded: int) -> int:
+    def _up(self, current: int, bounded: int, floor: int) -> int:
         desired = min(bounded, current + (BIG if self._behaved else self._block.up_step.of(current)))
+        if floor > self._low:
+            desired = max(desired, floor)
         return desired if self._affordable is None else max(current, min(desired, self._affordable))
 
     def _down(self, current: int, bounded: int) -> int:

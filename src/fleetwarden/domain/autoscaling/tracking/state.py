@@ -126,6 +126,8 @@ class TrackingState:
         self.fresh = np.zeros(pairs, np.bool_)
         self.changed_at = np.zeros(rows, np.int64)
         self.series = SeriesWatch(pairs)
+        self.first_units: dict[tuple[str, str], str] = {}  # by service and signal, for undeclared signals
+        self.surplus = np.full(pairs, NOTHING_LOW, np.int64)  # series minus replicas at the last sample
         self.above_one = np.zeros(pairs, np.bool_)  # whether a value of one replica was ever more than 1
         self.total = np.zeros(rows, np.int64)  # how many replicas were seen last
         self.windowed = windowed
@@ -209,9 +211,11 @@ class TrackingState:
         for theirs, ours in pairs.items():
             self.last_used[ours] = other.last_used[theirs]
             self.last_value[ours] = other.last_value[theirs]
+            self.surplus[ours] = other.surplus[theirs]
             self.spent[ours] = other.spent[theirs]
             self.fresh[ours] = other.fresh[theirs]
             self.above_one[ours] = other.above_one[theirs]
+        self.first_units = other.first_units
         self.series.carry_over(other.series, pairs)
         place = {int(row): number for number, row in enumerate(other.windowed)}
         moved = {place[theirs]: ours for theirs, ours in rows.items() if theirs in place}

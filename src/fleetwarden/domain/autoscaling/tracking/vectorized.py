@@ -188,7 +188,7 @@ def _decide(
     _set(reason, still & found.within, Reason.DEADBAND)
     _set(reason, still, Reason.AT_TARGET)
     _set(reason, counting & short, Reason.STABILIZING)
-    _set(reason, counting & up & ((seen.ready < current) | (seen.existing < current)), Reason.NOT_PLACED)
+    _set(reason, counting & up & ~seen.placed, Reason.NOT_PLACED)
     _set(reason, up, Reason.SCALE_UP)
     _set(reason, down, Reason.SCALE_DOWN)
 
@@ -205,6 +205,8 @@ def _decide(
     _into_bounds(table, seen, np.flatnonzero(outside), low, reason, bounded)
     desired = current.copy()
     _go(table, np.flatnonzero(reason == Reason.SCALE_UP), bounded, desired, up=True)
+    if table.scheduled:  # a scheduled floor is reached in one step
+        np.maximum(desired, low, out=desired, where=(reason == Reason.SCALE_UP) & (low > table.low))
     _go(table, np.flatnonzero(reason == Reason.SCALE_DOWN), bounded, desired, up=False)
     verdicts = Verdicts(
         desired=desired,
@@ -229,7 +231,7 @@ def _into_bounds(
     """
     current, behaved, said = seen.current[rows], table.with_behavior[rows], reason[rows]
     below = current < low[rows]
-    placed = np.minimum(seen.ready[rows], seen.existing[rows]) >= current
+    placed = seen.placed[rows]
     blind = (seen.reason[rows] == OPEN) & ((said == Reason.SKIP_METRICS) | (said == Reason.BLOCKED_DOWN))
     moves = blind & np.where(below, placed, behaved)
     reason[rows[moves]] = np.where(below[moves], Reason.SCALE_UP, Reason.SCALE_DOWN)

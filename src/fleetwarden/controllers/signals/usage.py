@@ -1,0 +1,72 @@
+"""The built-in signals for CPU and memory, as the substrate of each service measures them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
+
+from fleetwarden.domain.errors import FleetError
+from fleetwarden.domain.signals.builtin import LOCAL, USAGE
+from fleetwarden.domain.signals.model import NoSample, Pair, Reading, Sample, SampleFault
+from fleetwarden.ports.configuration import ConfigurationSource
+from fleetwarden.ports.substrates import ReplicaUsage, Usage, UsageSource
+
+__all__ = ["UsageSignals"]
+
+
+def _percent(used: float | None, requested: float | None) -> float | None:
+    return None if used is None or not requested else 100 * used / requested
+
+
+_VALUES: Mapping[str, Callable[[ReplicaUsage], float | None]] = {
+    "cpu": lambda replica: replica.cpu_percent,
+    "ram": lambda replica: replica.ram_bytes,
+    "cpu_utilization": lambda replica: _percent(replica.cpu_percent, replica.cpu_request_percent),
+    "ram_utilization": lambda replica: _percent(replica.ram_bytes, replica.ram_request_bytes),
+}
+
+
+class UsageSignals:
+    """`sources`: by the name of the substrate."""
+
+    def __init__(self, configuration: ConfigurationSource, sources: Mapping[str, UsageSource]) -> None:
+        self._configuration = configuration
+        self._sources = sources
+
+    def read(self, pairs: Collection[Pair]) -> dict[Pair, Reading]:
+        """One call per substrate.  A substrate that fails affects only its own services."""
+        fleet = self._configuration.current().fleet.services
+        services = [fleet[name] for name in sorted({pair.service for pair in pairs}) if name in fleet]
+        measured: dict[str, Usage] = {}
+        for substrate, source in self._sources.items():
+            if own := [service for service in services if service.substrate == substrate]:
+                try:
+                    measured |= source.usage(own)
+                except FleetError as error:
+                    measured |= {service.name: Usage(problem=str(error)) for service in own}
+        return {pair: _reading(pair, measured.get(pair.service)) for pair in pairs}
+
+
+def _reading(pair: Pair, usage: Usage | None) -> Reading:
+    none = partial(NoSample, service=pair.service, signal=pair.signal, source=LOCAL)
+    if usage is None:
+        reason = f"signals.yml does not declare {pair.signal} for {pair.service}, and no substrate measures it"
+        return none(fault=SampleFault.UNDEFINED, reason=reason)
+    values = [value for replica in usage.replicas if (value := _VALUES[pair.signal](replica)) is not None]
+    if usage.problem or not values:
+        needs = "resource requests and a measurement" if pair.signal.endswith("_utilization") else "a measurement yet"
+        return none(fault=SampleFault.MISSING, reason=usage.problem or f"no replica has {needs}")
+    definition = USAGE[pair.signal]
+    # The autoscaler takes a single series for the mean of all replicas, so the unmeasured ones are counted here.
+    mean = sum(values) / (len(values) if len(values) > 1 else len(usage.replicas))
+    return Sample(
+        service=pair.service,
+        signal=pair.signal,
+        value=mean,
+        source=LOCAL,
+        aggregation=definition.aggregation,
+        unit=definition.unit,
+        scope=definition.scope,
+        observed_at=usage.at,
+        series=len(values),
+    )
