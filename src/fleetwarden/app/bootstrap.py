@@ -47,6 +47,7 @@ from fleetwarden.app.offline import Offline, configuration_of
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.injection import injected, readable
 from fleetwarden.app.settings import Settings, evidence_age_s
+from fleetwarden.app.storage.high_water import HighWaterMark
 from fleetwarden.app.storage.operations import EpochOperations, open_migrated
 from fleetwarden.controllers.admission.gate import Gate
 from fleetwarden.controllers.approvals import WORK_KIND as APPROVED_ACTION
@@ -138,6 +139,7 @@ class Plane:
                 if store is None:
                     self.store.close()
                 raise
+        self._mark = HighWaterMark(settings) if store is None else None
         self.holder = f"{settings.fleet_host}:{os.getpid()}:{self.ids.new()}"
         self.wakes = Wakeups()
         self._admin_token = initial_token.watched(self.store, settings)
@@ -326,7 +328,7 @@ class Plane:
             *(subscription for component in self.remedies.all for subscription in component.subscriptions()),
             Subscription(name=MONITOR, interval_s=5.0, run=lambda _: monitor.run(), leased=False, vital=False),
             Subscription(name=EXPIRY, interval_s=5.0, run=self.expiry.run, vital=False),
-            Subscription(name=SEALER, interval_s=1.0, run=self.sealer.run, vital=False),
+            Subscription(name=SEALER, interval_s=1.0, run=self._seal, vital=False),
             Subscription(name="supervision", interval_s=5.0, run=self._supervise, leased=False),
         ]
         if self.neighbours is not None:
@@ -349,6 +351,15 @@ class Plane:
 
     def _pausing(self) -> bool:
         return self._ending or self.stopping.pausing()
+
+    def _seal(self, fence: LeaseFence | None) -> int:
+        if sealed := self.sealer.run(fence):
+            self._mark_progress()
+        return sealed
+
+    def _mark_progress(self) -> None:
+        if self._mark is not None:
+            self._mark.advance(self.store)
 
     def _looked(self, services: Sequence[Service], look: Observation) -> None:
         """Health rests on looks also where another plane leads."""
@@ -504,5 +515,6 @@ class Plane:
         self.autoscaling.sources.close()
         if self.neighbours is not None:
             self.neighbours.close()
+        self._mark_progress()
         self.store.close()
         return ended

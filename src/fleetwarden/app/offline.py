@@ -10,6 +10,7 @@ from fleetwarden.app.ledger.export import LedgerExport
 from fleetwarden.app.listing import Lists
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.settings import Settings, evidence_age_s
+from fleetwarden.app.storage.high_water import HighWaterMark
 from fleetwarden.app.storage.operations import EpochOperations, open_migrated
 from fleetwarden.controllers.execution.recovery import Recovery
 from fleetwarden.controllers.observation.collector import ObservationCollector
@@ -41,6 +42,7 @@ class Offline:
     def __init__(self, settings: Settings) -> None:
         clock = SystemClock()
         self.store = open_migrated(settings, clock)
+        self._mark = HighWaterMark(settings)
         self.epochs = EpochOperations(self.store)
         configuration = configuration_of(settings, clock)
         observations = ObservationCollector(self.store, [], max_age_s=evidence_age_s(settings))
@@ -54,4 +56,5 @@ class Offline:
         )
 
     def close(self) -> None:
+        self._mark.advance(self.store)
         self.store.close()

@@ -20,6 +20,8 @@ class Standing(Record):
 
     present: frozenset[str]
     events: tuple[FleetEvent, ...]
+    instance: str = ""  # changes when the source restarts and forgets its alerts; "" if unknown
+    warning: str = ""
 
 
 class AlertSources(Protocol):

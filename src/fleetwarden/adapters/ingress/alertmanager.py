@@ -20,7 +20,7 @@ from fleetwarden.adapters.ingress.sanitize import (
     one_line,
     reported_time,
 )
-from fleetwarden.domain.events.classification import class_of, is_no_data, is_test, severity_of
+from fleetwarden.domain.events.classification import class_of, is_no_data, is_test, severity_of, stated_class
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
 
 __all__ = ["SOURCE", "SUBJECTS", "event_of", "is_envelope", "read"]
@@ -67,7 +67,7 @@ def event_of(alert: Mapping[str, Any], body: Mapping[str, Any], source: str, *, 
         phase=phase,
         subject=next((labels[key] for key in SUBJECTS if labels.get(key)), "unknown"),
         fingerprint=fingerprint(alert.get("fingerprint"), names_alert(alert.get("labels"), labels)),
-        class_=class_,
+        class_=stated_class(labels) or class_,
         labels=labels,
         annotations=notes,
         summary=summary or clean(name, 500) or "alert",

@@ -20,7 +20,15 @@ from fleetwarden.adapters.ingress.sanitize import (
     reported_time,
     without_secrets,
 )
-from fleetwarden.domain.events.classification import class_of, is_no_data, is_notice, is_test, phase_of, severity_of
+from fleetwarden.domain.events.classification import (
+    class_of,
+    is_no_data,
+    is_notice,
+    is_test,
+    phase_of,
+    severity_of,
+    stated_class,
+)
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
 
 __all__ = ["FIELDS", "SOURCE", "read"]
@@ -63,7 +71,12 @@ def read(
     class_ = EventClass.NONE if phase is Phase.NOTE else class_of(labels.get("alertname", ""), summary)
     if class_ is EventClass.NONE and status in _CLASS_OF_STATUS and not is_notice(summary):
         class_ = EventClass.DOWN
+    class_ = stated_class(labels) or class_
     severity = severity_of(of("severity"), Severity.INFO)
+    advisory = class_ is EventClass.DOWN and severity_of(of("severity"), Severity.ERROR) in (
+        Severity.WARNING,
+        Severity.INFO,
+    )
     starts_at, ends_at = reported_time(of("starts_at")), reported_time(of("ends_at"))
     told = names_alert(of("labels"), labels)
     parts = ("generic", source, subject, told) if phase is not Phase.NOTE else ("note", source, without_secrets(body))
@@ -76,7 +89,7 @@ def read(
             subject=subject,
             fingerprint=fingerprint(of("fingerprint"), *parts),
             class_=class_,
-            labels=labels,
+            labels={**labels, "severity": severity.value} if advisory else labels,
             summary=summary,
             url=clean(of("url")) if isinstance(of("url"), str) else "",
             starts_at=None if phase is Phase.RESOLVED else starts_at,

@@ -1,7 +1,7 @@
-"""A sender's body read into events: which kind of sender it is, and each of its alerts in our shape.
+"""Parse a webhook body into events.
 
-A body is read whole or refused whole.  What can be told by its content is what it is, whatever the caller calls it; the
-name that it came by decides where the content alone cannot.  A refusal says what is wrong and never repeats the body.
+The sender is detected from the content, and from the source name only if that is ambiguous.  A malformed alert is
+skipped and reported, so that it does not lose its batch.  Errors never quote the body.
 """
 
 from __future__ import annotations
@@ -10,14 +10,14 @@ import codecs
 import email.parser
 import email.policy
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 import msgspec
 
 from fleetwarden.adapters.ingress import alertmanager, generic, grafana, portainer, uptime_kuma
 from fleetwarden.adapters.ingress.sanitize import DEPTH_MAX
-from fleetwarden.domain.errors import Misconfigured, Refused
+from fleetwarden.domain.errors import FleetError, Misconfigured, Refused
 from fleetwarden.domain.events.classification import source_of
 from fleetwarden.domain.events.model import FleetEvent
 
@@ -27,6 +27,7 @@ EVENTS_MAX: Final = 10_000
 EVENT_BYTES_MAX: Final = 64 * 1024
 KINDS: Final = (alertmanager.SOURCE, uptime_kuma.SOURCE, grafana.SOURCE, portainer.SOURCE, generic.SOURCE)
 _NAME = re.compile(r"[a-z0-9](?:[a-z0-9._-]{0,61}[a-z0-9])?")
+_ESCAPE = re.compile(rb"(?i)\\(?:\\|ud[89ab]..\\ud[c-f]..|(ud[89a-f][0-9a-f]{2}))")  # group 1: a lone surrogate
 _BRACKETS = b"[]{}"
 _NO_BRACKETS = bytes(code for code in range(256) if code not in _BRACKETS)
 _DECODE = msgspec.json.Decoder().decode
@@ -45,30 +46,39 @@ def read_events(
     content_type: str = "application/json",
     source: str | None = None,
     mapping: Mapping[str, str] | None = None,
+    on_skip: Callable[[str], object] = lambda _: None,
 ) -> list[FleetEvent]:
-    """The events of a body; none where a notification has no alerts.
+    """Parse a body.  `mapping` is that of a generic source; `on_skip` gets the reason for each skipped alert.
 
-    `source`: what the caller calls the sender; the name of what no content tells.  `mapping`: of a generic source.
-    Raises UnreadableEvents; Refused (`too_large`) for more alerts than `EVENTS_MAX` or one that is too large to keep.
+    Raises UnreadableEvents, or Refused (`too_large`), for the body as a whole or if none of its alerts can be kept.
     """
     if content_type.partition(";")[0].strip().lower() == "multipart/form-data":
         body = _form_field(body, content_type)
-    found = _read(_decoded(body), _named(source), mapping)
-    if len(found) > EVENTS_MAX:
+    document = _decoded(body)
+    events = _read(document, _named(source), mapping)
+    entries = document["alerts"] if mapping is None and alertmanager.is_envelope(document) else [document] * len(events)
+    if len(entries) > EVENTS_MAX:
         raise Refused(
-            f"the body has {len(found):,} alerts, at most {EVENTS_MAX:,} can be taken at once",
+            f"the body has {len(entries):,} alerts, at most {EVENTS_MAX:,} can be taken at once",
             code="too_large",
             hint="let the sender group them into smaller notifications",
         )
-    if len(body) > EVENT_BYTES_MAX:
-        for place, one in enumerate(found):
-            if len(_ENCODE(one)) > EVENT_BYTES_MAX:
-                raise Refused(
-                    f"alert {place + 1} of the body is too large to be kept (limit {EVENT_BYTES_MAX:,} bytes)",
-                    code="too_large",
-                    hint="shorten its labels and annotations",
-                )
-    return found
+    parsed, kept, problems = iter(events), list[FleetEvent](), list[FleetError]()
+    for number, entry in enumerate(entries, 1):
+        if not isinstance(entry, dict):
+            problems.append(UnreadableEvents(f"alert {number} of the notification is no JSON object"))
+            continue
+        event = next(parsed)
+        if len(body) > EVENT_BYTES_MAX and len(_ENCODE(event)) > EVENT_BYTES_MAX:
+            reason = f"alert {number} of the body is too large to be kept (limit {EVENT_BYTES_MAX:,} bytes)"
+            problems.append(Refused(reason, code="too_large", hint="shorten its labels and annotations"))
+        else:
+            kept.append(event)
+    if problems and not kept:
+        raise problems[0]
+    for problem in problems:
+        on_skip(problem.message)
+    return kept
 
 
 def _named(source: str | None) -> str:
@@ -91,7 +101,7 @@ def _decoded(body: bytes) -> Mapping[str, Any]:
     if _too_deep(body):
         raise UnreadableEvents(f"the body is nested deeper than {DEPTH_MAX} levels")
     try:
-        value = _DECODE(body)
+        value = _DECODE(_ESCAPE.sub(lambda escape: rb"\ufffd" if escape[1] else escape[0], body))
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise UnreadableEvents("the body is no JSON in UTF-8", hint="send one JSON object") from error
     if not isinstance(value, dict):
@@ -159,10 +169,7 @@ def _read(body: Mapping[str, Any], name: str, mapping: Mapping[str, str] | None)
     if mapping is not None:
         return generic.read(body, source=name or generic.SOURCE, mapping=mapping)
     if alertmanager.is_envelope(body):
-        found = _alerts(body, name)
-        if len(found) < len(body["alerts"]):
-            raise UnreadableEvents("an alert of the notification is no JSON object")
-        return found
+        return _alerts(body, name)
     if "alerts" in body and ("version" in body or "groupKey" in body):
         raise UnreadableEvents("alerts of the notification is no list")
     if grafana.is_legacy(body):

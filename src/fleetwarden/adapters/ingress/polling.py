@@ -41,20 +41,27 @@ class PolledSources:
 
     def ask(self, source: EventSource) -> Standing:
         assert source.poll is not None
-        body = self._fetched(source, source.poll)
+        body = self._fetched(source, source.poll, _PATHS[source.kind])
         try:
-            found = _alerts(body) if source.kind == "alertmanager" else _monitors(body)
+            found = _alerts(body, source.poll.receiver) if source.kind == "alertmanager" else _monitors(body)
         except (msgspec.MsgspecError, ValueError, TypeError, ArithmeticError, RecursionError) as error:
             raise Retryable(f"{source.name} answers something else than its alerts") from error
         named = tuple(msgspec.structs.replace(one, origin=source.name) for one in found.events)
-        return Standing(present=found.present, events=named)
+        instance = self._started(source, source.poll) if source.kind == "alertmanager" else ""
+        return msgspec.structs.replace(found, events=named, instance=instance)
 
-    def _fetched(self, source: EventSource, poll: Polling) -> bytes:
+    def _started(self, source: EventSource, poll: Polling) -> str:
+        try:
+            return str(msgspec.json.decode(self._fetched(source, poll, "/api/v2/status"))["uptime"])
+        except (Retryable, msgspec.MsgspecError, KeyError, TypeError, ValueError):
+            return ""
+
+    def _fetched(self, source: EventSource, poll: Polling, path: str) -> bytes:
         try:
             headers = self._headers(poll)
             with (
                 httpx2.Client(timeout=TIMEOUT_S, trust_env=False, follow_redirects=False) as client,
-                client.stream("GET", poll.url.rstrip("/") + _PATHS[source.kind], headers=headers) as answer,
+                client.stream("GET", poll.url.rstrip("/") + path, headers=headers) as answer,
             ):
                 if answer.status_code != 200:
                     raise Retryable(f"{source.name} answers with status {answer.status_code}")
@@ -82,16 +89,23 @@ class PolledSources:
         return secret
 
 
-def _alerts(body: bytes) -> Standing:
-    present, events = set[str](), list[FleetEvent]()
-    for one in _ALERTS.decode(body):
-        status = one.get("status")
-        state = status.get("state") if isinstance(status, Mapping) else None
-        event = alertmanager.event_of({**one, "status": "firing"}, {}, alertmanager.SOURCE)
+def _alerts(body: bytes, receiver: str) -> Standing:
+    present, events, receivers = set[str](), list[FleetEvent](), set[str]()
+    for alert in _ALERTS.decode(body):
+        status = alert.get("status")
+        event = alertmanager.event_of({**alert, "status": "firing"}, {}, alertmanager.SOURCE)
         present.add(event.alert)
-        if state == "active":
+        routed = {str(entry.get("name")) for entry in alert.get("receivers") or () if isinstance(entry, Mapping)}
+        receivers |= routed
+        active = isinstance(status, Mapping) and status.get("state") == "active" and not status.get("mutedBy")
+        if active and (not receiver or receiver in routed):
             events.append(event)
-    return Standing(present=frozenset(present), events=tuple(events))
+    unrouted = (
+        f"takes the alerts of every receiver ({', '.join(sorted(receivers))[:200]}): set poll.receiver in events.yml"
+    )
+    return Standing(
+        present=frozenset(present), events=tuple(events), warning=unrouted if receivers and not receiver else ""
+    )
 
 
 def _monitors(body: bytes) -> Standing:

@@ -13,6 +13,7 @@ from typing import Any, Final, TypeGuard
 
 import msgspec
 
+from fleetwarden.domain.events.classification import CLASS_LABEL
 from fleetwarden.domain.events.matching import DEFAULT_LABELS
 from fleetwarden.domain.identifiers import Micros, instant
 from fleetwarden.domain.redaction import MASK, names_secret, redact
@@ -55,7 +56,7 @@ SUBJECTS: Final = (
     "node",
     "alertname",
 )
-FIRST_KEPT: Final = frozenset({*SUBJECTS, *DEFAULT_LABELS, "severity", "priority", "level"})
+FIRST_KEPT: Final = frozenset({*SUBJECTS, *DEFAULT_LABELS, CLASS_LABEL, "severity", "priority", "level"})
 SHORT: Final = 128
 _KNOWN_MAX = 8192
 _NO_SECRET: set[str] = set()  # short texts that scrubbing left as they are: labels come again and again

@@ -343,7 +343,10 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Answer, so
     if valued > most:
         told = f"{valued} series, {most} are allowed"
         return {one: _none(one, SampleFault.TOO_MANY_SERIES, told, source) for one in pairs}
-    if len({frozenset(entry.metric.items()) for entry in series}) < len(series):
+    if (
+        len({frozenset(entry.metric.items()) for entry in series if entry.metric.get(MARK) not in ("at", "count")})
+        < valued
+    ):
         return {pair: _none(pair, SampleFault.MISMATCH, "the answer repeats a label set", source) for pair in pairs}
     values: dict[str, list[float]] = {}
     times: dict[str, float] = {}

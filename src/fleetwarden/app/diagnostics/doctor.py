@@ -6,6 +6,7 @@ name locations, never secret values.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
 import stat
@@ -20,6 +21,7 @@ from fleetwarden.app.offline import configuration_of
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.settings import Settings, load_settings
 from fleetwarden.app.storage.data_dir import RunningPlane, database_file, running_plane, system_clock, token_file
+from fleetwarden.app.storage.high_water import HighWaterMark
 from fleetwarden.app.storage.operations import Storage
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.store.factory import open_store
@@ -230,7 +232,16 @@ def _store(settings: Settings, running: RunningPlane | None) -> list[Finding]:
 def _closed_store(settings: Settings, file: Path | None) -> list[Finding]:
     """Check the store directly, without its file lock, since a plane may be starting."""
     if file is not None:
-        return examine_store(ReadOnlyStore(file, system_clock()), system_clock())
+        reader, mark = ReadOnlyStore(file, system_clock()), HighWaterMark(settings)
+        findings = examine_store(reader, system_clock())
+        with contextlib.suppress(FleetError):  # reported above
+            if reader.read(lambda tx: mark.behind(tx, mark.read())):
+                message, hint = (
+                    f"{file} was replaced by an older copy",
+                    "the plane will start frozen, as after db restore",
+                )
+                findings.append(Finding(check="store", level="error", told=message, hint=hint))
+        return findings
     try:
         store = open_store(settings.store_address, system_clock())
     except FleetError as error:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 import msgspec
+import structlog
 
 from fleetwarden.adapters.ingress.parser import UnreadableEvents, read_events
 from fleetwarden.adapters.ingress.signatures import signature_problem
@@ -25,6 +26,8 @@ from fleetwarden.ports.system import Clock
 
 __all__ = ["Delivery", "EventOperations", "event_view", "taken_view"]
 
+log = structlog.get_logger(__name__)
+
 
 class Delivery(msgspec.Struct, frozen=True, kw_only=True):
     """A raw webhook request.
@@ -37,6 +40,7 @@ class Delivery(msgspec.Struct, frozen=True, kw_only=True):
     name: str = ""
     hint: str = ""
     headers: Mapping[str, str] = {}
+    skipped: list[str] = []  # filled while the body is parsed: the reason for each alert that was left out
 
 
 class EventOperations:
@@ -83,6 +87,9 @@ class EventOperations:
         except FleetError as error:
             self.admission.refused[error.code] += 1
             raise
+        if delivery.skipped:
+            self.admission.refused["alert_skipped"] += len(delivery.skipped)
+            log.warning("alerts skipped", count=len(delivery.skipped), first=delivery.skipped[0])
         return self.admission.submit(sender, events, told)
 
     def take(self, caller: Caller, delivery: Delivery) -> dict[str, JsonValue]:
@@ -90,7 +97,7 @@ class EventOperations:
         ticket, leads = self.submit(lambda: caller, delivery)
         if leads:
             self.admission.lead()
-        return taken_view(ticket.done.result())
+        return taken_view(ticket.done.result(), delivery.skipped)
 
     def _source(self, name: str) -> EventSource | None:
         return self._document().sources.get(name.lower()) if name else None
@@ -107,7 +114,10 @@ class EventOperations:
     def _read(self, source: EventSource | None, delivery: Delivery) -> list[FleetEvent]:
         if source is None:
             events = read_events(
-                delivery.body, content_type=delivery.content_type, source=delivery.name or delivery.hint
+                delivery.body,
+                content_type=delivery.content_type,
+                source=delivery.name or delivery.hint,
+                on_skip=delivery.skipped.append,
             )
             origin = ""
         else:
@@ -117,6 +127,7 @@ class EventOperations:
                 content_type=delivery.content_type,
                 source=source.name if generic else source.kind,
                 mapping=source.mapping,
+                on_skip=delivery.skipped.append,
             )
             origin = source.name
         if not events:
@@ -124,11 +135,12 @@ class EventOperations:
         return [msgspec.structs.replace(event, origin=origin) for event in events] if origin else events
 
 
-def taken_view(receipts: Sequence[Receipt]) -> dict[str, JsonValue]:
+def taken_view(receipts: Sequence[Receipt], skipped: Sequence[str] = ()) -> dict[str, JsonValue]:
     """Build the response to a sender. `accepted` counts new events and `duplicates` those already stored."""
     return {
         "accepted": sum(not receipt.duplicate for receipt in receipts),
         "duplicates": sum(receipt.duplicate for receipt in receipts),
+        **({"skipped": list(skipped)} if skipped else {}),
         "events": [
             {
                 "event_id": show_id("E", receipt.seq),

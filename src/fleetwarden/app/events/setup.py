@@ -62,6 +62,9 @@ class EventIntake(Component):
             ),
         ]
 
+    def warnings(self) -> list[str]:
+        return self.healing.warnings()
+
     def _taken(self, tx: Tx, receipts: Sequence[Receipt]) -> None:
         """After the commit, wake the worker and trigger a check of the services reported down."""
         if not receipts:

@@ -6,7 +6,8 @@ starts frozen in a new epoch until an admin releases it. Every migration takes a
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import contextlib
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -15,8 +16,10 @@ from fleetwarden.adapters.files.checkpoints import CheckpointFile
 from fleetwarden.app.auth.identity import LOCAL_ADMIN, Caller, Role, local_admin, require
 from fleetwarden.app.ledger.export import LedgerExport
 from fleetwarden.app.settings import Settings
+from fleetwarden.app.storage.high_water import HighWaterMark
 from fleetwarden.controllers.maintenance import epochs
-from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, StoreUnavailable
+from fleetwarden.domain.actions import ActionDecision
+from fleetwarden.domain.errors import Conflict, FleetError, Misconfigured, NotFound, StoreUnavailable
 from fleetwarden.domain.identifiers import JsonValue, Micros, moment, rfc3339, show_id
 from fleetwarden.ledger_verifier import Verifier
 from fleetwarden.ports.epochs import Epoch
@@ -27,6 +30,7 @@ from fleetwarden.store.backup import restore as backup_restore
 from fleetwarden.store.backup.archive import Manifest
 from fleetwarden.store.factory import open_store, sqlite_path
 from fleetwarden.store.schema import REVISIONS
+from fleetwarden.store.sqlite.readonly import ReadOnlyStore
 
 if TYPE_CHECKING:
     from fleetwarden.store.postgresql.engine import PostgresqlStore
@@ -157,7 +161,12 @@ class Storage:
         try:
             if self._database is not None:
                 kept = self._beside("replaced")
-                begin = _Restored(manifest, file, backup_restore.highest_numbers(self._database))
+                begin = _Restored(
+                    manifest,
+                    file,
+                    backup_restore.highest_numbers(self._database),
+                    self._spent(self._database, manifest),
+                )
                 backup_restore.restore_sqlite(file, self._database, self._clock, begin, replace=replace, kept=kept)
             else:
                 kept = self._restore_postgresql(file, manifest, replace=replace)
@@ -174,6 +183,13 @@ class Storage:
         replaced = str(kept) if kept is not None and kept.exists() else None
         return {**_told(file, manifest), "replaced": replaced, "frozen": True}
 
+    def _spent(self, replaced: Path | None, manifest: Manifest) -> Sequence[ActionDecision]:
+        """The budget uses that the backup lacks, if the replaced store can still be read."""
+        if replaced is not None and replaced.is_file():
+            with contextlib.suppress(FleetError):
+                return ReadOnlyStore(replaced, self._clock).read(lambda tx: epochs.spent_since(tx, manifest.at))
+        return ()
+
     def _restore_postgresql(self, file: Path, manifest: Manifest, *, replace: bool) -> Path | None:
         from fleetwarden.store.backup import postgresql
 
@@ -181,7 +197,7 @@ class Storage:
         kept = self._beside("replaced") if replace and any(highest.values()) else None
         if kept is not None:
             self._back_up(kept)
-        begin = _Restored(manifest, file, highest)
+        begin = _Restored(manifest, file, highest, self._spent(kept, manifest))
         folder = self._settings.fleet_data_dir
         backup_restore.restore_postgresql(file, self._url, folder, self._clock, begin, replace=replace)
         return kept
@@ -241,7 +257,10 @@ class Storage:
 class _Restored:
     """Begins the epoch of a restore."""
 
-    def __init__(self, manifest: Manifest, file: Path, highest: Mapping[str, int]) -> None:
+    def __init__(
+        self, manifest: Manifest, file: Path, highest: Mapping[str, int], spent: Sequence[ActionDecision]
+    ) -> None:
+        self._spent = spent
         self._manifest, self._file, self._highest = manifest, file, highest
 
     def __call__(self, tx: Tx) -> None:
@@ -253,11 +272,18 @@ class _Restored:
             "source": self._manifest.source,
         }
         epochs.begin_restored(tx, origin, at=self._manifest.at, highest=self._highest, by=LOCAL_ADMIN)
+        epochs.carry_budgets(tx, self._spent)
 
 
 def open_migrated(settings: Settings, clock: Clock) -> SqliteStore | PostgresqlStore:
-    """Open the configured store, first backing up and migrating an older schema."""
-    return Storage(settings, clock).open()[0]
+    """Open the store for use.  An older schema is backed up and migrated; an outdated copy is frozen."""
+    store = Storage(settings, clock).open()[0]
+    try:
+        HighWaterMark(settings).enforce(store)
+    except BaseException:
+        store.close()
+        raise
+    return store
 
 
 def _told(file: Path, manifest: Manifest) -> Item:

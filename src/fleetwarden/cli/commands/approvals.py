@@ -12,7 +12,7 @@ import typer
 from fleetwarden.cli.client import PlaneClient
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
-from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.identifiers import parse_id, show_id
 
 __all__ = ["approvals"]
@@ -21,6 +21,8 @@ EVERY = "any"
 approvals = group("approvals", "list", "List, grant and reject approvals.")
 
 IdArgument = Annotated[str, typer.Argument(metavar="ID", help="Approval ID, such as A-17.")]
+IdsArgument = Annotated[list[str] | None, typer.Argument(metavar="ID...", help="Approval ids, such as A-17.")]
+AllOption = Annotated[bool, typer.Option("--all", help="Every pending approval.")]
 ReasonOption = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Reason, for the audit log.")]
 
 
@@ -82,26 +84,48 @@ def show(call: Call, name: IdArgument) -> None:
 
 @approvals.command("grant")
 @connected
-def grant(call: Call, name: IdArgument, reason: ReasonOption = "") -> None:
+def grant(call: Call, names: IdsArgument = None, reason: ReasonOption = "", *, every: AllOption = False) -> None:
     """Approve a request. Policy and need are rechecked before it runs."""
-    _answer(call, name, "approved", reason)
+    _answer(call, _chosen(call, names, every=every), "approved", reason, several=every)
 
 
 @approvals.command("reject")
 @connected
-def reject(call: Call, name: IdArgument, reason: ReasonOption = "") -> None:
+def reject(call: Call, names: IdsArgument = None, reason: ReasonOption = "", *, every: AllOption = False) -> None:
     """Reject a request, or cancel an approved one that has not begun."""
-    _answer(call, name, "denied", reason)
+    _answer(call, _chosen(call, names, every=every), "denied", reason, several=every)
 
 
-def _answer(call: Call, name: str, decision: str, reason: str) -> None:
-    job = f"action_approval:{parse_id('A', name)}"
+def _chosen(call: Call, names: list[str] | None, *, every: bool) -> list[int]:
+    if bool(names) == every:
+        raise Misconfigured("give either approval ids or --all", hint=f"{call.command('approvals list')} shows the ids")
+    names, cursor = list(names or ()), None
+    while every:
+        with call.authority() as authority:
+            page = authority.page("approvals", {"state": "pending", "limit": 500, "cursor": cursor})
+        names[:0] = [item["short_id"] for item in reversed(page["items"])]
+        every = (cursor := page.get("next")) is not None
+    return list(dict.fromkeys(parse_id("A", name) for name in names))
+
+
+def _answer(call: Call, numbers: list[int], decision: str, reason: str, *, several: bool) -> None:
+    """Answer each approval.  Of several, one that fails does not stop the others, and the exit code is 1."""
     client: PlaneClient = call.plane()
-    body: dict[str, Any] = client.post("/approvals/grant", {"job_id": job, "decision": decision, "reason": reason})
+    several, results = several or len(numbers) > 1, list[dict[str, Any]]()
+    for number in numbers:
+        job = f"action_approval:{number}"
+        try:
+            results.append(client.post("/approvals/grant", {"job_id": job, "decision": decision, "reason": reason}))
+        except FleetError as error:
+            if not several:
+                raise
+            results.append({"job_id": job, "error": error.code, "message": f"{show_id('A', number)}: {error}"})
     if call.as_json:
-        call.show_json(body)
-        return
-    short = show_id("A", parse_id("A", name))
-    call.screen.line(str(body.get("message") or f"{short} is answered: {decision}"), indent=2)
-    if decision == "approved":
-        call.screen.line(f"look:  {call.command(f'approvals show {short}')}")
+        call.show_json({"items": results} if several else results[0])
+    else:
+        for result in results or [{"message": "no approval is pending"}]:
+            call.screen.line(str(result.get("message") or f"{result.get('job_id')}: {decision}"), indent=2)
+        if decision == "approved" and not several:
+            call.screen.line(f"look:  {call.command(f'approvals show A-{numbers[0]}')}")
+    if any("error" in result for result in results):
+        raise typer.Exit(1)

@@ -85,7 +85,9 @@ def evaluate_policy(
         if not effect.explicit_only or best(rules, other) or configuration.policy.index.best(other):
             freezes = msgspec.structs.replace(standing.situation(other), storm="")  # the breaker goes by the own kind
             implied = policies.decide(configuration.policy, rules, other, standing, freezes, tx.now(), waives=waives)
-            ruling = strictest(ruling, implied, effect)
+            ruling = msgspec.structs.replace(
+                strictest(ruling, implied, effect), implied=(*ruling.implied, (other, implied))
+            )
     if ruling.verdict is Verdict.DENY or stands_for_intent(request):
         return ruling  # an intent's own steps ask the same of the contract, and let it wait for its window
     total = request.evidence.facts.get("total")

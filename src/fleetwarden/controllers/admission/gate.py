@@ -11,6 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from enum import StrEnum
 
+import msgspec
+
 from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.evaluation import evaluate_policy
 from fleetwarden.controllers.runtime.preview import preview_transaction
@@ -29,7 +31,7 @@ from fleetwarden.domain.actions import (
     Verdict,
 )
 from fleetwarden.domain.errors import OutboxConflict
-from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, seconds
+from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest, seconds
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, needed_for
@@ -40,12 +42,14 @@ from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import ApprovalDraft, DecisionDraft, OutboxDraft, Store, Tx
 
 __all__ = [
+    "CHARGED",
     "REBUILD_SPAN",
     "REPEAT_AFTER",
     "Admission",
     "AdmissionResult",
     "Gate",
     "busy_with",
+    "charge",
     "draft_of",
     "held_until",
     "repeated_denial",
@@ -53,6 +57,7 @@ __all__ = [
 ]
 
 REPEAT_AFTER: Micros = 3600 * SECOND  # an unchanged denial is written down again after this long, not on every pass
+CHARGED = "charged"  # the code of a decision that uses a budget slot and authorises nothing
 REBUILD_SPAN: Micros = 86_400 * SECOND  # how far back a lost execution row could still hold an action up
 
 
@@ -413,6 +418,22 @@ def draft_of(request: ActionRequest, ruling: policies.Ruling) -> DecisionDraft:
         policy_digest=ruling.policy_digest,
         numbers=ruling.numbers,
         waives=tuple(sorted(ruling.queued_by)),
+    )
+
+
+def charge(tx: Tx, request: ActionRequest, basis: policies.Ruling | ActionDecision, cause: str) -> None:
+    """Use a slot of the request's budgets, which are counted from decisions."""
+    tx.decisions.append(
+        DecisionDraft(
+            request=msgspec.structs.replace(request, key=digest([CHARGED, request.key, request.kind])),
+            verdict=Verdict.ALLOW,
+            code=CHARGED,
+            reason=f"counted against the budgets of {request.kind}: {cause}",
+            rule=basis.rule,
+            rule_source=basis.rule_source,
+            policy_digest=basis.policy_digest,
+            numbers=basis.numbers,
+        )
     )
 
 

@@ -97,13 +97,10 @@ def collect_inputs(
     standing: dict[int, str] = {}
     for row, name in enumerate(table.names):
         service = services.get(name)
-        held = (Reason.SKIP_INVALID, "it is not declared any more") if service is None else _standing(service, rollouts)
+        held = _standing(service, observed.get(name), rollouts, watched)
         if held is not None:
             columns.reason[row], standing[row] = held
-        elif service is not None and name in watched:  # it may grow once its replicas are replaced, and never shrink
-            columns.no_down[table.pairs_of(row)], standing[row] = True, watched[name]
-            if not _replaced(service, observed.get(name)):
-                columns.reason[row] = Reason.SKIP_ROLLOUT
+            columns.no_down[table.pairs_of(row)] = held[0] == _OPEN
         _observe(columns, row, service, observed.get(name), now, warmup=bool(table.warmup_us[row]))
         _fewer(table, memory, row, observed.get(name), now)
     readings: list[Reading] = []
@@ -221,8 +218,12 @@ def _repeated(sample: Sample, used: float) -> Reading:
     )
 
 
-def _standing(service: Service, rollouts: Mapping[str, str]) -> tuple[Reason, str] | None:
-    """Why it is not evaluated at all, before anything is measured."""
+def _standing(
+    service: Service | None, seen: ObservedService | None, rollouts: Mapping[str, str], watched: Mapping[str, str]
+) -> tuple[int, str] | None:
+    """Why the service is not evaluated or, with the code `_OPEN`, why it may only grow."""
+    if service is None:
+        return Reason.SKIP_INVALID, "it is not declared any more"
     block = service.scaling
     if block is None or service.scaling_error is not None:
         why = "" if service.scaling_error is None else f"{service.scaling_error.field}: {service.scaling_error.reason}"
@@ -237,6 +238,8 @@ def _standing(service: Service, rollouts: Mapping[str, str]) -> tuple[Reason, st
         return Reason.PREVENTED, service.paused
     if (rollout := rollouts.get(service.name)) is not None:
         return Reason.SKIP_ROLLOUT, rollout
+    if service.name in watched:
+        return _OPEN if _replaced(service, seen) else Reason.SKIP_ROLLOUT, watched[service.name]
     return None
 
 

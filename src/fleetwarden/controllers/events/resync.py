@@ -19,7 +19,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import FleetError, NotFound
 from fleetwarden.domain.events.model import AlertState, FleetEvent, Phase, Severity
 from fleetwarden.domain.events.parser import EventSource
-from fleetwarden.ports.alert_sources import AlertSources
+from fleetwarden.ports.alert_sources import AlertSources, Standing
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
 
@@ -41,6 +41,7 @@ class EventResync:
         self._lock = Lock()
         self._due: dict[str, float] = {}
         self._absent: dict[str, dict[str, float]] = {}  # by source: when each missing alert was first absent
+        self._last: dict[str, Standing] = {}  # by source
         self.failures: dict[str, str] = {}  # last poll error by source
 
     def hurry(self, name: str) -> None:
@@ -67,22 +68,31 @@ class EventResync:
                 self.failures[source.name] = str(error)
         return healed
 
-    def _ask(self, source: EventSource) -> int:
-        current = self._sources.ask(source)
-        wanted = [event.alert for event in current.events]
-        known, firing = self._store.read(lambda tx: (tx.events.standing(wanted), tx.events.firing(source.name)))
-        events = [
-            update for event in current.events if (update := _difference(event, known.get(event.alert))) is not None
+    def warnings(self) -> list[str]:
+        """Problems of polled sources, for `status`."""
+        found = {name: last.warning for name, last in dict(self._last).items()} | self.failures
+        return [
+            f"polling {source.name}: {found[source.name]}" for source in self._sources.known() if found.get(source.name)
         ]
-        updated = {event.alert for event in events}
+
+    def _ask(self, source: EventSource) -> int:
+        current, last = self._sources.ask(source), self._last.get(source.name)
+        # An alert that the same running instance listed a moment ago has ended, whichever way it reached us.
+        same = last is not None and current.instance and current.instance == last.instance
+        dropped = last.present - current.present if last is not None and same else frozenset()
+        wanted = [*(event.alert for event in current.events), *dropped]
+        known, firing = self._store.read(lambda tx: (tx.events.standing(wanted), tx.events.firing(source.name)))
+        events = [new for event in current.events if (new := _difference(event, known.get(event.alert))) is not None]
+        accounted = current.present | dropped | {event.alert for event in events}
         now, before = self._clock.monotonic(), self._absent.get(source.name, {})
-        gone = [state for state in firing if state.alert not in current.present and state.alert not in updated]
-        self._absent[source.name] = {state.alert: before.get(state.alert, now) for state in gone}
-        ended = [state for state in gone if now - self._absent[source.name][state.alert] >= ABSENT_S]
+        gone = [state for state in firing if state.alert not in accounted]
+        absent = self._absent[source.name] = {state.alert: before.get(state.alert, now) for state in gone}
+        ended = [state for state in gone if now - absent[state.alert] >= ABSENT_S]
+        ended += [known[alert] for alert in sorted(dropped) if alert in known and known[alert].firing]
         events += self._store.read(lambda tx: _ends(tx, ended))
-        if not events:
-            return 0
-        return sum(not receipt.duplicate for receipt in self._admission.take(f"asked {source.name}", events))
+        receipts = self._admission.take(f"asked {source.name}", events) if events else ()
+        self._last[source.name] = current
+        return sum(not receipt.duplicate for receipt in receipts)
 
 
 def _difference(event: FleetEvent, known: AlertState | None) -> FleetEvent | None:

@@ -16,7 +16,7 @@ import msgspec
 from fleetwarden.controllers.admission.dependencies import dependency_wait
 from fleetwarden.controllers.admission.drift import drift_reason
 from fleetwarden.controllers.admission.evaluation import evaluate_policy
-from fleetwarden.controllers.admission.gate import held_until, stale_reason
+from fleetwarden.controllers.admission.gate import charge, held_until, stale_reason
 from fleetwarden.controllers.admission.intent_validation import (
     IntentLimits,
     ValidationResult,
@@ -129,10 +129,16 @@ def commit_one(
     if not ruling.allows:
         return _end(tx, record, approval, f"refused at the last check: {ruling.reason}", void=ruling.permanent)
     started = _start(tx, record, request, plan, fence)
+    _charge_implied(tx, record, ruling)
     pin_override(tx, request, service)
     if ruling.verdict is Verdict.ALLOW_NOTIFY:
         _tell(tx, started)
     return Preflight(fate=PreflightResult.RUNNING, record=started)
+
+
+def _charge_implied(tx: Tx, record: OutboxRecord, ruling: Ruling) -> None:
+    for request, basis in ruling.implied:
+        charge(tx, request, basis, f"{record.id} ({record.request.kind}) has that effect")
 
 
 def _outlives_the_call(tx: Tx, fence: LeaseFence, plan: CallPlan) -> bool:

@@ -164,6 +164,8 @@ class RolloutGate:
             return None  # it ended without having been used for this
         if tx.now() - record.finished_at >= self._pass or not request.params.get(REVISION):
             return None  # a yes without a revision opened the gate once: the next question may be about another one
+        if not _names_its_revision(request) or not _names_its_revision(last.request):
+            return None
         now = self._ruling(tx, request, freeze_file, last, approval)
         if now.verdict in _YES:
             told = f"open since {rfc3339(record.finished_at)} ({last.id})"
@@ -189,6 +191,11 @@ class RolloutGate:
             approval=None if action.approval is None else tx.approvals.get(action.approval.seq),
             fresh=True,
         )
+
+
+def _names_its_revision(request: ActionRequest) -> bool:
+    """Before a rollout is progressing, Flagger sends the checksum of the previous revision."""
+    return request.evidence.facts.get("phase", "") in ("", "Progressing")
 
 
 def _last(tx: Tx, request: ActionRequest) -> ActionDecision | None:

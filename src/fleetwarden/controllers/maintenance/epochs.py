@@ -7,19 +7,22 @@ so they are ended and requested again if still needed. A copy loses nothing and 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
+import msgspec
+
+from fleetwarden.controllers.admission.gate import CHARGED, charge
 from fleetwarden.controllers.execution.settlement import end_record
 from fleetwarden.controllers.state.intents import approval_withdrawn
 from fleetwarden.controllers.state.watch_start import requeue_rollback
-from fleetwarden.domain.actions import Outcome
+from fleetwarden.domain.actions import ActionDecision, Outcome
 from fleetwarden.domain.errors import Conflict, Misconfigured
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.ports.epochs import Epoch
-from fleetwarden.ports.stores import Tx
+from fleetwarden.ports.stores import Page, Tx
 
-__all__ = ["OWNER", "SMALL_GAP", "begin_copied", "begin_restored", "jumped", "release"]
+__all__ = ["OWNER", "SMALL_GAP", "begin_copied", "begin_restored", "carry_budgets", "jumped", "release", "spent_since"]
 
 OWNER = "restore"
 LATEST_EFFECT_S = 3600  # how long a call from the lost history may still take effect
@@ -66,15 +69,35 @@ def begin_restored(
     _doubt_actions(tx, taken)
     _end_requests(tx, taken)
     tx.work.void_all()
-    tx.journal.write(
-        topic="recovery",
-        actor=by,
-        subject="store",
-        severity="critical",
-        summary=f"the store was restored from the backup of {taken}; it is frozen until an admin releases it",
-        detail={"epoch": epoch.seq, "freeze": frozen.seq, **origin},
-    )
+    for topic in ("notice", "recovery"):
+        tx.journal.write(
+            topic=topic,
+            actor=by,
+            subject="store",
+            severity="critical",
+            summary=f"the store was restored from the backup of {taken}; it is frozen until an admin releases it",
+            detail={"epoch": epoch.seq, "freeze": frozen.seq, **origin},
+        )
     return epoch
+
+
+def spent_since(tx: Tx, since: Micros) -> list[ActionDecision]:
+    """The decisions after `since` that still count against a rate limit or a blast radius."""
+    spent, page = list[ActionDecision](), Page(since=since + 1, limit=500)
+    while decisions := tx.decisions.list(page):
+        for decision in decisions:
+            window_s = max(decision.numbers.get(budget, {}).get("window_s", 0) for budget in ("rate", "blast"))
+            begun = decision.action_seq is not None and tx.outbox.get(decision.action_seq).started_at is not None
+            if (begun or decision.code == CHARGED) and decision.at + window_s * SECOND > tx.now():
+                spent.append(decision)
+        page = msgspec.structs.replace(page, before=decisions[-1].seq)
+    return spent
+
+
+def carry_budgets(tx: Tx, spent: Sequence[ActionDecision]) -> None:
+    """Charge the restored store with what the replaced one spent after the backup, as of now."""
+    for decision in reversed(spent):
+        charge(tx, decision.request, decision, f"{decision.id} of the replaced store, made at {rfc3339(decision.at)}")
 
 
 def _doubt_actions(tx: Tx, taken: str) -> None:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from threading import Lock
 from typing import Final
 
+import msgspec
 import structlog
 
 from fleetwarden.domain.errors import FleetError
@@ -27,6 +28,7 @@ from fleetwarden.ports.system import Clock
 __all__ = ["SLOW_MIN_S", "SOURCE", "Observation", "ObservationCollector", "observed_from_events"]
 
 SOURCE: Final = "events"
+RESOLVE_WITHIN: Final[Micros] = 180 * SECOND  # a scrape, a rule evaluation and a delivery, at a minute each
 
 
 def observed_from_events(tx: Tx, services: Sequence[Service], since: Micros) -> Mapping[str, ObservedService]:
@@ -35,11 +37,20 @@ def observed_from_events(tx: Tx, services: Sequence[Service], since: Micros) -> 
     alerts: dict[str, list[AlertState]] = {}
     for alert in tx.events.alerts(list(named)):
         if alert.seen_at >= since:
-            alerts.setdefault(alert.service, []).append(alert)
+            alerts.setdefault(alert.service, []).append(_dated(tx, alert))
     if not alerts:
         return {}
     flaps = tx.events.flaps(list(alerts), tx.now() - FLAP_WINDOW)
     return {name: _observed(named[name], found, flaps.get(name, 0)) for name, found in alerts.items()}
+
+
+def _dated(tx: Tx, alert: AlertState) -> AlertState:
+    """An alert that began before an action says nothing about it until the sender has had time to resolve it."""
+    last = tx.executions.latest_of_target(alert.service) if alert.firing else None
+    if last is None or not last.ok or last.dry_run:
+        return alert
+    lingers = alert.changed_at < last.at <= alert.seen_at < last.at + RESOLVE_WITHIN
+    return msgspec.structs.replace(alert, seen_at=last.at - 1) if lingers else alert
 
 
 def _observed(service: Service, alerts: Sequence[AlertState], flaps: int) -> ObservedService:

@@ -30,7 +30,7 @@ from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, c
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
-from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.ports.stores import Page, Store, Tx
 
 __all__ = ["PlaybookRun", "PlaybookSteps", "StepOutcome", "Wait"]
 
@@ -203,6 +203,8 @@ class PlaybookSteps:
             return found
         need, service, seen = found
         request = request_for(need, service, seen, key=key, source=Source.PLAYBOOK, by=doing.by, acting=self._acting)
+        if (shared := self._store.read(lambda tx: _restart_of_outage(tx, doing, request))) is not None:
+            return shared
         if (why := self._refusal(request, service)) is not None:
             return StepOutcome(word="refused", ok=False, detail={"reason": why})
         if (wait := self._held(request, service, seen)) is not None:
@@ -332,6 +334,20 @@ def _decided(tx: Tx, key: str) -> StepOutcome | None:
             word="waits_for_person", ok=False, detail={"decision": decision.id, "reason": decision.reason}
         )
     return StepOutcome(word="authorised", detail={"decision": decision.id, "action": record.id})
+
+
+def _restart_of_outage(tx: Tx, run: PlaybookRun, request: ActionRequest) -> StepOutcome | None:
+    """Follow the restart that the reconciler or another alert's playbook has made since this outage began."""
+    if run.found(StepKind.DECIDE, "action"):
+        return None  # a playbook that decides twice wants a second restart
+    event = run.event
+    began = event.at if event.flap else min(event.at, event.event.starts_at or event.at)
+    for record in tx.outbox.list(Page(target=request.target, kind=Kind.RESTART, limit=1)):
+        done = record.state is OutboxState.SUCCEEDED and (record.finished_at or 0) > began
+        if done and record.request_digest == request.digest() and _watched(tx, record.seq) != WatchStatus.SUCCESS:
+            detail = {"action": record.id, "reason": f"{record.id} has restarted it for this outage"}
+            return StepOutcome(word="authorised", detail=detail)
+    return None
 
 
 def _answered(answer: Admission) -> StepOutcome | Wait:

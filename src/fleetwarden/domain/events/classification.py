@@ -7,15 +7,17 @@ an explicit down alert is an outage. Resource pressure takes precedence over dow
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import lru_cache, wraps
 from itertools import pairwise
 from typing import Final, TypeVar
 
-from fleetwarden.domain.events.model import EventClass, Phase, Severity
+from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
 
 __all__ = [
+    "CLASS_LABEL",
     "class_of",
+    "is_advisory",
     "is_no_data",
     "is_notice",
     "is_test",
@@ -23,8 +25,10 @@ __all__ = [
     "pressed",
     "severity_of",
     "source_of",
+    "stated_class",
 ]
 
+CLASS_LABEL: Final = "fleetwarden_class"
 _SOURCES: Final = {"uptimekuma": "uptime-kuma", "kuma": "uptime-kuma"}
 
 _SEVERITIES: Final = {
@@ -123,19 +127,21 @@ _DOWN: Final = frozenset(
         "unreachable",
         "unavailable",
         "offline",
-        "dead",
         "died",
         "outage",
         "unhealthy",
         "crashed",
         "exited",
         "absent",
-        "missing",
         "disappeared",
         "stopped",
     }
 )
+_WORKLOADS: Final = ("target", "targets", "job", "instance", "service", "process", "container", "pod", "node", "host")
+_PHRASAL: Final = frozenset({"scale", "scaled", "scaling", "slow", "slowed", "slowing", "cool", "count"})  # + "down"
 _DOWN_PAIRS: Final = (
+    *((noun, state) for noun in _WORKLOADS for state in ("dead", "missing")),
+    ("is", "dead"),
     ("probe", "failure"),
     ("probe", "failed"),
     ("healthcheck", "failed"),
@@ -244,18 +250,36 @@ def pressed(name: str, *sentences: str) -> bool:
         return False
     for text in (name, " ".join(sentences)):
         words = [word.lower() for word in _SPLIT.split(text[:_TEXT_MAX]) if word]
-        matched = _PRESSURE.intersection(words)
-        if matched - _NAMES_TOO or (matched and (words[-1] in matched or not _MEASURED.isdisjoint(words))):
+        if _names_pressure(words):
             return True
     return False
 
 
 def _class_of_words(words: list[str]) -> EventClass:
+    words = [word for before, word in pairwise(["", *words]) if word != "down" or before not in _PHRASAL]
     pairs = set(pairwise(words))
-    if not _PRESSURE.isdisjoint(words):
+    down = not _DOWN.isdisjoint(words) or not pairs.isdisjoint(_DOWN_PAIRS)
+    if _names_pressure(words) if down else not _PRESSURE.isdisjoint(words):
         return EventClass.PRESSURE
     if not _FLAPPING.isdisjoint(words) or not pairs.isdisjoint(_FLAPPING_PAIRS):
         return EventClass.FLAPPING
-    if not _DOWN.isdisjoint(words) or not pairs.isdisjoint(_DOWN_PAIRS):
-        return EventClass.DOWN
-    return EventClass.NONE
+    return EventClass.DOWN if down else EventClass.NONE
+
+
+def _names_pressure(words: list[str]) -> bool:
+    resources = _PRESSURE.intersection(words)
+    return bool(resources - _NAMES_TOO or (resources and (words[-1] in resources or not _MEASURED.isdisjoint(words))))
+
+
+def stated_class(labels: Mapping[str, str]) -> EventClass | None:
+    """The class that a label states.  An unknown value means none, so that a typo causes no restart."""
+    if (stated := labels.get(CLASS_LABEL)) is None:
+        return None
+    return next((known for known in EventClass if known == stated.strip().lower()), EventClass.NONE)
+
+
+def is_advisory(event: FleetEvent) -> bool:
+    """Whether the sender marked it as a warning or as information, which is no evidence of an outage."""
+    mild, labels = (Severity.WARNING, Severity.INFO), event.labels
+    stated = labels.get("severity") or labels.get("priority") or labels.get("level")
+    return event.severity in mild and severity_of(stated, Severity.ERROR) in mild

@@ -6,15 +6,18 @@ events within `SAME_WITHIN` are duplicates. A late event is stored but does not 
 
 from __future__ import annotations
 
+import math
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
 
-from fleetwarden.domain.events.model import AlertState, FleetEvent, Phase
+from fleetwarden.domain.events.classification import is_advisory
+from fleetwarden.domain.events.model import AlertState, EventClass, FleetEvent, Phase, StoredEvent
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["SAME_WITHIN", "Placed", "place"]
+__all__ = ["SAME_WITHIN", "Placed", "outages_among", "place"]
 
 SAME_WITHIN: Final[Micros] = 300 * SECOND  # deduplication window for events without a time; longer than sender retries
 
@@ -33,12 +36,42 @@ class Placed(Record):
 
 def place(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) -> Placed:
     """Correlate `event`, to be stored as `seq` at `now`, with its alert. The result holds the alert's new state."""
+    if known is not None and _same_millisecond(event.starts_at, known.starts_at):
+        event = msgspec.structs.replace(event, starts_at=known.starts_at)
     if event.phase is Phase.FIRING:
+        if known is not None and known.firing and known.class_ is EventClass.NONE and known.severity != event.severity:
+            known = msgspec.structs.replace(known, class_=_evidence_class(event))  # a warning may have escalated
         return _begun(event, known, now, seq)
     if event.phase is Phase.RESOLVED:
         return _ended(event, known, now, seq)
     key_time = event.starts_at if event.starts_at is not None else now - now % SAME_WITHIN
     return Placed(key=_key(event, key_time), state=None)
+
+
+def outages_among(beginnings: Sequence[StoredEvent]) -> list[list[StoredEvent]]:
+    """Group one service's firing events into outages, both newest first.  Alerts that overlap are one outage."""
+    outages: list[list[StoredEvent]] = []
+    alerts, open_until = set[str](), 0.0  # of the newest outage; it is open up to this event number
+    for stored in reversed(beginnings):
+        if is_advisory(stored.event):
+            continue
+        overlaps = stored.seq < open_until and stored.event.alert not in alerts
+        if not outages or not (overlaps or outages[0][0].at == stored.at):
+            outages.insert(0, [])
+            alerts, open_until = set(), 0.0
+        outages[0].insert(0, stored)
+        alerts.add(stored.event.alert)
+        open_until = max(open_until, stored.ended_by or math.inf)
+    return outages
+
+
+def _evidence_class(event: FleetEvent) -> EventClass:
+    return EventClass.NONE if event.class_ is EventClass.DOWN and is_advisory(event) else event.class_
+
+
+def _same_millisecond(first: Micros | None, second: Micros | None) -> bool:
+    """Whether one time is the other cut to milliseconds, as Alertmanager's API reports it and its webhook does not."""
+    return bool(first and second and min(first, second) == max(first, second) // 1000 * 1000)
 
 
 def _key(event: FleetEvent, named: Micros) -> str:
@@ -52,7 +85,7 @@ def _begun(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) -
         alert=event.alert,
         service=event.service or "",
         firing=True,
-        class_=event.class_,
+        class_=_evidence_class(event),
         severity=event.severity,
         starts_at=began,
         changed_at=now if began is None else min(began, now),
@@ -111,7 +144,7 @@ def _ended(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) -
         alert=event.alert,
         service=event.service or "",
         firing=False,
-        class_=event.class_,
+        class_=_evidence_class(event),
         severity=event.severity,
         starts_at=named if named is not None or known is None else known.starts_at,
         changed_at=happened,

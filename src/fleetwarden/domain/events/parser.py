@@ -43,6 +43,7 @@ class Polling(Record):
     bearer_file: str = ""
     username: str = ""
     password_file: str = ""
+    receiver: str = ""  # Alertmanager only: take the alerts that are routed to it; "" takes all
 
 
 class EventSource(Record):
@@ -154,7 +155,9 @@ def _polling(found: Findings, where: str, kind: str, node: Node) -> Polling | No
     if not node.mapping:
         found.problem(node, f'{where}.poll: {node.shape}, a mapping such as {{url: "http://127.0.0.1:9093"}} is needed')
         return None
-    keys = found.keys(node, ("url", "every_s", "bearer_file", "basic"))
+    keys = found.keys(
+        node, ("url", "every_s", "bearer_file", "basic", *(["receiver"] if kind == "alertmanager" else []))
+    )
     if "url" not in keys:
         found.problem(node, f"{where}.poll: url is missing")
         return None
@@ -174,4 +177,7 @@ def _polling(found: Findings, where: str, kind: str, node: Node) -> Polling | No
             password = text(found, f"{where}.poll.basic.password_file", basic["password_file"]) or ""
             empty = basic["username"].value == ""  # Uptime Kuma's API keys come without a name
             username = "" if empty else text(found, f"{where}.poll.basic.username", basic["username"]) or ""
-    return Polling(url=url, every_s=every or 60.0, bearer_file=bearer, username=username, password_file=password)
+    receiver = text(found, f"{where}.poll.receiver", keys["receiver"]) or "" if "receiver" in keys else ""
+    return Polling(
+        receiver=receiver, url=url, every_s=every or 60.0, bearer_file=bearer, username=username, password_file=password
+    )

@@ -12,9 +12,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 from fnmatch import fnmatchcase
+from itertools import takewhile
 
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.events.classification import source_of
+from fleetwarden.domain.events.correlation import outages_among
 from fleetwarden.domain.events.model import EventClass, Phase, Severity, StoredEvent
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
@@ -221,14 +223,8 @@ def _is_due(step: PlaybookStep, failed: bool) -> bool:
 
 
 def failures_in_a_row(outages: Sequence[StoredEvent]) -> list[StoredEvent]:
-    """Return one event per consecutive unremediated outage, newest first.
-
-    Events stored together count as one outage.
-    """
-    found: dict[Micros, StoredEvent] = {}
-    for outage in outages:
-        if outage.remediation_status in _HEALED:
-            break
-        if outage.event.severity in REMEDIATED:
-            found.setdefault(outage.at, outage)
-    return list(found.values())
+    """One event for each of a service's latest outages that were not healed, newest first."""
+    unhealed = takewhile(lambda stored: stored.remediation_status not in _HEALED, outages)
+    return [
+        events[0] for events in outages_among([stored for stored in unhealed if stored.event.severity in REMEDIATED])
+    ]

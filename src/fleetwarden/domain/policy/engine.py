@@ -74,6 +74,7 @@ class Ruling(Record, gc=False):
     queued_by: tuple[str, ...] = ()
     notify: bool = False
     approvers: Approvers | None = None  # of a queued request; None: the owning team
+    implied: tuple[tuple[ActionRequest, Ruling], ...] = ()  # the other kinds that it was evaluated under
 
     @property
     def allows(self) -> bool:

@@ -145,7 +145,7 @@ def _whole(low: int, high: int) -> _TypeCheck:
 def _text(value: JsonValue) -> str | None:
     if isinstance(value, str) and value.strip() and len(value) <= MAX_TEXT:
         return None
-    return f"is {_shown(value)}: text of 1 to {MAX_text} characters"
+    return f"is {_shown(value)}: text of 1 to {MAX_TEXT} characters"
 
 
 def replica_param(replica_id: str) -> int | str:

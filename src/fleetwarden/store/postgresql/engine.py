@@ -18,6 +18,7 @@ from fleetwarden.ports.stores import StoreHealth, Tx
 from fleetwarden.ports.system import Clock
 from fleetwarden.store import migrate
 from fleetwarden.store.postgresql.session import Address, PostgresqlSession, RunAgain, connect, place, translated
+from fleetwarden.store.sql import feed
 from fleetwarden.store.sql.commit_hooks import SlowTransactions, release_all
 from fleetwarden.store.sql.pool import Pool
 from fleetwarden.store.sql.statements import Row
@@ -48,6 +49,8 @@ class PostgresqlStore:
         self._slow = SlowTransactions()
         try:
             migrate.ensure_postgresql(lambda: connect(url), self._where)
+            with connect(url) as connection:
+                connection.execute(feed.REBASE.encode())
         except psycopg.Error as error:
             raise translated(error, self._where) from error
         self._pool: Pool[psycopg.Connection[Row]] = Pool(

@@ -13,7 +13,7 @@ from sqlalchemy.sql.functions import FunctionElement
 
 from fleetwarden.store.sql.statements import param
 
-__all__ = ["ThisTransaction", "finished", "further"]
+__all__ = ["REBASE", "ThisTransaction", "finished", "further"]
 
 
 class ThisTransaction(FunctionElement[int]):
@@ -32,9 +32,24 @@ class _OldestRunning(FunctionElement[int]):
     name = "oldest_running"
 
 
-compiles(ThisTransaction, "postgresql")(lambda *_, **__: "pg_current_xact_id()::text::bigint")
+# pg_dump does not carry the transaction counter, so stored ids can be ahead of it.  An offset keeps new ids above
+# them.  Backups reset it with every other `xact`.
+_OFFSET = "coalesce((SELECT (value::json ->> 'xact')::bigint FROM facts WHERE name = 'store.feed_offset'), 0)"
+REBASE = f"""
+    INSERT INTO facts (name, value, at)
+    SELECT 'store.feed_offset', '{{"xact":' || highest || '}}', (extract(epoch FROM now()) * 1000000)::bigint
+    FROM (SELECT greatest(
+        (SELECT max(xact) FROM journal WHERE topic = 'notice'), (SELECT max(xact) FROM ledger WHERE position IS NULL)
+    ) AS highest) AS stored
+    WHERE highest >= pg_snapshot_xmax(pg_current_snapshot())::text::bigint + {_OFFSET}
+    ON CONFLICT (name) DO UPDATE SET value = excluded.value, at = excluded.at
+"""  # noqa: S608 -- constants only
+
+compiles(ThisTransaction, "postgresql")(lambda *_, **__: f"(pg_current_xact_id()::text::bigint + {_OFFSET})")
 compiles(ThisTransaction, "sqlite")(lambda *_, **__: "0")
-compiles(_OldestRunning, "postgresql")(lambda *_, **__: "pg_snapshot_xmin(pg_current_snapshot())::text::bigint")
+compiles(_OldestRunning, "postgresql")(
+    lambda *_, **__: f"(pg_snapshot_xmin(pg_current_snapshot())::text::bigint + {_OFFSET})"
+)
 compiles(_OldestRunning, "sqlite")(lambda *_, **__: "1")
 
 

@@ -48,6 +48,7 @@ class Taken(BaseModel):
     accepted: int
     duplicates: int
     events: list[TakenEvent]
+    skipped: list[str] = []
 
 
 ANY_BODY: Final[dict[str, Any]] = {
@@ -129,4 +130,4 @@ async def _taken(request: Request, plane: ServedPlane, name: str) -> Response:
             headers=dict(request.headers.items()) if signed else {},
         )
         keep = batcher.kept if len(body) <= TOGETHER_BYTES else batcher.kept_alone
-        return answer(taken_view(await keep(given, delivery)), status=202)
+        return answer(taken_view(await keep(given, delivery), delivery.skipped), status=202)

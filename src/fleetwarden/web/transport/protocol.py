@@ -75,6 +75,7 @@ class Wire(HttpToolsProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # as uvicorn has it
         super().connection_made(Joined(transport, self.loop))  # type: ignore[arg-type]  # it answers for all the rest
+        self._make_room()
         self._await_head()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -92,6 +93,20 @@ class Wire(HttpToolsProtocol):
         if self._head_timer is not None:
             self._head_timer.cancel()
         self._head_timer = self.loop.call_later(HEAD_TIMEOUT_S, self._close_if_idle)
+
+    def _make_room(self) -> None:
+        """At the connection limit, close the longest idle one: clients that reconnect must not lock others out."""
+        if self.limit_concurrency is None or len(self.connections) < self.limit_concurrency:
+            return
+        idle = {
+            other: other._head_timer.when()  # noqa: SLF001
+            for other in self.connections
+            if isinstance(other, Wire) and other._head_timer and getattr(other.cycle, "response_complete", True)  # noqa: SLF001
+        }
+        if idle:
+            oldest = min(idle, key=idle.__getitem__)
+            self.connections.discard(oldest)
+            oldest.transport.close()
 
     def _close_if_idle(self) -> None:
         if getattr(self.cycle, "response_complete", True):  # there is no cycle before the first request

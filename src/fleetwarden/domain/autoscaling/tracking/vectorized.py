@@ -205,8 +205,8 @@ def _decide(
     _into_bounds(table, seen, np.flatnonzero(outside), low, reason, bounded)
     desired = current.copy()
     _go(table, np.flatnonzero(reason == Reason.SCALE_UP), bounded, desired, up=True)
-    if table.scheduled:  # a scheduled floor is reached in one step
-        np.maximum(desired, low, out=desired, where=(reason == Reason.SCALE_UP) & (low > table.low))
+    # A scheduled floor is reached in one step.
+    np.maximum(desired, low, out=desired, where=(reason == Reason.SCALE_UP) & (low > table.low))
     _go(table, np.flatnonzero(reason == Reason.SCALE_DOWN), bounded, desired, up=False)
     verdicts = Verdicts(
         desired=desired,

@@ -1,4 +1,4 @@
-"""Indexed lookup of each service's last successful scale in the ledger."""
+"""The start of each service's cooldown: its last real scaling, or a later restore, which may have lost one."""
 
 from __future__ import annotations
 
@@ -29,7 +29,9 @@ def _last_scales() -> Statement:
         )
         .scalar_subquery()
     )
-    return Statement(sa.select(service.c.value, newest).select_from(service))
+    epochs = schema.epochs.c
+    restored = sa.select(sa.func.max(epochs.at)).where(epochs.kind == sa.literal_column("'restored'")).scalar_subquery()
+    return Statement(sa.select(service.c.value, newest, restored).select_from(service))
 
 
 _LAST_SCALES = _last_scales()
@@ -43,4 +45,5 @@ class StoredCooldowns:
 
     def last_scales(self, services: Sequence[str]) -> Mapping[str, Micros]:
         rows = self._session.rows(_LAST_SCALES, services=self._session.array(services))
-        return {str(service): int(at) for service, at in rows if at is not None}
+        times = {str(service): [int(at) for at in both if at is not None] for service, *both in rows}
+        return {service: max(known) for service, known in times.items() if known}

@@ -13,7 +13,7 @@ import msgspec
 import sqlalchemy as sa
 
 from fleetwarden.domain.errors import NotFound, Refused
-from fleetwarden.domain.events.correlation import Placed, place
+from fleetwarden.domain.events.correlation import Placed, outages_among, place
 from fleetwarden.domain.events.model import AlertState, EventClass, FleetEvent, Severity, StoredEvent
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339, show_id
 from fleetwarden.ports.events import LOG_ENTRIES_MAX, TRIAGE, Receipt
@@ -75,14 +75,6 @@ _OUTAGES = Statement(
     .order_by(_E.c.at.desc(), _E.c.seq.desc())
     .limit(param("limit"))
 )
-_BEGINNINGS = (
-    sa.select(_E.c.at)
-    .where(_E.c.service == param("service", str), _E.c.at > param("since"), _BEGAN)
-    .order_by(_E.c.at.desc())
-    .limit(sa.literal_column(str(BEGINNINGS_READ)))
-    .subquery()
-)
-_OUTAGE_COUNT = Statement(sa.select(sa.func.count(sa.distinct(_BEGINNINGS.c.at))))
 _ALERTS_OF_SERVICES = Statement(
     sa.select(*_A.c).where(
         _A.c.service.in_(sa.select(each_of("services").c.value)), _A.c["class"] == sa.literal_column("'down'")
@@ -307,9 +299,7 @@ class StoredEvents:
         return [_stored(row) for row in self._session.rows(_OUTAGES, service=service, since=since, limit=limit)]
 
     def outages(self, service: str, since: Micros) -> int:
-        self._session.flush()
-        [(number,)] = self._session.rows(_OUTAGE_COUNT, service=service, since=since)
-        return int(number)
+        return len(outages_among(self.down_events(service, since, limit=BEGINNINGS_READ)))
 
     def alerts(self, services: Sequence[str]) -> Sequence[AlertState]:
         rows = self._session.rows(_ALERTS_OF_SERVICES, services=self._session.array(services))
