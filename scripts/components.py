@@ -113,6 +113,13 @@ COMPONENTS = {
             find=lambda: _on_path("prometheus-alertmanager") or _on_path("alertmanager"),
         ),
         Component(
+            name="gunicorn",
+            used_for="healing a pre-fork application server",
+            packages=("gunicorn",),
+            elsewhere="gunicorn on PATH",
+            find=lambda: _on_path("gunicorn"),
+        ),
+        Component(
             name="nginx",
             used_for="healing a forking server",
             packages=("nginx",),

@@ -4,67 +4,16 @@ import msgspec
 import pytest
 
 from fleetwarden.app.auth.identity import local_admin
-from fleetwarden.app.bootstrap import Plane
-from fleetwarden.app.settings import load_settings
+from fleetwarden.app.storage.operations import Storage
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.ports.stores import Page
-from fleetwarden.testing import FakeClock, FakeSignals, FakeSubstrate
 from tests.acceptance.cli.world import AUTO
+from tests.app.site import site
+
+__all__ = ["site"]
 
 FORBID_STOP = AUTO + "  - {kind: stop_service, target: web, tier: forbidden}\n"
 TYPO = "  - {kind: noop, target: x, teir: auto}\n"
 SCALING = ", scaling: {min: 2, max: 9, signal: q, target: 10, scale_up_step: 9%s}"
-
-
-class Site:
-    def __init__(self, folder):
-        self.folder, self.clock, self.signals, self.plane = folder, FakeClock(), FakeSignals(), None
-        self.substrate = FakeSubstrate(self.clock)
-        self.write("policy.yml", AUTO)
-        self.declare()
-
-    def write(self, name, text):
-        (self.folder / name).write_text(text)
-
-    def declare(self, fields=""):
-        self.write("fleet.yml", f"version: 1\nservices: [{{name: web, replicas: 2{fields}}}]")
-
-    def stop(self):
-        if self.plane is not None:
-            self.plane.stop()
-        self.plane = None
-
-    def restart(self, **parts):
-        self.stop()
-        written = {"FLEET_RECONCILER": "1", "FLEET_AUTOSCALER": "1", "FLEET_DATA_DIR": str(self.folder)}
-        parts |= {"actuators": {"": self.substrate}, "observers": [self.substrate], "signals": self.signals}
-        self.plane = Plane(load_settings(self.folder, written), clock=self.clock, **parts)
-        return self.run()
-
-    def run(self, seconds=10):
-        """The number of replicas after that time."""
-        for _ in range(seconds // 2):
-            self.clock.advance(2)
-            for name in (
-                "configuration",
-                "configuration_monitor",
-                "fleet_reconciler",
-                "action_executor",
-                "fleet_autoscaler",
-            ):
-                self.plane.tick(name)
-        return len(self.substrate.instances("web"))
-
-    def notifications(self, subject):
-        entries = self.plane.store.read(lambda tx: tx.journal.list(Page(limit=500)))
-        return [entry.severity for entry in entries if (entry.topic, entry.subject) == ("notice", subject)]
-
-
-@pytest.fixture
-def site(tmp_path):
-    made = Site(tmp_path)
-    yield made
-    made.stop()
 
 
 @pytest.mark.req("POL-14")
@@ -91,12 +40,93 @@ def test_a_first_start_with_an_invalid_policy_is_refused_and_releases_the_store(
     assert site.restart() == 2
 
 
-def test_a_broken_registry_is_notified_once(site):
+@pytest.mark.req("REC-2")
+@pytest.mark.parametrize("name", ["fleet.yml", "desired-state.yml"])
+def test_a_broken_registry_is_notified_once_and_healing_goes_on_across_a_restart(site, name):
+    site.write("desired-state.yml", "version: 1\nservices: [{name: web, replicas: 4}]")
     site.restart()
-    site.write("fleet.yml", "services: [")
+    site.write(name, "services: [")
     site.run()
     site.write("policy.yml", FORBID_STOP)
-    assert (site.run(), site.notifications("registry")) == (2, ["critical"])
+    assert (site.run(), site.notifications("registry")) == (4, ["error"])
+    site.substrate.crash("web", 0)
+    assert (site.restart(), site.calls()) == (4, ["start", "restart"])
+
+
+@pytest.mark.parametrize("name", ["fleet.yml", "desired-state.yml", "policy.yml"])
+def test_a_file_that_is_missing_at_a_restart_stays_in_force(site, name):
+    site.write("desired-state.yml", "version: 1\nservices: [{name: web, replicas: 4}]")
+    site.write("policy.yml", FORBID_STOP)
+    site.restart()
+    (site.folder / name).unlink()
+    assert (site.restart(), site.propose("stop")["decision"]) == (4, "deny")
+    assert any(name in warning for warning in site.plane.fleet.warnings())
+
+
+@pytest.mark.req("AUT-25")
+@pytest.mark.parametrize("restart", [False, True])
+def test_the_count_of_a_removed_block_is_held_for_one_cooldown(site, restart):
+    site.declare(SCALING % ", cooldown_s: 30")
+    site.signals.set("web", "q", 50)
+    site.restart()
+    for fields in ("", SCALING % ", cooldown_s: 30", ""):
+        site.declare(fields)
+        assert (site.restart() if restart else site.run()) == 5
+    assert (site.run(30), site.calls()) == (2, ["start", "scale", "scale"])
+
+
+@pytest.mark.req("AUT-25")
+@pytest.mark.parametrize(("fields", "count"), [("", 8), (", scaling: null", 2)])
+def test_the_count_of_a_removed_external_block_is_held_unless_null_is_written(site, fields, count):
+    site.substrate.boot("web", 8)
+    site.declare(SCALING % ", controller_mode: hpa")
+    site.restart()
+    site.declare(fields)
+    site.run()
+    site.clock.advance(86_400)
+    assert site.restart() == count
+
+
+def test_an_older_copy_of_the_database_starts_frozen(site):
+    database = site.folder / "fleetwarden.db"
+    site.restart()
+    site.stop()
+    older = database.read_bytes()
+    site.restart()
+    assert site.propose("restart")["decision"] == "allow"
+    site.run()
+    site.stop()
+    database.write_bytes(older)
+    site.restart()
+    site.restart()
+    assert (site.propose("restart")["decision"], site.notifications("store")) == ("deny", ["critical"])
+    site.plane.epochs.release(local_admin(), reason="checked")
+    assert site.propose("restart")["decision"] == "allow"
+    site.stop()
+    database.unlink()
+    site.restart()
+    assert site.notifications("store") == []
+
+
+def test_a_restore_keeps_spent_budgets_and_starts_cooldowns(site):
+    site.write(
+        "policy.yml",
+        AUTO + "  - {kind: restart_service, target: web, tier: auto, rate_limit: {max: 1, window_s: 3600}}",
+    )
+    site.declare(SCALING % ", cooldown_s: 60")
+    site.restart()
+    storage = Storage(site.settings, site.clock)
+    storage.back_up(site.folder / "backup")
+    site.run()
+    assert site.propose("restart")["decision"] == "allow"
+    site.run()
+    site.stop()
+    storage.restore(site.folder / "backup", replace=True)
+    site.restart()
+    site.plane.epochs.release(local_admin(), reason="checked")
+    site.signals.set("web", "q", 50)
+    assert (site.propose("restart")["decision"], site.run()) == ("deny", 2)
+    assert site.run(60) == 5
 
 
 @pytest.mark.req("REC-2")

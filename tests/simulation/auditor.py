@@ -237,6 +237,8 @@ class Auditor:
             return
         self._time(row["at"], f"D-{row['seq']}")
         self._digest(row["request"], row["request_digest"], f"D-{row['seq']}")
+        if row["code"] == "charged":  # uses a budget slot and authorises nothing
+            return
         self.pauses.on_decision(row)
         self.storms.on_decision(row)
         self.events.on_decision(row)
@@ -432,6 +434,9 @@ class Auditor:
         widest, window = self.rules.blast
         used_by = self.uses(kind, dry_run=row["dry_run"], since=now - window * SECOND, until=now)
         reached = {target for target, _ in used_by}
+        if waives:  # an approval is not asked for again because of other approvals
+            approved = {(one["target"], one["started_at"]) for one in self.records.values() if one["approval_seq"]}
+            reached -= {use[0] for use in used_by if use in approved}
         if len(reached | {target}) > widest and "blast" not in waives:
             self.find(f"{name}: {kind} reaches {sorted(reached | {target})} {when}, {widest} targets are allowed")
 

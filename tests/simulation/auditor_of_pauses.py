@@ -1,8 +1,7 @@
-"""Holds every decision of the reconciler against the rows of failures before it; shares no code with the product.
+"""Check each decision of the reconciler against the backoff of its request; shares no code with the product.
 
-After three failures in a row of the very same request nothing is decided for it before the pause is over: `first_s`
-after the third, twice that after each further one, an hour at most.  A success of the same request, or of another kind
-on the target, begins a new row.
+The delay is `first_s` after the first failure and doubles up to five minutes.  A success of the same request, or of
+another kind on the target, resets it.
 """
 
 from __future__ import annotations
@@ -41,9 +40,9 @@ class PausesAuditor:
             elif not failed and (kind != row["kind"] or digest == row["request_digest"]):
                 failures = []
         self.longest = max(self.longest, len(failures))
-        if len(failures) < 3:
+        if not failures:
             return
-        pause_s = min(self._first_s * 2 ** (len(failures) - 3), 3600)
+        pause_s = min(self._first_s * 2 ** (len(failures) - 1), 300)
         if row["at"] < failures[-1] + pause_s * 1_000_000:
             waited = (row["at"] - failures[-1]) / 1e6
             self._find(

@@ -1,13 +1,18 @@
 """Restarts and stops of real processes, judged by what their clients see."""
 
 import contextlib
+import json
+import os
+import signal
+import socket
 import sys
 import urllib.request
+from pathlib import Path
 
 import psutil
 import pytest
 
-from tests.acceptance.cli.world import eventually
+from tests.acceptance.cli.world import AUTO, eventually
 from tests.adapters.substrates.process.yard import free_ports
 
 # At SIGTERM each replica records how many of the others accept connections.
@@ -90,3 +95,93 @@ def test_nginx_is_restarted_once_after_its_master_is_killed_and_leaves_no_worker
         for worker in workers:
             with contextlib.suppress(psutil.NoSuchProcess):
                 worker.kill()
+
+
+def serve(world, process, **fields):
+    world.write("fleet.yml", json.dumps({"version": 1, "services": [{"name": "web", "process": process, **fields}]}))
+
+
+def restarts(world):
+    return [execution["ok"] for execution in world.ask("/executions?kind=restart_service")["items"]]
+
+
+@pytest.mark.needs("gunicorn")
+def test_gunicorn_is_restarted_once_after_its_master_is_killed(world):
+    port = free_ports()
+    command = ["gunicorn", "--workers=2", "--bind=127.0.0.1:{port}", "wsgiref.simple_server:demo_app"]
+    serve(world, {"command": command, "port": port, "health": {"http": "http://127.0.0.1:{port}/"}})
+    world.up(until="Try:")
+    eventually(lambda: len(world.pids("web")) == 3)
+    before = set(world.pids("web"))
+    os.kill(int(world.run("status", "web", "--pid", "0").out), signal.SIGKILL)
+    eventually(lambda: restarts(world) and len(set(world.pids("web")) - before) == 3)
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=60) as response:
+        assert (response.status, restarts(world), before & set(world.pids("web"))) == (200, [True], set())
+
+
+@pytest.mark.req("POL-22")
+def test_a_repair_runs_the_last_definition_and_an_edited_one_is_judged_as_a_deploy(world):
+    def ran():
+        return (world.config / "ran").read_text().split()
+
+    world.write("ran", "")
+    world.write("policy.yml", AUTO + "  - {kind: deploy_service, target: web, tier: forbidden}")
+    serve(world, {"command": ["sh", "-c", "echo old >> ran; test ! -e broken && exec sleep 600"]})
+    world.up(until="Try:")
+    serve(world, {"command": ["sh", "-c", "echo new >> ran; exec sleep 600"]})
+    eventually(lambda: "older definition" in world.ask("/services/web")["reason"])
+    assert "rules of deploy_service apply" in " ".join(" ".join(world.run(*RESTART)[1:]).split())
+    world.write("broken", "")
+    os.kill(world.pids("web")[0], signal.SIGKILL)
+    eventually(lambda: len(world.ask("/decisions?state=deny")["items"]) > 1)
+    assert (ran()[:2], "new" in ran()) == (["old", "old"], False)
+    world.write("policy.yml", AUTO)
+    eventually(lambda: ran()[-1] == "new")
+
+
+def test_a_program_that_daemonizes_is_named_as_such(world):
+    serve(world, {"command": ["sh", "-c", "sleep 600 &"]})
+    world.up()
+    eventually(lambda: "seems to have daemonized" in json.dumps(world.ask("/services/web")))
+
+
+def test_a_deleted_log_is_drained_also_by_the_next_plane_which_raises_its_descriptor_limit(world):
+    serve(world, {"command": ["sh", "-c", "echo hello; exec sleep 600"]})
+    world.up(until="Try:").ends(signal.SIGTERM)
+    log = world.data / "logs" / "web-0.log"
+    log.unlink()
+    plane = world.start(["prlimit", "--nofile=256:4096", "fleetwarden", "up"], until="Console ")
+    eventually(lambda: Path(f"/proc/{world.pids('web')[0]}/fd/1").stat().st_size == 0)
+    assert log.read_text() == "hello\n"
+    assert psutil.Process(plane.process.pid).rlimit(psutil.RLIMIT_NOFILE) == (4096, 4096)
+
+
+@pytest.mark.req("SGP-12")
+def test_cpu_and_ram_of_child_processes_drive_scaling_without_a_metrics_server(world):
+    world.write("busy", "")
+    signals = [{"signal": "cpu", "target": 2}, {"signal": "ram", "target": 1e9}]
+    command = ["sh", "-c", "timeout 60 sh -c 'while test -e busy; do :; done'; exec sleep 600"]
+    serve(world, {"command": command}, scaling={"max": 2, "signals": signals, "cooldown_s": 0})
+    world.up(FLEET_AUTOSCALER="1", FLEET_AUTOSCALER_INTERVAL="1")
+    eventually(lambda: world.ask("/executions?kind=scale_service")["items"])
+    (world.config / "busy").unlink()
+    eventually(lambda: len(world.pids("web")) == 1)
+    assert [item["value"] > 100_000 for item in world.ask("/signals")["items"] if item["signal"] == "ram"] == [True]
+
+
+def test_freeze_gets_through_while_idle_connections_fill_every_slot(world):
+    port = int(world.up().url.rstrip("/").rpartition(":")[2])
+    with contextlib.ExitStack() as idle:
+        for _ in range(600):
+            idle.enter_context(socket.create_connection(("127.0.0.1", port)))
+        assert world.run("freeze", "on", "--reason", "test").code == 0
+
+
+def test_several_approvals_are_answered_by_one_command(world):
+    world.write("policy.yml", "version: 1")
+    world.up()
+    eventually(lambda: len(world.ask("/approvals?state=pending")["items"]) == 2)
+    assert world.run("approvals", "grant", "A-9", "A-1").code == 1
+    assert len(world.json("approvals", "reject", "--all")["items"]) == 1
+    eventually(lambda: world.pids("web"))
+    assert world.pids("worker") == []

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
+from fleetwarden.adapters.signal_sources.usage import UsageSignals
 from fleetwarden.app.autoscaling import signal_sources
 from fleetwarden.app.autoscaling.intents import Lineages
 from fleetwarden.app.autoscaling.shadow import ShadowReports
@@ -25,7 +26,6 @@ from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.signals.ingest import SignalIntake
-from fleetwarden.controllers.signals.usage import UsageSignals
 from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity

@@ -17,10 +17,10 @@ from fleetwarden.adapters.files.reloading import SignalsFile
 from fleetwarden.adapters.signal_sources.attestation import KeyedAuthenticator
 from fleetwarden.adapters.signal_sources.prometheus import PrometheusSource, read_all
 from fleetwarden.adapters.signal_sources.sequential import as_provider
+from fleetwarden.adapters.signal_sources.usage import UsageSignals
 from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.signals.gauges import QueueGauges
 from fleetwarden.controllers.signals.pushed import PushedSignals
-from fleetwarden.controllers.signals.usage import UsageSignals
 from fleetwarden.domain.errors import Retryable, StoreUnavailable
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.builtin import USAGE, shipped_signals, with_shipped
