@@ -3,11 +3,11 @@
 import pytest
 
 from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.ports.stores import Page
 from fleetwarden.testing import FakeClock, FakeSignals, FakeSubstrate
-from fleetwarden.web.api.auth import Plane
 from tests.acceptance.cli.world import AUTO
 
 PASSES = (

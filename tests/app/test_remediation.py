@@ -155,7 +155,7 @@ def test_during_a_version_watch_a_service_grows_and_does_not_shrink(site):
 @pytest.mark.req("ASC-13")
 @pytest.mark.parametrize("rates", ["", ", behavior: {}"])
 def test_a_scheduled_floor_is_reached_in_one_step_while_the_source_fails(site, rates):
-    site.signals.failing = "503"
+    site.signals.fail("503")
     site.declare(
         ', scaling: {max: 30, signal: q, target: 10, schedules: [{window: "00:00-24:00", min: 20}]' + rates + "}"
     )
@@ -215,7 +215,7 @@ def test_new_series_add_replicas_only_once_the_old_ones_are_scraped_again(site, 
 @pytest.mark.req("AUT-1", "RUN-16")
 def test_a_deployment_wired_by_the_four_setters_heals_scales_and_notifies(site):
     received = []
-    notifier = SimpleNamespace(name="chat", send=received.append, notify=received.append)
+    notifier = SimpleNamespace(name="chat", notify=received.append)
     site.declare(names=("web", "delegated"))
     delegated = "{name: delegated, scaling: {min: 2, max: 9, signal: q, target: 10, controller_mode: external_hpa}}"
     site.write("desired-state.yml", f"version: 1\nservices: [{{name: web{SCALING}}}, {delegated}]")
@@ -231,7 +231,7 @@ def test_a_deployment_wired_by_the_four_setters_heals_scales_and_notifies(site):
     with ExitStack() as stack:
         for setter, part in parts.items():
             setter(part)
-            stack.callback(setter, None)
+            stack.callback(wiring.reset)
         site.restart(actuators=None, observers=None, signals=None)
         site.substrate.crash("delegated", 3)
         assert site.run(passes=list(site.plane.loop.states)) == 5

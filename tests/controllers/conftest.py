@@ -125,6 +125,10 @@ class Bench:
     def policy(self, policy: Policy) -> None:
         self.files.declare(policy=policy)
 
+    def backoff(self, first_s: float) -> None:
+        """Set the first backoff delay; with 0, a repeated repair reaches the gate at once."""
+        self.reconciler._restraint._interval_s = first_s
+
     def fence(self, cadence: str) -> LeaseFence:
         held = self.store.transact(
             "lease", lambda tx: tx.leases.acquire(cadence, "0", self.holder, int(LEASE_TTL_S * SECOND))

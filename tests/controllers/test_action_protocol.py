@@ -79,6 +79,7 @@ def test_a_dry_run_is_asked_about_once_and_again_only_when_something_has_changed
 
 @pytest.mark.req("POL-3", "POL-13", "POL-14")
 def test_a_budget_denies_and_an_unchanged_denial_is_written_once(bench: Bench) -> None:
+    bench.backoff(0)
     bench.policy(a_policy(rate=(1, 3600)))
     bench.substrate.crash("web", 1)
     bench.settle_down()

@@ -235,7 +235,8 @@ def test_what_asks_for_a_person_only_now_is_asked_about_again(bench: Bench) -> N
     bench.substrate.crash("api", 0)
     bench.look()
     by_target = {one.request.target: one.seq for one in bench.approvals()}
-    grant(bench, by_target["web"])
+    rule = {"kind": "*", "target": "web", "tier": "auto"}
+    bench.store.transact("rule", lambda tx: tx.overrides.put("web", rule, active=True, by="ada"))
     bench.settle_down()
     grant(bench, by_target["api"])
     bench.settle_down()
@@ -250,6 +251,7 @@ def test_what_asks_for_a_person_only_now_is_asked_about_again(bench: Bench) -> N
 
 @pytest.mark.req("POL-3", "POL-21")
 def test_a_grant_counts_in_the_budget_when_it_is_carried_out(bench: Bench) -> None:
+    bench.backoff(0)
     bench.policy(_asking(rate=1))
     bench.substrate.crash("web", 1)
     bench.look()

@@ -113,7 +113,7 @@ class Scenario:
         """Wait until that many replicas answer with the release, and the plane has caught up."""
         self.until(lambda: self.stage.answers("web") == [release] * replicas)
         self.until(lambda: self.world.ask("/services/web")["status"] == "up")
-        self.until(lambda: not {"prepared", "running"} & {record["state"] for record in self.items("/outbox")})
+        self.until(lambda: not {"prepared", "running"} & {record["state"] for record in self.items("/actions")})
 
     def watches_end(self):
         self.until(lambda: all(watch["status"] != "running" for watch in self.items("/watches")))

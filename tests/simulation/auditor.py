@@ -197,8 +197,8 @@ class Auditor:
     def _on_outside(self, event: Event) -> None:
         self.outside.on_event(event.data, self.records)
 
-    def _on_whole_pass(self, event: Event) -> None:
-        self.storms.on_pass(event.data)
+    def _on_fell(self, event: Event) -> None:
+        self.storms.on_fell(event.data, self.records)
 
     def _on_storms(self, event: Event) -> None:
         self.storms.on_change(event.data)
@@ -372,7 +372,7 @@ class Auditor:
         for row in decided:
             self.intents.decided(row)
         self.watches.on_commit(self.records, self.looks)
-        self.storms.on_commit(event.data["name"], event.step, self.records)
+        self.storms.on_commit(event.data["name"])
         self.events.on_commit(self.records, self.approvals)
         self.intents.on_commit(event.data, self.decisions, self.records, self.approvals, self.leases, self.looks)
         for seq, one, old in fresh:

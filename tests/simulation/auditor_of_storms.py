@@ -19,7 +19,6 @@ FLEET = ""
 CONTROLLERS = ("reconciler", "autoscaler", "playbook", "deploy_watch")
 DENIED = ("restart_service", "stop_service", "deploy_service", "scale_service")
 ALLOWS = ("allow", "allow_notify")
-SICK_WHILE = ("restart_service", "stop_service", "deploy_service", "rollback_service")  # one of these is in flight
 OPEN = ("prepared", "running", "recovery_pending")
 Open = dict[str, dict[str, Any]]
 Rows = Mapping[int, Mapping[str, Any]]
@@ -35,7 +34,7 @@ class StormsAuditor:
         self._find = find
         self._least = least
         self._services = services
-        self._flying: list[tuple[int, int]] = [(0, 0)]  # from a step on: how many services something is done to
+        self._cleared = False
         self.open: Open = {}
         self.opened = 0  # how often one was, in this history
         self._changes: list[tuple[Open, int]] = []  # of this transaction: what is open then, and when
@@ -66,14 +65,8 @@ class StormsAuditor:
             self._find(f"{what} {kind} of {target} for a controller while the storm breaker is open")
 
     # ------------------------------------------------------------------------------------------- what is open
-    def on_commit(self, name: str, step: int, records: Rows) -> None:
-        flying = {
-            one["target"]
-            for one in records.values()
-            if one["state"] in OPEN and one["kind"] in SICK_WHILE and not one["dry_run"]
-        }
-        if len(flying & self._services) != self._flying[-1][1]:
-            self._flying.append((step, len(flying & self._services)))
+    def on_commit(self, name: str) -> None:
+        self._cleared |= name == "storm_clear"
         changes, self._changes = self._changes, []
         told, self._told = self._told, []
         pages = [one for one in told if one["severity"] == "critical"]
@@ -95,12 +88,14 @@ class StormsAuditor:
         if len(pages) != expected:
             self._find(f"{len(pages)} pages went out for {expected} openings of the storm breaker")
 
-    def on_pass(self, data: Mapping[str, Any]) -> None:
-        """A whole pass is over.  Something was done to so many services all the while that it has to be a storm."""
-        before = [number for step, number in self._flying if step <= data["began"]][-1:]
-        number = min([*before, *(number for step, number in self._flying if step > data["began"])])
-        if data["status"] != "not_ready" and number >= self._threshold(len(self._services)) and FLEET not in self.open:
-            self._find(f"{data['plane']} looked at {number} services in flight, and no storm breaker is open")
+    def on_fell(self, data: Mapping[str, Any], records: Rows) -> None:
+        """Enough services that fail at once, while nothing is done to them, have to open the breaker."""
+        busy = {
+            one["target"] for one in records.values() if one["state"] in OPEN or (one["finished_at"] or 0) >= data["at"]
+        }
+        fell = set(data["services"]) - busy
+        if len(fell) >= self._threshold(len(self._services)) and FLEET not in self.open and not self._cleared:
+            self._find(f"{sorted(fell)} went down, and no storm breaker is open")
 
     def _threshold(self, total: int) -> int:
         return max(self._least, -int(-(total * SHARE) // 100))

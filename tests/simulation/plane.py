@@ -150,6 +150,31 @@ class SimStore:
         """The engine outlives its planes."""
 
 
+class ReportedCondition(Condition):
+    """Reports the services that went from up to down between two observations of this plane."""
+
+    def __init__(self, store, history):
+        super().__init__(store, limits=StormLimits(least=history.plan.storm_least))
+        self._history, self._up, self._runs = history, set(), 0
+
+    def run(self, fleet, look, fence):
+        running = {
+            name: one for name, one in look.seen.items() if name in fleet.services and fleet.services[name].wanted
+        }
+        fell = [
+            name
+            for name, one in running.items()
+            if name in self._up and (one.status, one.presence) == ("down", "started")
+        ]
+        self._up, self._runs = set(), self._runs + 1
+        number = self._runs
+        super().run(fleet, look, fence)
+        if number == self._runs:  # no other pass of this plane ran in between
+            self._up = {name for name, one in running.items() if one.status in ("up", "degraded")}
+            if fell:
+                self._history.journal.event("fell", services=fell, at=look.at)
+
+
 class SimPlane:
     """The controllers of one plane, and the loops that run them as actors of the baton."""
 
@@ -216,7 +241,7 @@ class SimPlane:
             self._refusal,
             acting=frozenset(substrates),
             actions_max=4,
-            condition=Condition(store, limits=StormLimits(least=history.plan.storm_least)),
+            condition=ReportedCondition(store, history),
         )
         handlers = {APPROVED_ACTION: self.readiness.gated(self.desk.carry_out)}
         if history.alerts.busy:
@@ -304,13 +329,9 @@ class SimPlane:
 
     def _reconcile(self, fence: LeaseFence | None) -> object:
         assert fence is not None
-        began = self.history.journal.step
         if self.shared is not None:
             self.shared.files.learn()
-        report = self.reconciler.run(fence)
-        if self.history.alerts.busy:
-            self.history.journal.event("whole_pass", plane=self.name, began=began, status=report.status)
-        return report
+        return self.reconciler.run(fence)
 
     def _watch(self, fence: LeaseFence | None) -> object:
         assert fence is not None

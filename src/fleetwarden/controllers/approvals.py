@@ -209,7 +209,7 @@ class ApprovalService:
 
     def review(self, configuration: Configuration, observation: Observation, fence: LeaseFence) -> None:
         """Decide pending approvals again, and withdraw those that policy or the fleet has made obsolete."""
-        freeze_file = self._configuration.freeze_file()
+        freeze_file = configuration.freeze_file
 
         def obsolete(tx: Tx) -> list[tuple[ActionApproval, str, bool]]:
             context, found = PolicyContext(tx, freeze_file), []

@@ -96,19 +96,19 @@ def test_an_override_that_cannot_be_read_is_never_passed_over(folder: Path, text
     files = source(folder)
     (folder / "desired-state.yml").write_text(text)
     assert files.refresh() is True
-    assert files.current().fleet.error
-    assert not files.current().fleet.services
+    assert files.current().fleet.outdated
+    assert source(folder).current().fleet.error
     assert list(files.current().last_good_fleet.services) == ["web"]
 
 
 @pytest.mark.req("REC-2")
-def test_a_missing_registry_is_an_error_at_the_first_start_and_later(folder: Path) -> None:
+def test_a_missing_registry_is_an_error_at_the_first_start_only(folder: Path) -> None:
     files = source(folder)
     (folder / "fleet.yml").unlink()
     assert files.refresh() is True
     again = source(folder)
     for one in (files, again):
-        assert one.current().fleet.error
+        assert bool(one.current().fleet.error) is (one is again)
         assert one.current().fleet.problems == (Problem("fleet.yml", 0, "does not exist"),)
     assert list(files.current().last_good_fleet.services) == ["web"]
     assert not again.current().last_good_fleet.services
@@ -203,11 +203,11 @@ def test_a_file_that_never_stands_still_is_an_unreadable_one(folder: Path) -> No
     files = source(folder, clock)
     registry.write_text(FLEET + "# and more\n")
     assert files.refresh() is True
-    assert "does not stand still" in files.current().fleet.error
+    assert "does not stand still" in files.current().fleet.problems[0].reason
     assert list(files.current().last_good_fleet.services) == ["web"]
     clock.writes.clear()
     assert files.refresh() is True
-    assert files.current().fleet.error == ""
+    assert not files.current().fleet.outdated
 
 
 def test_many_threads_may_ask_at_once_and_a_change_is_told_once(folder: Path) -> None:
@@ -442,3 +442,9 @@ def test_an_absent_an_empty_and_an_unreadable_file_are_three_things(folder: Path
     for one in (absent, unreadable):
         with pytest.raises(Misconfigured):
             one.tree()
+
+
+def test_a_utf_8_byte_order_mark_is_ignored(folder: Path) -> None:
+    plain = source(folder).current().fleet.services
+    (folder / "fleet.yml").write_text(FLEET, encoding="utf-8-sig")
+    assert source(folder).current().fleet.services == plain

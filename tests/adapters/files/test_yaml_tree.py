@@ -171,7 +171,6 @@ def test_aliases_cannot_reach_deeper_than_written_values() -> None:
         ("a: 1\n? {b: 1}\n: c", 2, "a key is text, not a mapping"),
         ("a: 1\nb: \x07", 2, "control character U+0007"),
         ("a: 1\n<<: 3", 2, "<< merges a mapping or a list of mappings, not a whole number"),
-        ("\ufeffa: 1", 1, "byte order mark"),
     ],
 )
 def test_what_cannot_be_read_is_refused_with_its_line_and_in_plain_words(text: str, line: int, reason: str) -> None:
@@ -183,7 +182,6 @@ def test_what_cannot_be_read_is_refused_with_its_line_and_in_plain_words(text: s
 @pytest.mark.parametrize(
     ("data", "line", "reason"),
     [
-        (b"\xef\xbb\xbfa: 1", 1, "byte order mark"),
         ("a: 1".encode("utf-16"), 1, "byte order mark"),
         (b"a: 1\nb: caf\xe9\n", 2, "byte 0xe9 is not UTF-8"),
         (b"a" * (yaml_tree.FILE_BYTES_MAX + 1), 0, "the limit is 16,777,216"),

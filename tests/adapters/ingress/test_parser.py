@@ -315,12 +315,13 @@ def test_a_notification_without_alerts_has_no_events() -> None:
 
 
 @pytest.mark.req("EVT-3")
-def test_too_many_alerts_and_too_large_ones_are_refused_whole() -> None:
+def test_too_many_alerts_are_refused_whole_and_a_large_one_alone() -> None:
     with pytest.raises(Refused, match="10,001 alerts"):
         normalise(encoded(group(*[{}] * 10_001)))
     wide = alert(annotations={f"note{number}": "é" * 1024 for number in range(60)})
-    with pytest.raises(Refused, match="alert 2 of the body is too large"):
-        normalise(encoded(group(alert(), wide)))
+    with pytest.raises(Refused, match="alert 1 of the body is too large"):
+        normalise(encoded(group(wide)))
+    assert len(normalise(encoded(group(alert(), wide)))) == 1
 
 
 JSON = st.recursive(

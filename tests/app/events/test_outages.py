@@ -73,11 +73,11 @@ def test_overlapping_and_repeated_alerts_are_one_outage(blind):
     assert "critical" not in blind.notifications("web")
 
 
-def test_an_alert_that_outlasts_its_restart_fails_the_watch(blind):
-    for _ in range(12):
+def test_an_alert_that_outlasts_its_restart_is_escalated(blind):
+    for _ in range(18):
         send(blind, alert(blind, severity="critical"))
         blind.run(20, step=10)
-    assert blind.notifications("web").count("critical") == 1
+    assert [approval.request.source for approval in blind.pending()] == ["playbook"]
 
 
 def test_a_start_in_milliseconds_names_the_same_outage(blind):

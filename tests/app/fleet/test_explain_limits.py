@@ -72,5 +72,5 @@ def test_a_policy_check_says_which_services_it_could_not_hold_against_the_policy
     told = check_policy(policy).warnings
     assert {(Path(one.file).name, one.line) for one in told} == {("fleet.yml", 4)}
     fleet.write_text("version: [\n")
-    assert all("fleet.yml" in one.file for one in check_policy(policy).warnings)
-    assert check_policy(policy).warnings
+    assert all("fleet.yml" in one.file for one in check_policy(policy).problems)
+    assert check_policy(policy).problems

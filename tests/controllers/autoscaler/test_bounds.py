@@ -34,12 +34,9 @@ ALWAYS = [{"window": "00:00-13:00", "min": 4}, {"window": "12:00-01:00", "min": 
 
 @pytest.mark.req("ASC-13", "ASC-16", "ASC-7")
 @pytest.mark.parametrize("floor", [{"min": 4}, {"schedules": ALWAYS}])
-def test_a_floor_holds_without_a_sample_unless_the_provider_fails(bench: Bench, floor: dict[str, object]) -> None:
+def test_a_floor_holds_without_a_sample_also_if_the_provider_fails(bench: Bench, floor: dict[str, object]) -> None:
     scaling = Scaling(bench, scaled("web", **floor))
     scaling.signals.fail("it is down")
-    scaling.round()
-    assert (scaling.code(), scaling.states()) == ("skip_metrics", [])
-    scaling.signals.fail("")
     scaling.round()
     assert (scaling.count(), scaling.intents()[0].intent.signal.signals) == (4, 0)
 

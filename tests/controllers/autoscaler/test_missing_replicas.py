@@ -41,7 +41,8 @@ def sick(bench: Bench) -> None:
 @pytest.mark.req("ASC-18", "ORC-7")
 def test_what_is_not_there_after_ten_minutes_is_told_once_and_holds_more(timed: Bench) -> None:
     world = Scaling(timed)
-    sick(timed)
+    timed.substrate.start_s = 86_400  # one replica never becomes ready
+    timed.substrate.boot("web", 1)
     world.load(60)
     world.tick()
     assert world.code() == "not_placed"

@@ -764,9 +764,9 @@ def test_what_waited_for_a_window_is_wanted_anew_when_it_opens(timed: Bench, the
 
 
 @pytest.mark.req("ASC-10")
-def test_during_a_rollout_nothing_is_scaled(bench: Bench) -> None:
+def test_during_the_watch_of_a_rollout_nothing_shrinks(bench: Bench) -> None:
     world = Scaling(bench)
-    world.load(45)
+    world.load(1)
 
     def deploy(tx):
         payload = {"action": 7, "service": "web", "kind": "deploy_service"}

@@ -193,7 +193,7 @@ def test_a_source_is_asked_at_its_own_pace_and_at_once_when_it_left_something_ou
     asking = Asking(sqlite.open(), sqlite.clock, monitor, tmp_path, "alertmanager")
     asking.healing.run()
     asking.healing.run()
-    assert len(monitor.asked) == 1
+    assert sum(path == "/api/v2/alerts" for path, _ in monitor.asked) == 1
     asking.healing.hurry("main")
     asking.healing.run()
-    assert len(monitor.asked) == 2
+    assert sum(path == "/api/v2/alerts" for path, _ in monitor.asked) == 2

@@ -339,7 +339,7 @@ def test_two_events_and_the_reconciler_restart_a_service_once(ward: Ward) -> Non
 def test_flapping_is_never_restarted_and_a_person_is_asked_once(ward: Ward) -> None:
     ward.bench.substrate.crash("shop", 0)
     ward.bench.files.declare(policy=a_policy(Tier.AUTO))
-    numbers = [ward.told(fingerprint=f"f{number}") for number in range(4)]
+    numbers = [ward.told(starts_at=(number + 1) * 1_000_000) for number in range(4)]
     ward.step()
     assert ward.event(numbers[-1]).event.class_ is EventClass.DOWN
     assert all(ward.event(seq).remediation_log[0]["answered_by"] == "service_flapping" for seq in numbers)
@@ -399,7 +399,7 @@ def test_what_ends_with_the_default_playbook(ward: Ward, service: str | None, gi
 def test_the_third_failure_in_a_row_is_put_before_a_person_once(ward: Ward) -> None:
     ward.bench.policy(a_policy(Tier.AUTO, rate=(0, 3600)))
     ward.bench.substrate.crash("shop", 0)
-    numbers = [ward.told(fingerprint=f"f{number}") for number in range(4)]
+    numbers = [ward.told(starts_at=(number + 1) * 1_000_000) for number in range(4)]
     ward.step()
     assert ward.waits().count((Kind.FAILURE_GAP, "shop")) == 1
     [gap] = [one for one in ward.bench.approvals() if one.request.kind == Kind.FAILURE_GAP]

@@ -49,8 +49,11 @@ def once(bench: Bench) -> int:
 
 
 def fail(bench: Bench, times: int) -> None:
+    """Make that many attempts at once.  After the third, the delay is INTERVAL_S."""
+    bench.backoff(0)
     for _ in range(times):
         assert once(bench) == 1
+    bench.backoff(INTERVAL_S / 4)
 
 
 def notices(bench: Bench, word: str) -> list[str]:
@@ -89,12 +92,12 @@ def journal(bench: Bench) -> Sequence[JournalEntry]:
 
 
 @pytest.mark.req("REC-6")
-def test_the_pause_is_never_longer_than_an_hour(timed: Bench) -> None:
+def test_the_pause_is_never_longer_than_five_minutes(timed: Bench) -> None:
     fail(timed, 3)
     for _ in range(12):
-        timed.clock.advance(3600)
+        timed.clock.advance(300)
         assert once(timed) == 1
-    timed.clock.advance(3599)
+    timed.clock.advance(299)
     assert once(timed) == 0
     timed.clock.advance(1)
     assert once(timed) == 1
@@ -138,7 +141,7 @@ def test_a_plane_that_starts_again_holds_back_as_before(timed: Bench) -> None:
     again.files, again.substrate = timed.files, timed.substrate
     again.build()
     assert once(again) == 0
-    again.clock.advance(INTERVAL_S)
+    again.clock.advance(4 * INTERVAL_S)
     assert once(again) == 1
     assert len(notices(again, "in a row")) == 1
 

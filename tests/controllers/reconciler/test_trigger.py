@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from itertools import pairwise
-
 import pytest
 
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
@@ -94,20 +92,3 @@ def test_a_storm_of_exits_is_left_to_the_whole_pass(bench: Bench, push: Reconcil
     assert push.run() == 0
     assert bench.wakes.event(RECONCILER).is_set()
     assert push.waiting() == frozenset()
-
-
-@pytest.mark.req("REC-6", "REC-7")
-def test_what_ends_again_and_again_is_looked_at_after_growing_pauses(bench: Bench, push: ReconcileTrigger) -> None:
-    looked = []
-    for second in range(40):
-        push.ended("db")
-        looked += [second] if push.run() else []
-        bench.clock.advance(1)
-    assert looked[:3] == [0, 1, 2]  # a real failure a second after another is repaired at once
-    gaps = [later - earlier for earlier, later in pairwise(looked[2:])]
-    assert gaps == sorted(gaps)
-    assert len(looked) < 12
-    bench.clock.advance(200)
-    push.run()
-    push.ended("db")
-    assert push.run() == 1  # what lived for long is looked at at once

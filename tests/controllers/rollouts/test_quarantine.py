@@ -97,8 +97,8 @@ def test_a_version_that_falls_again_after_its_repair_fails_at_once(world: Watche
     world.declare("1.1")
     world.pass_by()
     world.bench.watch()
-    for _ in range(2):  # twice within the grace period: what was repaired has no grace left
-        world.bench.clock.advance(2)
+    for seconds in (2, 11):  # twice within the grace period: what was repaired has no grace left
+        world.bench.clock.advance(seconds)
         for index in (0, 1):
             world.bench.substrate.crash("app", index)
         world.pass_by(1)

@@ -329,7 +329,7 @@ def test_replicas_that_fall_in_turns_do_not_hide_each_others_falls(world: Watche
     world.pass_by()
     world.bench.watch()
     world.run_out()
-    for _ in range(4):
+    for _ in range(8):
         falls(world, 0, 10)
         falls(world, 1, 10)
     told = [one for one in world.bench.notices() if "failed 3 times in a row" in one]
@@ -590,9 +590,9 @@ def test_repairs_after_which_it_fell_again_make_a_row_and_escalate_at_the_third(
         world.bench.substrate.crash("app", 0)
         world.pass_by(1)
         world.bench.watch()
-        world.poll(20)
+        world.poll(21)
     world.bench.substrate.crash("app", 0)
-    world.poll(20)
+    world.poll(16)
     told = [one for one in world.bench.notices() if "failed 3 times in a row" in one]
     assert len(told) == 1
     calls = world.bench.calls()

@@ -101,6 +101,8 @@ def test_a_broken_file_leaves_the_last_good_one_in_force(tmp_path: Path) -> None
     assert [one.name for one in kept.current()] == ["careful-restart"]
     assert "playbooks.yml:1" in str(kept.problems[0])
     file.unlink()
+    assert not kept.refresh()
+    kept.grace_s = 0
     assert kept.refresh()
     assert kept.current() == ()
     assert kept.problems == ()

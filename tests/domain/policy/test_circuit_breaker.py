@@ -98,7 +98,7 @@ def test_what_is_meant_to_be_stopped_or_is_not_declared_any_more_is_forgotten() 
 
 
 @pytest.mark.req("POL-15")
-def test_what_is_in_flight_counts_and_what_is_scaled_or_started_does_not() -> None:
+def test_an_action_in_flight_is_no_failure() -> None:
     services = fleet()
     kinds = {
         "a": "restart_service",
@@ -107,7 +107,8 @@ def test_what_is_in_flight_counts_and_what_is_scaled_or_started_does_not() -> No
         "d": "start_service",
         "x": "stop_service",
     }
-    assert count_unhealthy(services, {}, kinds, Storms(), 0)[FLEET].names == ("a", "b")
+    assert count_unhealthy(services, {}, kinds, Storms(), 0)[FLEET].names == ()
+    assert count_unhealthy(services, {"a": 0, "b": 0}, kinds, Storms(), 0)[FLEET].names == ("a",)
 
 
 @pytest.mark.req("POL-15")

@@ -125,6 +125,8 @@ def test_a_file_that_cannot_be_used_leaves_the_last_good_one_in_force(tmp_path: 
     assert not file.refresh()
     assert file.current() == good
     path.unlink()
+    assert (file.refresh(), file.current()) == (False, good)
+    file.grace_s = 0
     assert file.refresh()
     assert (file.current(), file.problems) == (SignalsDocument(), ())
 

@@ -254,6 +254,8 @@ class PlaybookSteps:
         status = self._store.read(lambda tx: _watched(tx, parse_id("X", action)))
         if status is None:
             return Wait(seconds=WATCH_POLL_S, reason=f"the watch over {action} is not over")
+        if status == WatchStatus.UNOBSERVED and doing.event.ended_at is not None:
+            return End(status="recovered", reason=f"the alert resolved after {action}")
         return StepOutcome(word=status, ok=status == "success", detail={"action": action})
 
     def _notify(self, doing: PlaybookRun, step: PlaybookStep) -> StepOutcome:
