@@ -35,8 +35,10 @@ def alerting(folder: Path, target: int, webhook: str, token: str) -> Iterator[st
     (folder / "token").write_text(token)
     (folder / "rules.yml").write_text(RULES)
     (folder / "alertmanager.yml").write_text(
-        "route: {receiver: fleet, group_by: [alertname], group_wait: 0s, group_interval: 1s, repeat_interval: 1h}\n"
+        "route: {receiver: fleet, group_by: [alertname], group_wait: 0s, group_interval: 1s, repeat_interval: 1h,\n"
+        "  routes: [{receiver: nobody, matchers: [env=staging]}]}\n"
         "receivers:\n"
+        "  - name: nobody\n"
         "  - name: fleet\n"
         "    webhook_configs:\n"
         f"      - url: {webhook}\n"

@@ -5,6 +5,7 @@ import threading
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 from typing import NamedTuple
 
 PATIENCE_S = 180
@@ -100,6 +101,7 @@ class Scenario:
                 [self.world.run("status").out, *(entry["summary"] for entry in self.items("/journal"))]
             )
             sample = {"source": "meter", "service": "web", "unit": "items", "aggregation": "fleet_total"}
+            sample["sampled_at"] = datetime.now(UTC).isoformat()
             if samples := [{**sample, "kind": kind, "value": value} for kind, value in self.load.items()]:
                 self.post("/signals", {"samples": samples})
             time.sleep(0.25)
@@ -130,6 +132,6 @@ class Scenario:
         self.watches_end()
         self.stop_requests()
         notices = [
-            entry for entry in self.items("/journal") if (entry["topic"], entry["severity"]) == ("notice", "critical")
+            entry for entry in self.items("/journal") if (entry["kind"], entry["severity"]) == ("notice", "critical")
         ]
         return Outcome(self._lowest.result(), self.actions(), [entry["summary"] for entry in notices])

@@ -649,7 +649,12 @@ class Auditor:
                 self.find(f"at the end W-{row['seq']} ({row['kind']}) is still {row['state']}")
         for row in self.decisions.values():
             allowed = row["verdict"] in ("allow", "allow_notify") and row["kind"] in (*ACTING, *VERSIONS)
-            if allowed and row["action_seq"] is None and not self.intents.unprepared(row["seq"]):
+            if (
+                allowed
+                and row["code"] != "charged"
+                and row["action_seq"] is None
+                and not self.intents.unprepared(row["seq"])
+            ):
                 self.find(f"D-{row['seq']} allowed something that was never prepared: a leaked budget slot")
             if row["verdict"] == "queue_approval" and row["approval_seq"] is None:
                 self.find(f"D-{row['seq']} asked for a person, and no approval was filed")

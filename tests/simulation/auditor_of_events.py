@@ -170,8 +170,16 @@ class EventsAuditor:
         outages = self._outages(row["service"], at - FLAPPING_WINDOW_S * SECOND)
         if row["class"] == "pressure":
             return "resource_pressure"
-        times = {one["at"] for one in outages}  # what one body tells of a service is one outage
-        if row["class"] == "flapping" or (row["class"] == "down" and len(times) >= FLAPPING_FROM):
+        count, current = 0, []  # alerts of one body, and different alerts that overlap, are one outage
+        for one in sorted(outages, key=lambda one: (one["at"], one["seq"])):
+            if json.loads(one["body"])["labels"].get("severity") in ("warning", "info"):
+                continue
+            overlaps = any(other["ended_by"] is None or other["ended_by"] > one["seq"] for other in current)
+            again = any(_statement(other)[0] == _statement(one)[0] for other in current)
+            if not current or (current[-1]["at"] != one["at"] and (again or not overlaps)):
+                count, current = count + 1, []
+            current.append(one)
+        if row["class"] == "flapping" or (row["class"] == "down" and count >= FLAPPING_FROM):
             return "service_flapping"
         return "service_down" if row["class"] == "down" else "tell"
 

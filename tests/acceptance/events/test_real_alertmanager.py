@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+import httpx2
 import pytest
 
 from fleetwarden.app.auth.identity import local_admin
@@ -81,3 +83,36 @@ def test_an_alert_arrives_once_and_its_end_closes_it(
     [fired] = kept(state="firing")
     assert (over.closes, fired.ended_by, fired.open) == (fired.seq, over.seq, False)
     assert fired.ended_at == over.event.ends_at
+
+
+@pytest.mark.req("EVT-3")
+def test_polling_follows_the_routing_and_closes_an_alert_that_resolved_while_silenced(plane, exporter, tmp_path):
+    made, address = plane
+    intake = made.remedies.events
+
+    def polled():
+        intake.file.refresh()
+        intake.healing.hurry("main")
+        intake.healing.run()
+        return [
+            (stored.event.labels["env"], stored.open)
+            for stored in made.store.read(lambda tx: tx.events.list(Page(state="firing")))
+        ]
+
+    with (
+        alerting(tmp_path, exporter.port, f"{address}/events", "rejected") as url,
+        httpx2.Client(base_url=f"{url}/api/v2", trust_env=False) as api,
+    ):
+        alerts = [{"labels": {"alertname": "ServiceDown", "env": env}} for env in ("prod", "staging")]
+        api.post("/alerts", json=alerts).raise_for_status()
+        source = f"{{kind: alertmanager, poll: {{url: '{url}', receiver: fleet}}}}"
+        (tmp_path / "plane" / "events.yml").write_text(f"version: 1\nsources: {{main: {source}}}")
+        eventually(lambda: polled() == [("prod", True)])
+        now = datetime.now(UTC).isoformat()
+        silence = {"startsAt": now, "endsAt": "2099-01-01T00:00:00Z", "createdBy": "test", "comment": "test"}
+        api.post(
+            "/silences", json=silence | {"matchers": [{"name": "env", "value": "prod", "isRegex": False}]}
+        ).raise_for_status()
+        assert polled() == [("prod", True)]
+        api.post("/alerts", json=[alerts[0] | {"endsAt": now}]).raise_for_status()
+        eventually(lambda: polled() == [("prod", False)])

@@ -239,3 +239,10 @@ def test_the_same_question_asked_twice_at_the_same_moment_is_decided_once(
     assert (hook(world).status_code, between) == (200, [200])
     assert len(decisions(world)) == 1
     assert hook(world, "77aa").status_code == 200, "one use of two is left"
+
+
+def test_the_approval_to_promote_one_revision_does_not_start_the_next(world: World) -> None:
+    for phase in ("Progressing", "Succeeded", "Waiting"):  # confirm-rollout still sends the old checksum
+        assert hook(world, phase=phase).status_code == 403
+        answer_to(world, "approved")
+        assert hook(world, phase=phase).status_code == 200

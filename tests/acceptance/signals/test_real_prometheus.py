@@ -257,3 +257,19 @@ def test_a_query_may_have_several_lines_and_comments(server: str, exporter: Expo
     jobs["query"] = "sum by (service) (\n  jobs  # waiting\n)  # of all queues"
     document = read_signals_file(located({"signals": {"jobs": jobs}}, "signals.yml"), default_url=server)
     eventually(lambda: values(server, document.definitions["jobs"], "shop") == {"shop": 12})
+
+
+@pytest.mark.req("SGP-11")
+def test_a_series_that_ends_without_a_stale_marker_neither_dates_nor_adds(server, exporter):
+    exporter.measured_s_ago = 40
+    exporter.values = {("jobs", 'shop",pod="old'): 100}
+    total = definition('sum by (service, jobs) (jobs{pod!="jobs}"}) # jobs', age_of="jobs", max_age_s=30.0)
+    eventually(lambda: values(server, total, "shop") == {"shop": 100})
+    exporter.values = {("jobs", 'shop",pod="new'): 7}
+    exporter.measured_s_ago = 0
+    eventually(lambda: values(server, total, "shop") == {"shop": 7})
+    sample = ask(server, total, "shop")[0]["shop"]
+    assert (
+        sample.series,
+        check(Pair(service="shop", signal="jobs"), sample, total, round(time.time() * SECOND), 0),
+    ) == (1, sample)

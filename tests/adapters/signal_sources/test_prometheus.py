@@ -16,11 +16,13 @@ from typing import Any
 import msgspec
 import pytest
 
+from fleetwarden.adapters.signal_sources import prometheus
 from fleetwarden.adapters.signal_sources import prometheus as adapter
 from fleetwarden.adapters.signal_sources.prometheus import MARK, QUERIES_MAX, PrometheusSource, expression, read_all
 from fleetwarden.adapters.signal_sources.workers import SLOTS, QueryWorkers
 from fleetwarden.controllers.autoscaler.inputs import _too_thin
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
+from fleetwarden.domain.signals.builtin import USAGE
 from fleetwarden.domain.signals.model import (
     Aggregation,
     Definition,
@@ -322,3 +324,10 @@ def test_a_partial_response_of_victoriametrics_is_no_data(partial):
     with answering([value("a", "1"), at("a", str(NOW))], isPartial=partial) as url:
         found, _ = ask(url, definition(), "a")
     assert isinstance(found["a"], Sample) is not partial
+
+
+def test_a_label_set_that_is_returned_twice_is_no_data():
+    twice = [{"metric": {"service": "web", prometheus.MARK: "value"}, "value": [1, value]} for value in ("200", "300")]
+    answer = prometheus._ANSWER.decode(json.dumps({"data": {"result": twice}}))
+    [reading] = prometheus._readings(USAGE["cpu"], [Pair(service="web", signal="cpu")], answer, "main").values()
+    assert reading.reason == "the answer repeats a label set"

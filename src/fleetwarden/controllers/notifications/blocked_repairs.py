@@ -149,17 +149,20 @@ def _write(
     ended = [one for one in due.over if one.told_at is not None]
     singly = due.told if len(due.told) <= SINGLY_MAX else ()
     commands = [_release(tx, row, standings[row.service], services[row.service].group) for row in singly]
-    return _tell(tx, due.told, commands, now) + _close(tx, ended, now)
+    return _tell(tx, due.told, commands, now, services) + _close(tx, ended, now)
 
 
-def _tell(tx: Tx, told: Sequence[BlockedRow], commands: Sequence[str], now: Micros) -> int:
+def _tell(
+    tx: Tx, told: Sequence[BlockedRow], commands: Sequence[str], now: Micros, services: Mapping[str, Service]
+) -> int:
     if len(told) <= SINGLY_MAX:
-        for row, command in zip(told, commands, strict=True):
+        for row, command in sorted(zip(told, commands, strict=True), key=lambda pair: pair[0].code == "waits_for"):
             text = (
                 f"{row.service} is down and its repair is held up for {_minutes(now - row.since)}: {row.reason}. "
                 f"What releases it: {command}"
             )
-            _notice(tx, page_severity(tx, row.service), row.service, text, [row], command=command)
+            causes = services[row.service].depends_on if row.code == "waits_for" else ()
+            _notice(tx, page_severity(tx, row.service, causes=causes), row.service, text, [row], command=command)
         return len(told)
     text = (
         f"{len(told)} services are down and their repair is held up: {_names(told)}. "

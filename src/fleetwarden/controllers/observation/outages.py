@@ -23,12 +23,15 @@ STABLE_AFTER: Micros = 300 * SECOND
 SERVICES_MAX = 500  # bounds the stored document; a service that drops out pages once more
 
 
-def page_severity(tx: Tx, service: str, severity: str = "critical") -> str:
-    """The severity for a notification about an outage, which the caller writes in this transaction."""
+def page_severity(tx: Tx, service: str, severity: str = "critical", *, causes: Collection[str] = ()) -> str:
+    """The severity for a notification about an outage, which the caller writes in this transaction.
+
+    `causes`: services whose own outage explains this one.
+    """
     if severity != "critical":
         return severity
     paged = _paged(tx)
-    if service in paged:
+    if not paged.keys().isdisjoint((service, *causes)):
         return "error"
     newest = sorted(paged.items(), key=lambda entry: entry[1])[-SERVICES_MAX:]
     tx.facts.put(FACT, {**dict(newest), service: tx.now()})
