@@ -8,6 +8,7 @@ import pytest
 from fleetwarden.ports.stores import FeedMark
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock
+from scripts.components import postgresql_binaries
 from tests.postgresql import cluster
 
 
