@@ -137,7 +137,7 @@ _DOWN: Final = frozenset(
         "stopped",
     }
 )
-_WORKLOADS: Final = ("target", "targets", "job", "instance", "service", "process", "container", "pod", "node", "host")
+_WORKLOADS: Final = ("target", "targets", "job", "instance", "service", "worker", "container", "pod", "node", "host")
 _PHRASAL: Final = frozenset({"scale", "scaled", "scaling", "slow", "slowed", "slowing", "cool", "count"})  # + "down"
 _DOWN_PAIRS: Final = (
     *((noun, state) for noun in _WORKLOADS for state in ("dead", "missing")),
