@@ -12,7 +12,7 @@ from pathlib import Path
 from tests.acceptance.cli.world import eventually
 
 SCRIPT = Path(__file__).resolve().parents[1] / "scripts" / "rigs" / "docker.sh"
-IMAGE = "localhost/busybox:1"
+IMAGE, NEXT_IMAGE = "localhost/busybox:1", "localhost/busybox:2"
 # The image writes index.html when it starts: deleting the file breaks the service until the next restart.
 # /tmp/broken survives a restart.
 PROBE = "test ! -e /tmp/broken && timeout 20 wget -qO- http://127.0.0.1:8080/"
@@ -45,6 +45,33 @@ class Rig:
             eventually(lambda: set(self.inspect(".State.Health.Status", *names)) == {"healthy"})
         return project, names
 
+    def swarm(self, name, *options, replicas=2, image=IMAGE):
+        """Create a Swarm service and wait for its tasks.  `replicas=None` makes it global."""
+        mode = "--mode=global" if replicas is None else f"--replicas={replicas}"
+        quick = ["--restart-delay=200ms", "--stop-grace-period=2s", "--no-resolve-image"]
+        self.docker("service", "create", "--detach", f"--name={name}", mode, *quick, *options, image)
+        eventually(lambda: len(self.tasks(name)) == (1 if replicas is None else replicas))
+
+    def tasks(self, service):
+        """The ids of a Swarm service's running containers."""
+        return set(self.docker("ps", "--quiet", f"--filter=label=com.docker.swarm.service.name={service}").split())
+
+    def build(self, tag, instructions):
+        self.docker("build", "--quiet", f"--tag={tag}", "-", stdin=f"FROM {IMAGE}\n{instructions}\n")
+        return tag
+
+    def broken_image(self):
+        return self.build("localhost/broken:1", 'CMD ["sh", "-c", "echo bad release; exit 3"]')
+
+    def names(self):
+        return sorted(self.docker("ps", "--all", "--format={{.Names}}").split())
+
+    def volumes(self):
+        return sorted(self.docker("volume", "ls", "--quiet").split())
+
+    def version(self, name):
+        return self.docker("exec", name, "sh", "-c", "echo $VERSION")
+
     def inspect(self, field, *names):
         return self.docker("inspect", "--format", "{{" + field + "}}", *names).split()
 
@@ -61,8 +88,13 @@ class Rig:
         return self.docker("exec", name, "sh", "-c", f"{PROBE} || true") == "1"
 
     def clear(self):
-        if containers := self.docker("ps", "--all", "--quiet").split():
-            self.docker("rm", "--force", *containers)
+        script = """
+            docker service ls -q | xargs -r docker service rm
+            docker ps -aq | xargs -r docker rm -f
+            docker volume ls -q | xargs -r docker volume rm
+            docker network prune -f --filter label=com.docker.compose.project
+        """  # Swarm removes its tasks concurrently, so single steps may fail
+        eventually(lambda: not self.script("run", "sh", "-c", f"({script}) >/dev/null; docker ps -aq"))
 
 
 @contextmanager

@@ -3,6 +3,7 @@
 Thin names over the layers.  Give an actuator of your own to `fleetwarden.wiring.set_fleet_actuator`.
 """
 
+from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
 from fleetwarden.adapters.substrates.kubernetes.actuator import KubernetesActuator
 from fleetwarden.app.plugins.injection import set_drain_provider, set_fleet_actuator
@@ -15,6 +16,7 @@ from fleetwarden.ports.drain import DrainEvidence, DrainProvider
 __all__ = [
     "ActionExecution",
     "ActuationCall",
+    "DockerActuator",
     "DrainEvidence",
     "DrainProvider",
     "DryRunActuator",

@@ -3,12 +3,14 @@
 Thin names over the layers.  Give an observer of your own to `fleetwarden.wiring.set_fleet_observer`.
 """
 
+from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.app.plugins.injection import set_fleet_observer
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.ports.observation import FleetObserver
 
 __all__ = [
+    "DockerFleetObserver",
     "FleetObserver",
     "InstanceStatus",
     "ObservedInstance",

@@ -155,7 +155,8 @@ class Plane:
             self.neighbours.register(self.ids.new())
         served = {**built.actuators, **put.actuators} if actuators is None else dict(actuators)
         self._actuators = {name: self._bounded(one) for name, one in served.items()}
-        watching = [*built.observers, *put.observers] if observers is None else observers
+        kept = [observer for observer in built.observers if type(observer) not in map(type, put.observers)]
+        watching = [*kept, *put.observers] if observers is None else observers
         sources = (*built.evidence, *watching, *served.values())
         self._capturing = CaptureCollector(substrates.evidence_of(sources, None if self._by_hand else self.clock))
         self.sightings = ObservationCollector(

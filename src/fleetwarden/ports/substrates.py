@@ -7,7 +7,7 @@ fleet.yml imports every provider, so a provider imports its client library no ea
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
@@ -41,6 +41,7 @@ class SubstrateContext:
     fleet_id: str  # stable across restarts
     host: str
     data_dir: Path
+    store_url: str = field(default="", repr=False)  # to recognise the store among the workloads
     environment: Mapping[str, str]  # holds the substrate's own settings, such as DOCKER_HOST
     acting: bool  # FLEET_ACTUATOR names this substrate
     on_change: Callable[[str], None]  # call from any thread with a service's name when a replica may have failed

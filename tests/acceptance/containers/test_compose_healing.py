@@ -109,14 +109,6 @@ def test_scaling_redeploying_and_stopping_by_hand_cause_no_action_and_do_not_end
     assert rig.inspect(".State.Status", *names) == ["exited", "paused", "running"]
 
 
-def test_a_declared_count_that_differs_is_reported_and_does_not_block_repairs(world, rig):
-    project, names = rig.compose(replicas=2)
-    manage(world, project, "replicas: 1, ")
-    eventually(lambda: "scale_service is not served on docker" in web(world)["reason"])
-    rig.make_unhealthy(names[1])
-    await_restart(world, names[1])
-
-
 def test_doctor_names_a_wrong_container_and_an_unreachable_engine(world):
     world.write("fleet.yml", "version: 1\nservices: [{name: web, docker: {container: wbe}}]\n")
     assert "container wbe not found" in world.run("doctor").out

@@ -42,6 +42,7 @@ class Substrates:
                 fleet_id=fleet_id,
                 host=settings.fleet_host,
                 data_dir=settings.fleet_data_dir,
+                store_url=settings.store_url,
                 environment={**os.environ, **settings.client_variables},
                 acting=name in settings.fleet_actuator,
                 on_change=on_change,

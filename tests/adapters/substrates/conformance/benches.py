@@ -4,7 +4,6 @@ import uuid
 
 import msgspec
 
-from fleetwarden.adapters.substrates.docker.provider import DockerProvider
 from fleetwarden.adapters.substrates.process.provider import ProcessProvider
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source
@@ -54,6 +53,15 @@ class Bench:
         service = self.service(name, replicas=replicas)
         self.create(service)
         return service
+
+    def stopped(self, name="web", replicas=2):
+        """A service that can be started."""
+        return self.service(name, replicas=replicas)
+
+    def params(self, kind):
+        if kind in (Kind.DEPLOY, Kind.ROLLBACK):
+            return {"version": self.next_version}
+        return {"replicas": 3} if kind in (Kind.START, Kind.SCALE) else {}
 
     def see(self, service):
         self.at += 1_000_000
@@ -107,18 +115,6 @@ class ProcessBench(Bench):
     def close(self):
         super().close()
         self.yard.close()
-
-
-class DockerBench(Bench):
-    def __init__(self, folder, rig, address=None):
-        self.rig = rig
-        super().__init__(DockerProvider(), folder, environment={"DOCKER_HOST": address or rig.address})
-
-    def entry(self, name):
-        return {"docker": {"compose": {"project": name.replace(".", "_"), "service": "web"}}}
-
-    def create(self, service):
-        self.rig.compose(service.spec.project, replicas=service.replicas, probe=False, stop_grace_period="2s")
 
 
 class OrchestratorBench(Bench):

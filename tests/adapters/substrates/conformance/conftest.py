@@ -8,7 +8,8 @@ from fleetwarden.adapters.deadlines import DeadlineActuator
 from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
 from fleetwarden.domain.actions import ACTUATED_KINDS
-from tests.adapters.substrates.conformance.benches import DockerBench, OrchestratorBench, ProcessBench
+from tests.adapters.substrates.conformance.benches import OrchestratorBench, ProcessBench
+from tests.adapters.substrates.docker.benches import DockerBench, SwarmBench
 from tests.adapters.substrates.kubernetes.bench import ConformanceBench
 from tests.adapters.substrates.orchestrator import Orchestrator
 
@@ -17,16 +18,21 @@ KINDS = {
     "process, bounded": ACTUATED_KINDS,
     "dry run": ACTUATED_KINDS,
     "docker": DockerActuator.kinds,
+    "swarm": DockerActuator.kinds,
     "kubernetes": ACTUATED_KINDS,
     "orchestrator": Orchestrator.kinds,
 }
-MARKS = {"docker": pytest.mark.needs("docker"), "kubernetes": pytest.mark.needs("kubernetes")}
+MARKS = {
+    "docker": pytest.mark.needs("docker"),
+    "swarm": pytest.mark.needs("docker"),
+    "kubernetes": pytest.mark.needs("kubernetes"),
+}
 
 
 def marks_of(test, name, kind):
-    """Pods are slow, and all kinds share one write path: below full depth, most tests cover a count and an image."""
+    """Real engines are slow: below full depth, most tests cover a count and an image."""
     sampled = kind in ("scale_service", "deploy_service") or test.__name__ == "test_an_outcome_is_ok_and_true"
-    return [MARKS[name], pytest.mark.deep] if name == "kubernetes" and not sampled else MARKS.get(name, ())
+    return [MARKS[name], pytest.mark.deep] if name in MARKS and not sampled else MARKS.get(name, ())
 
 
 def pytest_generate_tests(metafunc):
@@ -47,6 +53,8 @@ def bench(request, tmp_path):
         made = DockerBench(tmp_path, request.getfixturevalue("rig"))
     elif request.param == "kubernetes":
         made = ConformanceBench(tmp_path, request.getfixturevalue("kube"))
+    elif request.param == "swarm":
+        made = SwarmBench(tmp_path, request.getfixturevalue("rig"))
     else:
         made = OrchestratorBench(tmp_path) if request.param == "orchestrator" else ProcessBench(tmp_path)
     if request.param == "dry run":

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
 
 import pytest
 
@@ -18,14 +16,6 @@ from tests.adapters.substrates.conformance.benches import Bench
 from tests.adapters.substrates.conformance.conftest import KINDS
 
 pytestmark = pytest.mark.req("ACT-4")
-ASKED: Mapping[str, Mapping[str, Any]] = {
-    Kind.START: {"replicas": 3},
-    Kind.STOP: {},
-    Kind.RESTART: {},
-    Kind.SCALE: {"replicas": 3},
-    Kind.DEPLOY: {"version": "1.1"},
-    Kind.ROLLBACK: {"version": "1.1"},
-}
 
 
 def well_formed(outcome: Outcome, bench: Bench) -> Outcome:
@@ -58,13 +48,13 @@ def test_it_says_what_it_is(bench: Bench) -> None:
 def test_its_calls_are_bounded(bench: Bench, kind: str) -> None:
     for replicas in (0, 1, 3, min(500, bench.provider.capabilities.replicas_max)):
         service = bench.service(replicas=replicas)
-        bound = bench.actuator.deadline_s(bench.call(kind, service, **ASKED[kind]).request, service)
+        bound = bench.actuator.deadline_s(bench.call(kind, service, **bench.params(kind)).request, service)
         assert 0 < bound <= 600
 
 
 def test_it_does_not_refuse_what_it_serves(bench: Bench, kind: str) -> None:
     service = bench.running()
-    assert bench.actuator.refusal(bench.call(kind, service, **ASKED[kind]).request, service) is None
+    assert bench.actuator.refusal(bench.call(kind, service, **bench.params(kind)).request, service) is None
 
 
 def test_what_it_does_not_serve_is_refused_beforehand_and_changes_nothing(bench: Bench) -> None:
@@ -80,9 +70,9 @@ def test_what_it_does_not_serve_is_refused_beforehand_and_changes_nothing(bench:
 
 @pytest.mark.req("ACT-1", "ACT-2", "AUT-8")
 def test_an_outcome_is_ok_and_true(bench: Bench, kind: str) -> None:
-    service = bench.running() if kind != Kind.START else bench.service(replicas=2)
+    service = bench.running() if kind != Kind.START else bench.stopped()
     before = bench.see(service)
-    outcome = well_formed(bench.act(kind, service, key="this-action", **ASKED[kind]), bench)
+    outcome = well_formed(bench.act(kind, service, key="this-action", **bench.params(kind)), bench)
     assert outcome.ok, outcome
     after = bench.see(service)
     if bench.actuator.simulates:
@@ -111,8 +101,8 @@ def test_an_outcome_is_ok_and_true(bench: Bench, kind: str) -> None:
 
 
 def test_one_key_has_one_effect(bench: Bench, kind: str) -> None:
-    service = bench.running() if kind != Kind.START else bench.service(replicas=2)
-    call = bench.call(kind, service, key="once", **ASKED[kind])
+    service = bench.running() if kind != Kind.START else bench.stopped()
+    call = bench.call(kind, service, key="once", **bench.params(kind))
     well_formed(bench.actuator.actuate(call), bench)
     after = bench.see(service)
     well_formed(bench.actuator.actuate(call), bench)
@@ -126,7 +116,7 @@ def test_nothing_is_begun_once_the_deadline_has_passed(bench: Bench, kind: str) 
     before = bench.see(service)
     for left_s in (0.0, -1.0):
         with pytest.raises(NotCalled):
-            bench.act(kind, service, left_s=left_s, **ASKED[kind])
+            bench.act(kind, service, left_s=left_s, **bench.params(kind))
     after = bench.see(service)
     assert traces(after) == traces(before)
     assert after.presence is before.presence
@@ -135,13 +125,13 @@ def test_nothing_is_begun_once_the_deadline_has_passed(bench: Bench, kind: str) 
 def test_other_targets_are_not_touched(bench: Bench, kind: str) -> None:
     service, others = bench.running(), [bench.running(name, replicas=1) for name in ("web-1", "we", "web.x")]
     before = [traces(bench.see(one)) for one in others]
-    well_formed(bench.act(kind, service, **ASKED[kind]), bench)
+    well_formed(bench.act(kind, service, **bench.params(kind)), bench)
     assert [traces(bench.see(one)) for one in others] == before
 
 
 def test_calls_for_different_targets_run_side_by_side(bench: Bench) -> None:
     kinds = [kind for kind in (Kind.START, Kind.RESTART, Kind.STOP) if kind in bench.actuator.kinds]
-    declare = bench.service if Kind.START in kinds else bench.running
+    declare = bench.stopped if Kind.START in kinds else bench.running
     services = [declare(f"s{number}", replicas=1) for number in range(6)]
 
     def restart(service: Service) -> list[Outcome]:
@@ -167,7 +157,9 @@ def test_every_built_in_substrate_is_covered_and_selectable():
 
 def test_a_block_parses_to_a_spec_of_its_provider_and_a_malformed_one_is_rejected(bench):
     service = bench.service()
-    assert (service.substrate, service.capabilities) == (bench.provider.name, bench.provider.capabilities)
+    assert service.substrate == bench.provider.name
+    for name in ("adopts", "external_scaling", "replicas_max"):  # the registry reads these before the block
+        assert getattr(service.capabilities, name) == getattr(bench.provider.capabilities, name)
     if service.host is not None:
         assert service.spec.with_host("h2").identity("", None)["host"] == "h2"
     for block in (None, 3, "web", ["web"]):
@@ -197,8 +189,8 @@ def test_one_replica_is_restarted_alone_and_keeps_its_id(bench):
 
 
 def test_an_unknown_outcome_is_judged_done_only_if_the_call_took_effect(bench, kind):
-    service = bench.running() if kind != Kind.START else bench.service(replicas=2)
-    call = bench.call(kind, service, **ASKED[kind])
+    service = bench.running() if kind != Kind.START else bench.stopped()
+    call = bench.call(kind, service, **bench.params(kind))
     assert bench.judge(call).done is False
     assert bench.actuator.actuate(call).ok
     assert bench.judge(call).done is not bench.actuator.simulates

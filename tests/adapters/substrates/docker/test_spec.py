@@ -16,6 +16,8 @@ def fleet_with(fields):
     ("block", "selector", "host"),
     [
         ("{container: /web, endpoint: local}", "container web", ""),
+        ("{swarm: shop_web}", "Swarm service shop_web", ""),
+        ("{container: db, endpoint: 'ssh://ops@h2.example:2222'}", "container db", ""),
         ("{container: db, host: h2}", "container db", "h2"),
         ("{compose: {project: shop, service: web}}", "Compose service shop/web", ""),
     ],
@@ -38,7 +40,12 @@ def test_a_block_selects_containers_and_leaves_their_count_as_found(block, selec
         ("docker: {container: db}", "already belongs to 'db'"),
         ("docker: {container: a}, replicas: 2", "one replica"),
         ("docker: {container: a}, process: {command: [x]}", "keep one of docker and process"),
-        ("docker: {container: a}, scaling: {min: 1, max: 2, signal: cpu, target: 50}", "remove the scaling block"),
+        ("docker: {container: a}, scaling: {min: 1, max: 2, signal: cpu, target: 50}", "one replica"),
+        ("docker: {container: a, endpoint: 'ssh://-oProxyCommand=x'}", "invalid docker endpoint"),
+        ("docker: {container: a, tls: certs}", "needs endpoint: tcp://"),
+        ("docker: {container: a, self_healing_s: 5}", "Swarm services only"),
+        ("docker: {swarm: a, self_healing_s: 0}", "self_healing_s"),
+        ("docker: {swarm: a}, version: '1.2'", "a whole image reference"),
     ],
 )
 def test_an_invalid_entry_is_rejected_alone_with_its_line(fields, message):

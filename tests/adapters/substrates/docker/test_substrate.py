@@ -2,31 +2,18 @@
 
 from contextlib import closing
 
-import docker
 import pytest
 
-from fleetwarden.adapters.substrates.docker import actuator
+from fleetwarden.actuation import DockerActuator
+from fleetwarden.adapters.substrates.docker import self_target
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Presence, ServiceStatus
 from fleetwarden.domain.reconciliation.planner import converge, still_needed
 from tests.acceptance.cli.world import eventually
-from tests.adapters.substrates.conformance.benches import DockerBench
-from tests.docker_rig import IMAGE
+from tests.adapters.substrates.docker.benches import DockerBench, container
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("ACT-3")]
-
-
-@pytest.fixture
-def bench(tmp_path, rig):
-    with closing(DockerBench(tmp_path, rig)) as made:
-        yield made
-
-
-def container(bench, *options, script=None):
-    command = ["sh", "-c", script] if script else []
-    bench.rig.docker("run", "--detach", "--name=app", "--network=none", "--stop-timeout=1", *options, IMAGE, *command)
-    return bench.service(docker={"container": "app"})
 
 
 @pytest.mark.parametrize("verb", ["stop", "kill", "pause"])
@@ -102,19 +89,6 @@ def test_a_restart_that_cannot_start_the_container_is_not_taken_for_a_manual_sto
     assert converge(service, bench.see(service)).kind is Kind.RESTART
 
 
-def test_a_lost_response_is_an_unknown_outcome_that_evidence_settles(bench, monkeypatch):
-    restart = docker.APIClient.restart
-
-    def lose_response(*arguments, **options):
-        restart(*arguments, **options)
-        raise ConnectionResetError
-
-    monkeypatch.setattr(docker.APIClient, "restart", lose_response)
-    call = bench.call(Kind.RESTART, container(bench), replica="app")
-    assert bench.actuator.actuate(call).unknown_outcome
-    assert bench.judge(call).done is True
-
-
 def test_an_engine_that_is_unreachable_before_the_call_is_not_an_unknown_outcome(bench, rig, tmp_path):
     call = bench.call(Kind.RESTART, container(bench))
     with (
@@ -128,7 +102,7 @@ def test_an_engine_that_is_unreachable_before_the_call_is_not_an_unknown_outcome
 def test_the_plane_does_not_restart_its_own_container(bench, rig, tmp_path, monkeypatch):
     service = container(bench)
     (tmp_path / "mountinfo").write_text(rig.docker("exec", "app", "cat", "/proc/self/mountinfo"))
-    monkeypatch.setattr(actuator, "MOUNTS", tmp_path / "mountinfo")
+    monkeypatch.setattr(self_target, "MOUNTS", tmp_path / "mountinfo")
     assert bench.act(Kind.RESTART, service).code == "self_target"
 
 
@@ -152,3 +126,45 @@ def test_secrets_of_the_container_are_masked_in_logs_and_probe_output(bench):
     [captured] = bench.substrate.evidence.capture(service, None, lines_max=2, bytes_max=1000)
     assert (captured.lines[0], captured.lines[1][:5], captured.cut) == ("5", "using", True)
     assert "plum-orchard" not in repr((captured, bench.see(service)))
+
+
+@pytest.mark.req("ACT-7")
+def test_the_store_and_the_socket_proxy_are_protected(bench, rig, proxy):
+    store = container(bench, "--network=bridge", "--publish=5544:5432")
+    [address] = rig.inspect(".NetworkSettings.Networks.bridge.IPAddress", "app")
+    for host, code in ((address, "self_target"), ("localhost:5544", "self_target"), ("localhost:5545", "")):
+        actuator = DockerActuator(bench.substrate.observer, store_url=f"postgresql://fleet@{host}/fleet")
+        assert actuator.actuate(bench.call(Kind.STOP, store)).code == code
+    relay = container(bench, "--network=bridge", f"--publish={proxy.server_address[1]}:2375", name="relay")
+    assert "socket proxy" in bench.act(Kind.RESTART, relay).detail
+
+
+def test_out_of_memory_is_named(bench):
+    service = container(
+        bench, "--memory=8m", "--memory-swap=8m", script="sleep 1; exec dd if=/dev/zero of=/dev/null bs=64M count=1"
+    )
+    eventually(lambda: "exited with code 137 (out of memory)" in bench.see(service).detail)
+
+
+def test_a_container_that_turns_unhealthy_while_it_shuts_down_is_left_alone(bench, rig):
+    probe = ["--health-cmd=test ! -e /tmp/draining", "--health-interval=200ms", "--health-retries=1"]
+    service = container(bench, *probe, script="trap 'touch /tmp/draining' TERM; sleep 600 & wait; wait")
+    eventually(lambda: bench.see(service).ready)
+    rig.docker("kill", "--signal=TERM", "app")
+    eventually(lambda: "stopping" in converge(service, bench.see(service)).reason)
+
+
+@pytest.mark.req("SGP-12")
+def test_usage_tells_a_busy_container_from_an_idle_one(bench):
+    container(bench, name="idle")
+    services = [
+        container(bench, "--cpus=0.2", script="while :; do :; done"),
+        bench.service("idle", docker={"container": "idle"}),
+    ]
+    assert bench.substrate.usage(services)["web"].replicas[0].cpu_percent is None
+
+    def measured():
+        [busy], [idle] = (usage.replicas for usage in bench.substrate.usage(services).values())
+        return idle.cpu_percent < 1 and 5 < busy.cpu_percent < 30 and 0 < idle.ram_bytes < 50e6
+
+    eventually(measured)

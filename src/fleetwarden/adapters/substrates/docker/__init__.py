@@ -1,1 +1,1 @@
-"""Docker containers and Compose services on the local engine: observation and restart."""
+"""Docker containers, Compose services and Swarm services.  docs/reference/docker.md specifies the behaviour."""

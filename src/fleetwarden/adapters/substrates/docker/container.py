@@ -2,29 +2,35 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from datetime import datetime
-from enum import Enum, auto
+from enum import StrEnum, auto
 from typing import Any, Self
 
+from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.redaction import redact_output
 
-__all__ = ["STOP_TIMEOUT_S", "Container", "ExitCause", "restarted_by_request"]
+__all__ = ["UNFINISHED", "Container", "ExitCause", "deployed_as", "environment_of", "micros", "restarted_by_request"]
 
 STOP_TIMEOUT_S = 10  # the engine's default
+UNFINISHED = "interrupted action"  # begins the detail of a replica that one left behind
 CRASH_LOOP_RESTARTS = 3
 CRASH_LOOP_UPTIME: Micros = 200 * SECOND  # shorter runs make three restarts in ten minutes
 PROBE_OUTPUT_MAX = 160
 
 
-class ExitCause(Enum):
+class ExitCause(StrEnum):
     """Why a container is not running.  An inspection cannot tell; only the engine's events can."""
 
     CRASHED = auto()
     STOPPED = auto()
+    STOPPED_BY_US = auto()
+    SCALED_TO_ZERO = auto()
+    INTERRUPTED = auto()  # the plane stopped it as one step of a restart, replacement or removal
     UNKNOWN = auto()
 
 
@@ -33,7 +39,9 @@ class Container(Record):
 
     id: str
     name: str
-    image: str
+    version: str  # the image reference
+    image_id: str
+    number: int  # within its Compose service
     state: str  # created, running, paused, restarting, removing, exited or dead
     health: str  # starting, healthy or unhealthy; "" without a health check
     probe_output: str
@@ -43,28 +51,57 @@ class Container(Record):
     finished_at: Micros
     restart_count: int
     stop_timeout_s: int
+    startup_s: float  # how long its health check can stay undecided
     env: Mapping[str, str]
+    labels: Mapping[str, str]
+    network_mode: str
+    auto_remove: bool
+    exclusive: str  # a resource that a second replica could not have, or ""
 
     @classmethod
     def from_inspection(cls, body: Mapping[str, Any]) -> Self:
         state, config = body["State"], body["Config"]
         health = state.get("Health") or {}
-        timeout = config.get("StopTimeout")
+        found = config.get("Labels") or {}
+        timeout, number = (
+            found.get(labels.AUTOHEAL_TIMEOUT, str(config.get("StopTimeout"))),
+            found.get(labels.NUMBER, ""),
+        )
         return cls(
             id=body["Id"],
             name=body["Name"].removeprefix("/"),
-            image=config["Image"],
+            version=deployed_as(found, config["Image"]) or config["Image"],
+            image_id=body["Image"],
+            number=int(number) if number.isdecimal() else 0,
             state=state["Status"],
             health=health.get("Status", ""),
             probe_output=(health.get("Log") or [{}])[-1].get("Output", ""),
             exit_code=state["ExitCode"],
             oom_killed=state["OOMKilled"],
-            started_at=_micros(state["StartedAt"]),
-            finished_at=_micros(state["FinishedAt"]),
+            started_at=micros(state["StartedAt"]),
+            finished_at=micros(state["FinishedAt"]),
             restart_count=body["RestartCount"],
-            stop_timeout_s=STOP_TIMEOUT_S if timeout is None else timeout,
-            env=dict(entry.partition("=")[::2] for entry in config.get("Env") or ()),
+            stop_timeout_s=int(timeout) if timeout.isdecimal() or timeout == "-1" else STOP_TIMEOUT_S,
+            startup_s=_startup_s(config.get("Healthcheck") or {}) if health else 0,
+            env=environment_of(config),
+            labels=found,
+            network_mode=body["HostConfig"]["NetworkMode"],
+            auto_remove=body["HostConfig"]["AutoRemove"],
+            exclusive=_exclusive(body),
         )
+
+    @property
+    def alive(self) -> bool:
+        return self.state in ("running", "paused", "restarting")
+
+    @property
+    def serving(self) -> bool:
+        return self.state == "running" and self.health in ("", "healthy")
+
+    @property
+    def unstarted(self) -> bool:
+        """Whether the plane created it and has not started it."""
+        return self.state == "created" and labels.ACTION in self.labels
 
     @property
     def identity(self) -> str:
@@ -81,6 +118,8 @@ class Container(Record):
         Health counts only while running: the engine reports stopped and paused containers as unhealthy.
         """
         if self.state == "running":
+            if self.health == "unhealthy" and cause is ExitCause.STOPPED:
+                return InstanceStatus.UNKNOWN, "stopping"
             if self.health == "unhealthy":
                 last_line = next(redact_output(self.probe_output.strip().splitlines(), self.env), "")
                 return InstanceStatus.DOWN, f"health check failed: {last_line[:PROBE_OUTPUT_MAX]}".removesuffix(": ")
@@ -89,11 +128,15 @@ class Container(Record):
             if self.restart_count > CRASH_LOOP_RESTARTS and self.finished_at - self.started_at < CRASH_LOOP_UPTIME:
                 return InstanceStatus.DOWN, f"crash loop: {self.exit_description}"
             return InstanceStatus.STARTING, f"{self.exit_description}; its restart policy is restarting it"
+        if self.unstarted:
+            return InstanceStatus.DOWN, f"{UNFINISHED}: created and not started"
         if self.state != "exited":
             return InstanceStatus.UNKNOWN, self.state
         if cause is ExitCause.CRASHED:
             return InstanceStatus.DOWN, self.exit_description
-        if cause is ExitCause.STOPPED:
+        if cause is ExitCause.INTERRUPTED:
+            return InstanceStatus.DOWN, f"{UNFINISHED}: stopped and not started again"
+        if cause is not ExitCause.UNKNOWN:
             return InstanceStatus.UNKNOWN, "stopped"
         return InstanceStatus.UNKNOWN, f"{self.exit_description}; not known to be a crash"
 
@@ -103,6 +146,36 @@ def restarted_by_request(before: str, after: str) -> bool:
     return before.partition(":")[0] == after.partition(":")[0] and after.endswith(":0")
 
 
-def _micros(timestamp: str) -> Micros:
+def deployed_as(found: Mapping[str, str], image: str) -> str:
+    """The reference under which the plane deployed this image id or digest, or ""."""
+    try:
+        return str(json.loads(found[labels.VERSIONS])[image])
+    except (KeyError, TypeError, ValueError):
+        return ""
+
+
+def environment_of(config: Mapping[str, Any]) -> dict[str, str]:
+    return dict(entry.partition("=")[::2] for entry in config.get("Env") or ())
+
+
+def _startup_s(check: Mapping[str, int]) -> float:
+    """Durations are in nanoseconds, and 0 means the engine's default."""
+    probes = (check.get("Retries") or 3) * (check.get("Interval") or 30e9)
+    return (check.get("StartPeriod", 0) + probes + (check.get("Timeout") or 30e9)) / 1e9
+
+
+def _exclusive(body: Mapping[str, Any]) -> str:
+    for bindings in (body["HostConfig"].get("PortBindings") or {}).values():
+        for binding in bindings or ():
+            if (port := binding.get("HostPort", "")).isdecimal() and int(port):
+                return f"fixed host port {port}"
+    for network in (body["NetworkSettings"]["Networks"] or {}).values():
+        fixed = network.get("IPAMConfig") or {}
+        if address := fixed.get("IPv4Address") or fixed.get("IPv6Address"):
+            return f"fixed IP address {address}"
+    return ""
+
+
+def micros(timestamp: str) -> Micros:
     """The engine writes year 1 for "never", which becomes 0."""
     return max(0, round(datetime.fromisoformat(timestamp).timestamp() * SECOND))

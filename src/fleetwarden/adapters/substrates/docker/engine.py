@@ -1,27 +1,33 @@
-"""The connection to a Docker engine.  Only this module uses the SDK, which it imports on first use."""
+"""The connection to a Docker engine.  The SDK, imported on first use, provides transports and registry credentials.
+
+Requests are sent as they are given: the SDK's helpers add defaults, which makes Swarm replace every task on a scale.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+import json
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from importlib.util import find_spec
-from threading import Lock
 from typing import TYPE_CHECKING, Any
 
-from fleetwarden.adapters.substrates.docker.container import Container
-from fleetwarden.adapters.substrates.docker.spec import selectors_of
+import msgspec
+
+from fleetwarden.adapters.substrates.docker.spec import LOCAL
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.redaction import redact
 
 if TYPE_CHECKING:
     from docker import APIClient
     from docker.types import CancellableStream
+    from requests import Response
 
-__all__ = ["Engine", "EngineError", "require_sdk"]
+__all__ = ["Engine", "EngineError", "Json", "require_sdk"]
 
+Json = dict[str, Any]
 DEFAULT_ADDRESS = "unix:///var/run/docker.sock"
 READ_TIMEOUT_S = 8  # below the observer port's bound of 10 s
-RESTART_TIMEOUT_S = 50  # the SDK adds the container's stop timeout
+STREAM_IDLE_S = 300  # a silent stream may be a dead connection
 
 
 class EngineError(Retryable):
@@ -38,92 +44,113 @@ def require_sdk() -> None:
 
 
 class Engine:
-    """The engine that DOCKER_HOST names, or the default socket.  Every call may raise EngineError; none is retried."""
+    """One engine; `local` is DOCKER_HOST or the default socket.  Every call may raise EngineError; none is retried."""
 
-    def __init__(self, environment: Mapping[str, str]) -> None:
-        self._environment = {**environment, "DOCKER_HOST": environment.get("DOCKER_HOST") or DEFAULT_ADDRESS}
-        self._address = redact(self._environment["DOCKER_HOST"])
-        self._lock = Lock()
-        self._clients: dict[int, APIClient] = {}  # by timeout, which the SDK sets per client
+    def __init__(self, environment: Mapping[str, str], endpoint: str = LOCAL, tls: str = "") -> None:
+        own = {"DOCKER_HOST": environment.get("DOCKER_HOST") or DEFAULT_ADDRESS}
+        if endpoint != LOCAL:
+            own = {"DOCKER_HOST": endpoint, "DOCKER_CERT_PATH": tls, "DOCKER_TLS_VERIFY": "1" if tls else ""}
+        self._environment = {**environment, **own}
+        self.address = redact(own["DOCKER_HOST"])
+        self._connected: APIClient | None = None
 
-    def containers(self, selectors: Iterable[str]) -> Mapping[str, Sequence[Container]]:
-        """The containers of each selector, sorted by name: one list call, and one inspection per match."""
-        found: dict[str, list[Container]] = {selector: [] for selector in selectors}
+    def read(self, path: str, **query: object) -> bytes:
         with self._client() as client:
-            listed = client.containers(all=True)
-        for entry in listed:
-            labels = entry.get("Labels") or {}
-            matches = found.keys() & {match for name in entry["Names"] or () for match in selectors_of(name, labels)}
-            if matches and (container := self.inspect(entry["Id"])) is not None:
-                for selector in matches:
-                    found[selector].append(container)
-        return {selector: sorted(group, key=lambda container: container.name) for selector, group in found.items()}
+            return _request(client, "GET", path, params=query, timeout=READ_TIMEOUT_S).content
 
-    def not_found(self, selector: str) -> str:
-        """The message for a selector without containers."""
-        return f"{selector} not found at {self._address}; check the name with docker ps --all"
+    def get(self, path: str, **query: object) -> Any:
+        return msgspec.json.decode(self.read(path, **query))
 
-    def inspect(self, container_id: str) -> Container | None:
-        """The container, or None if it has been removed."""
+    def find(self, path: str, **query: object) -> Json | None:
+        """The object, or None if it does not exist."""
         try:
-            with self._client() as client:
-                body = client.inspect_container(container_id)
+            return dict(self.get(path, **query))
         except EngineError as error:
             if error.status == 404:
                 return None
             raise
-        return Container.from_inspection(body)
 
-    def restart(self, container: Container) -> None:
-        with self._client(RESTART_TIMEOUT_S) as client:
-            client.restart(container.id, timeout=container.stop_timeout_s)
-
-    def logs(self, container: Container, lines: int) -> bytes:
+    def write(self, method: str, path: str, body: Json | None, query: Mapping[str, object], timeout_s: float) -> Json:
         with self._client() as client:
-            return client.logs(container.id, tail=lines)
+            response = _request(client, method, path, params=query, json=body, timeout=timeout_s)
+            return dict(response.json()) if response.content else {}
 
-    def events(self, actions: Sequence[str]) -> CancellableStream[dict[str, Any]]:
+    def registry_digest(self, image: str) -> str:
+        with self._client() as client:
+            return str(client.inspect_distribution(image)["Descriptor"]["digest"])  # type: ignore[no-untyped-call]
+
+    def pull(self, image: str) -> Iterator[Json]:
+        """Yield progress messages.  A failure may arrive as a message with the key `error`."""
+        with self._client() as client:
+            yield from client.pull(image, stream=True, decode=True)
+
+    def events(self, actions: Sequence[str]) -> CancellableStream[Json]:
         """Stream container events, beginning with those that the engine still has (at most 256 of any type)."""
+        query = {"since": 1, "filters": json.dumps({"type": ["container"], "event": actions})}
         with self._client() as client:
-            return client.events(since=1, filters={"type": "container", "event": list(actions)}, decode=True)
+            from docker.types import CancellableStream
+
+            timeout = (READ_TIMEOUT_S, STREAM_IDLE_S)
+            response = _request(client, "GET", "/events", params=query, stream=True, timeout=timeout)
+            return CancellableStream((json.loads(line) for line in response.iter_lines() if line), response)
 
     def close(self) -> None:
         """Drop the connections.  The next call reconnects and negotiates the API version again."""
-        with self._lock:
-            clients, self._clients = self._clients, {}
-        for client in clients.values():
+        client, self._connected = self._connected, None
+        if client is not None:
             client.close()
 
-    @contextmanager
-    def _client(self, timeout_s: int = READ_TIMEOUT_S) -> Iterator[APIClient]:
-        require_sdk()
+    def _connect(self) -> APIClient:
         from docker import APIClient
-        from docker.errors import APIError, DockerException
         from docker.utils import kwargs_from_env
 
+        from fleetwarden.adapters.substrates.docker.ssh import SshClient
+
+        class DirectClient(APIClient):
+            def merge_environment_settings(self, *arguments: Any, **options: Any) -> Any:
+                self.trust_env = False  # REQUESTS_CA_BUNDLE would replace the endpoint's own CA
+                return super().merge_environment_settings(*arguments, **options)
+
+        if self.address.startswith("ssh://"):
+            return SshClient(self._environment["DOCKER_HOST"], self._environment, READ_TIMEOUT_S)
+        return DirectClient(version="auto", timeout=READ_TIMEOUT_S, **kwargs_from_env(self._environment))
+
+    @contextmanager
+    def _client(self) -> Iterator[APIClient]:
+        require_sdk()
+        from docker.errors import APIError, DockerException
+        from urllib3.exceptions import HTTPError
+
         try:
-            with self._lock:
-                if timeout_s not in self._clients:
-                    options = kwargs_from_env(self._environment)
-                    self._clients[timeout_s] = APIClient(version="auto", timeout=timeout_s, **options)
-                client = self._clients[timeout_s]
+            client = self._connected = self._connected or self._connect()
             yield client
         except APIError as error:
-            if error.status_code == 400:  # an upgraded engine may have dropped our API version
+            explanation = " ".join(redact(str(error.explanation)).split())[:300]
+            if error.status_code == 400 and "version" in explanation:  # the engine was upgraded or downgraded
                 self.close()
-            explanation = redact(str(error.explanation))[:300]
-            failure = EngineError(f"Docker at {self._address} returned HTTP {error.status_code}: {explanation}")
+            failure = EngineError(f"Docker at {self.address} returned HTTP {error.status_code}: {explanation}")
             failure.status = error.status_code
             raise failure from error
-        except (DockerException, OSError) as error:
-            raise EngineError(f"cannot reach Docker at {self._address}: {_root_cause(error)}") from error
+        except (DockerException, HTTPError, OSError, ValueError) as error:
+            raise EngineError(f"cannot reach Docker at {self.address}: {self._root_cause(error)}") from error
+
+    def _root_cause(self, error: BaseException) -> str:
+        """Unwrap the exceptions of the SDK, requests and urllib3, and add the remedy."""
+        while (inner := error.__cause__ or error.__context__) is not None:
+            error = inner
+        if isinstance(error, PermissionError):
+            return "permission denied; give the plane's user access to the socket"
+        cause = error.strerror if isinstance(error, OSError) and error.strerror else redact(str(error))
+        if self.address.startswith("ssh://"):
+            return f"{cause}; check that `ssh {self.address} docker version` works without a prompt"
+        return f"{cause}; check that the engine runs and that DOCKER_HOST or the endpoint is right"
 
 
-def _root_cause(error: BaseException) -> str:
-    """Unwrap the exceptions of the SDK, requests and urllib3, and add the remedy."""
-    while (inner := error.__cause__ or error.__context__) is not None:
-        error = inner
-    if isinstance(error, PermissionError):
-        return "permission denied; give the plane's user access to the socket"
-    cause = error.strerror if isinstance(error, OSError) and error.strerror else redact(str(error))
-    return f"{cause}; check that the engine runs and DOCKER_HOST is right"
+def _request(client: APIClient, method: str, path: str, **options: Any) -> Response:
+    from docker.errors import create_api_error_from_http_exception
+    from requests import HTTPError
+
+    response = client.request(method, f"{client.base_url}/v{client.api_version}{path}", **options)
+    if not response.ok:
+        create_api_error_from_http_exception(HTTPError(response=response))
+    return response

@@ -1,8 +1,7 @@
 """Follow the engine's event stream, to trigger a pass at once and to distinguish a crash from a manual stop.
 
-Events are never evidence of health: the triggered pass inspects the containers.  An exit counts as a crash only if it
-was seen with a non-zero code and no stop or kill request before it.  After a gap, exits that the engine does not
-replay are unknown, and those containers are left alone.
+Events are never evidence of health: the triggered pass reads the containers.  After a gap, exits that the engine does
+not replay are unknown, and those containers are left alone.
 """
 
 from __future__ import annotations
@@ -10,59 +9,49 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from threading import Event, Lock, Thread
-from typing import Any
 
 import structlog
 
-from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
-from fleetwarden.adapters.substrates.docker.engine import Engine
-from fleetwarden.adapters.substrates.docker.spec import selectors_of
-from fleetwarden.domain.identifiers import Micros
+from fleetwarden.adapters.substrates.docker.engine import Engine, Json
+from fleetwarden.adapters.substrates.docker.inventory import Inventory
+from fleetwarden.adapters.substrates.docker.labels import SWARM_SERVICE, specs_of
+from fleetwarden.adapters.substrates.docker.state import EndpointState
 
 __all__ = ["EventWatcher"]
 
 log = structlog.get_logger(__name__)
 RECONNECT_S = 1.0
-_ACTIONS = ("start", "kill", "stop", "die", "destroy", "health_status")
+_ACTIONS = ("start", "kill", "stop", "die", "destroy", "update", "health_status")
 _SIGHUP = "1"  # requests a reload; any other signal may be an image's STOPSIGNAL
 
 
 class EventWatcher:
     """One thread, started by the first `watch`.  `on_change` receives the name of a service to reconcile."""
 
-    def __init__(self, engine: Engine, on_change: Callable[[str], None]) -> None:
+    def __init__(
+        self, engine: Engine, inventory: Inventory, state: EndpointState, on_change: Callable[[str], None]
+    ) -> None:
         self._engine = engine
+        self._inventory = inventory
+        self._state = state
         self._on_change = on_change
         self._lock = Lock()
         self._closed = Event()
+        self._attempted = Event()
         self._thread: Thread | None = None
         self._cancel: Callable[[], None] = lambda: None
         self._services: dict[str, str] = {}  # by selector
-        self._stops: dict[str, Micros] = {}  # by container id: time of the last stop or kill request
-        self._exits: dict[str, Micros] = {}
-        self._failed_restarts: dict[str, Micros] = {}  # by container id: start time of the run that we ended
+        self._signalled: set[str] = set()  # container ids, since their last start
 
     def watch(self, services: Mapping[str, str]) -> None:
         """Report changes of these services, given by selector."""
         with self._lock:
             self._services = {**self._services, **services}
-            if self._thread is None:
-                self._thread = Thread(target=self._run, name="docker-events", daemon=True)
-                self._thread.start()
-
-    def exit_cause(self, container: Container) -> ExitCause:
-        """Why the container's latest run ended."""
-        if self._failed_restarts.get(container.id) == container.started_at:
-            return ExitCause.CRASHED
-        if self._stops.get(container.id, -1) >= container.started_at:
-            return ExitCause.STOPPED
-        if container.exit_code != 0 and self._exits.get(container.id, -1) >= container.started_at:
-            return ExitCause.CRASHED
-        return ExitCause.UNKNOWN
-
-    def restart_failed(self, container: Container) -> None:
-        """Our restart may have stopped it without starting it.  That is not a manual stop, so repairs continue."""
-        self._failed_restarts[container.id] = container.started_at
+            if self._thread is not None:
+                return
+            self._thread = Thread(target=self._run, name="docker-events", daemon=True)
+            self._thread.start()
+        self._attempted.wait(RECONNECT_S)
 
     def close(self) -> None:
         with self._lock:
@@ -72,48 +61,60 @@ class EventWatcher:
             self._thread.join(RECONNECT_S)
 
     def _run(self) -> None:
-        reconnecting = False
         while not self._closed.is_set():
             try:
-                self._follow(reconnecting=reconnecting)
+                self._follow()
             except Exception as error:  # noqa: BLE001 -- the SDK leaks transport errors; the observer reports outages
-                log.debug("event stream failed", error=str(error))
-            reconnecting = True
+                report = log.debug if self._attempted.is_set() else log.warning
+                report("Docker event stream failed", error=str(error))
+            self._attempted.set()
             self._closed.wait(RECONNECT_S)
 
-    def _follow(self, *, reconnecting: bool) -> None:
+    def _follow(self) -> None:
         stream = self._engine.events(_ACTIONS)
         try:
             with self._lock:
                 self._cancel = stream.close
                 if self._closed.is_set():
                     return
-            if reconnecting:
-                self._resync()
+            self._resync(connected=True)
+            self._attempted.set()
             for event in stream:
                 self._handle(event)
         finally:
             self._disconnect()
-            self._resync()
+            self._resync(connected=False)
 
     def _disconnect(self) -> None:
         with suppress(Exception):  # the SDK's close() fails in several ways once the stream has ended
             self._cancel()
 
-    def _resync(self) -> None:
-        if not self._closed.is_set():
+    def _resync(self, *, connected: bool) -> None:
+        self._inventory.reset(caching=connected)
+        if self._attempted.is_set() and not self._closed.is_set():
             for service in self._services.values():
                 self._on_change(service)
 
-    def _handle(self, event: Mapping[str, Any]) -> None:
+    def _handle(self, event: Json) -> None:
         action, container_id, attributes = event["Action"], event["Actor"]["ID"], event["Actor"]["Attributes"]
-        if action in ("start", "destroy"):
-            for known in (self._exits, self._stops, self._failed_restarts):
-                known.pop(container_id, None)
+        at, history = event["timeNano"] // 1000, self._state.history(container_id)
+        self._inventory.invalidate(container_id)
+        if SWARM_SERVICE in attributes:  # Swarm replaces its own tasks
+            return
+        failed = action == "health_status: unhealthy"
+        if action == "start":
+            self._signalled.discard(container_id)
+        elif action == "destroy":
+            self._signalled.discard(container_id)
+            self._state.forget([container_id])
         elif action == "stop" or (action == "kill" and attributes.get("signal") != _SIGHUP):
-            self._stops[container_id] = event["timeNano"] // 1000
-        elif action == "die":
-            self._exits[container_id] = event["timeNano"] // 1000
-        if action.startswith("health_status") or (action == "die" and container_id not in self._stops):
-            for selector in self._services.keys() & selectors_of(attributes.get("name", ""), attributes):
-                self._on_change(self._services[selector])
+            self._signalled.add(container_id)
+            if at > history.signalled_at:
+                self._state.update(container_id, signalled_at=at)
+        elif action == "die" and at > history.died_at:
+            self._state.update(container_id, died_at=at)
+            failed = container_id not in self._signalled
+        if failed:
+            for spec in specs_of(attributes.get("name", ""), attributes):
+                if spec.selector in self._services:
+                    self._on_change(self._services[spec.selector])

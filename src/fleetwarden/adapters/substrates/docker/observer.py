@@ -1,115 +1,151 @@
-"""Observe containers, and capture their logs as evidence."""
+"""Observe containers, Compose services and Swarm services, with one bulk read per endpoint."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from threading import Lock
 
-from fleetwarden.adapters.substrates.docker.container import STOP_TIMEOUT_S, Container, ExitCause
+from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
-from fleetwarden.adapters.substrates.docker.events import EventWatcher
-from fleetwarden.adapters.substrates.docker.spec import DockerSpec
-from fleetwarden.adapters.substrates.status import roll_up
-from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.adapters.substrates.docker.evidence import Capture
+from fleetwarden.adapters.substrates.docker.replicas import observe_containers
+from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
+from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of, image_of, read_services
+from fleetwarden.adapters.system import SystemClock
+from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros, digest
-from fleetwarden.domain.redaction import redact_output
 from fleetwarden.ports.evidence import InstanceEvidence
+from fleetwarden.ports.system import Clock
 
 __all__ = ["DockerFleetObserver"]
 
 
 class DockerFleetObserver:
-    """A `FleetObserver` and `EvidenceSource` for the Docker services of one host.  Replica ids are container names."""
+    """A `FleetObserver` and `EvidenceSource` for services with a `docker:` block.
+
+    `state_dir` keeps exit causes and image ids across restarts.  With `host`, services of other hosts are skipped.
+    """
 
     name = substrate = DockerSpec.substrate
     substrates = frozenset({DockerSpec.substrate})
 
-    def __init__(self, engine: Engine, events: EventWatcher, *, host: str) -> None:
-        self._engine = engine
-        self._events = events
+    def __init__(
+        self,
+        environment: Mapping[str, str] = os.environ,
+        *,
+        state_dir: Path | None = None,
+        host: str | None = None,
+        clock: Clock | None = None,
+        on_change: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        self._environment = environment
+        self._state_dir = state_dir
         self._host = host
-        self._stop_timeouts: dict[str, int] = {}
+        self._clock = clock or SystemClock()
+        self._on_change = on_change
+        self._lock = Lock()
+        self._endpoints: dict[tuple[str, str], Endpoint] = {}
+        self._failing_since: dict[str, Micros | None] = {}
+        self._recorded_task: dict[str, str] = {}
+        self.swarm_services: dict[str, SwarmService] = {}  # the latest read, by registry name
+
+    def serves(self, service: Service) -> bool:
+        spec = service.spec
+        return isinstance(spec, DockerSpec) and (self._host is None or spec.host in ("", self._host))
+
+    def endpoint(self, spec: DockerSpec) -> Endpoint:
+        key = (spec.endpoint, spec.tls)
+        with self._lock:
+            if key not in self._endpoints:
+                file = self._state_dir / f"{digest(key)[-16:]}.json" if self._state_dir else None
+                self._endpoints[key] = Endpoint(Engine(self._environment, *key), self._clock, file, self._on_change)
+            return self._endpoints[key]
+
+    def batches(self, services: Sequence[Service]) -> list[list[Service]]:
+        """The served services, grouped by the bulk read that covers them."""
+        groups: dict[object, list[Service]] = {}
+        for service in filter(self.serves, services):
+            spec = spec_of(service)
+            groups.setdefault((spec.endpoint, spec.tls, bool(spec.swarm)), []).append(service)
+        return list(groups.values())
 
     def observe(self, services: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
-        local = {
-            service.spec.selector: service.name
-            for service in services
-            if isinstance(service.spec, DockerSpec) and service.host in ("", self._host)
-        }
-        if not local:
-            return {}
-        self._events.watch(local)
-        found = self._engine.containers(local)
-        return {name: self._service(name, selector, found[selector], at) for selector, name in local.items()}
+        """If only some endpoints fail, their services are unknown, with the cause."""
+        errors: list[EngineError] = []
 
-    def stop_timeout_s(self, service: Service) -> int:
-        """The longest stop timeout among the service's containers when they were last observed."""
-        return self._stop_timeouts.get(service.name, STOP_TIMEOUT_S)
+        def read(batch: list[Service]) -> list[ObservedService]:
+            spec = spec_of(batch[0])
+            endpoint = self.endpoint(spec)
+            try:
+                return list((self._swarm if spec.swarm else self._containers)(endpoint, batch, at))
+            except EngineError as error:
+                errors.append(error)
+                return [self._unknown(service, str(error), at) for service in batch]
+            finally:
+                endpoint.state.save()
 
-    def replica(self, container: Container) -> ObservedInstance:
-        status, detail = container.status(self._events.exit_cause(container))
-        return ObservedInstance(
-            id=container.name,
-            status=status,
-            detail=detail,
-            version=container.image,
-            started_at=container.started_at or None,
-            identity=container.identity,
-        )
-
-    def _service(self, name: str, selector: str, containers: Sequence[Container], at: Micros) -> ObservedService:
-        if not containers:
-            detail = self._engine.not_found(selector)
-            return ObservedService(
-                name=name, observed_at=at, source=self.name, status=ServiceStatus.UNKNOWN, detail=detail
-            )
-        self._stop_timeouts[name] = max(container.stop_timeout_s for container in containers)
-        replicas = tuple(self.replica(container) for container in containers)
-        status, detail = roll_up(replicas, total=len(replicas), wanted=len(replicas), presence=Presence.STARTED)
-        stopped = all(self._stopped(container) for container in containers)
-        images = {container.image for container in containers}
-        return ObservedService(
-            name=name,
-            observed_at=at,
-            source=self.name,
-            status=ServiceStatus.DOWN if stopped else status,
-            presence=Presence.STOPPED_BY_OTHER if stopped else Presence.STARTED,
-            ready=sum(replica.status is InstanceStatus.UP for replica in replicas),
-            existing=sum(container.state == "running" for container in containers),
-            total=len(replicas),
-            version=images.pop() if len(images) == 1 else "",
-            instances=replicas,
-            detail=detail,
-            uid=digest([container.id for container in containers]),
-        )
-
-    def _stopped(self, container: Container) -> bool:
-        if container.state == "exited":
-            return self._events.exit_cause(container) is ExitCause.STOPPED
-        return container.state == "paused"
+        batches = self.batches(services)
+        with ThreadPoolExecutor(len(batches) or 1, "docker-read") as pool:
+            results = list(pool.map(read, batches) if len(batches) > 1 else map(read, batches))
+        if errors and len(errors) == len(batches):
+            raise EngineError("; ".join(sorted({str(error) for error in errors})))
+        return {observed.name: observed for result in results for observed in result}
 
     def capture(
         self, service: Service, only: frozenset[str] | None, *, lines_max: int, bytes_max: int
     ) -> Sequence[InstanceEvidence]:
-        assert isinstance(service.spec, DockerSpec)
-        [containers] = self._engine.containers([service.spec.selector]).values()
-        chosen = [container for container in containers if only is None or container.name in only]
-        return [self._evidence(container, lines_max, bytes_max) for container in chosen]
+        spec = spec_of(service)
+        capture = Capture(self.endpoint(spec), only, lines_max, bytes_max)
+        return list(capture.tasks(spec) if spec.swarm else capture.containers(spec))
 
-    def _evidence(self, container: Container, lines_max: int, bytes_max: int) -> InstanceEvidence:
-        try:
-            output = self._engine.logs(container, lines_max + 1)
-        except EngineError:  # some logging drivers cannot be read
-            output = b""
-        truncated = len(output) > bytes_max
-        # A partial first line is dropped: a secret that is cut in two would not be recognised.
-        lines = output[-bytes_max:].decode(errors="replace").splitlines()[1 if truncated else 0 :]
-        replica = self.replica(container)
-        return InstanceEvidence(
-            id=replica.id,
-            status=replica.status.value,
-            version=replica.version,
-            started_at=replica.started_at,
-            ended=container.exit_description if container.state in ("exited", "restarting") else "",
-            lines=tuple(redact_output(lines[-lines_max:], container.env))[::-1],
-            cut=truncated or len(lines) > lines_max,
+    def close(self) -> None:
+        for endpoint in list(self._endpoints.values()):
+            endpoint.close()
+
+    def _containers(self, endpoint: Endpoint, services: Sequence[Service], at: Micros) -> Iterator[ObservedService]:
+        names = {spec_of(service).selector: service.name for service in services}
+        endpoint.events.watch(names)
+        found = endpoint.replicas(names)
+        for service in services:
+            spec = spec_of(service)
+            if not (replicas := found[spec.selector]):
+                yield self._unknown(service, endpoint.not_found(spec), at)
+                continue
+            healthy = {
+                replica.container.version: replica.container for replica in replicas if replica.container.serving
+            }
+            for version, container in healthy.items():
+                endpoint.state.record_image(spec.selector, version, container.image_id)
+            yield observe_containers(service, replicas, endpoint.state, at)
+
+    def _swarm(self, endpoint: Endpoint, services: Sequence[Service], at: Micros) -> Iterator[ObservedService]:
+        found = read_services(endpoint.engine, {spec_of(service).swarm for service in services})
+        for service in services:
+            spec = spec_of(service)
+            if (swarm := found.get(spec.swarm)) is None:
+                yield self._unknown(service, endpoint.not_found(spec), at)
+                continue
+            self.swarm_services[service.name] = swarm
+            self._record_image(endpoint, service, swarm)
+            observed = swarm.observe(service, at, self._failing_since.get(service.name) or at)
+            self._failing_since[service.name] = observed.since
+            yield observed
+
+    def _record_image(self, endpoint: Endpoint, service: Service, swarm: SwarmService) -> None:
+        """Prefer the digest, which every node can pull, to a local task's image id, and that to the bare tag."""
+        tasks = [task for task in swarm.running if image_of(task["Spec"]) == swarm.image]
+        if not tasks or self._recorded_task.get(service.name) == tasks[0]["ID"]:
+            return
+        local = (endpoint.inventory.inspect(container_of(task)) for task in tasks if "@" not in swarm.image)
+        image = next((container.image_id for container in local if container), swarm.image)
+        endpoint.state.record_image(spec_of(service).selector, swarm.version(swarm.image), image)
+        self._recorded_task[service.name] = tasks[0]["ID"]
+
+    def _unknown(self, service: Service, detail: str, at: Micros) -> ObservedService:
+        self._failing_since.pop(service.name, None)
+        return ObservedService(
+            name=service.name, observed_at=at, source=self.name, status=ServiceStatus.UNKNOWN, detail=detail
         )

@@ -4,47 +4,58 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from pathlib import Path
 from typing import ClassVar, Self
 
 import msgspec
 
-from fleetwarden.domain.fleet import Capabilities, ObservedService, VersionSpec
+from fleetwarden.domain.fleet import Capabilities, ObservedService, Service, VersionSpec
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import quoted, text, word
+from fleetwarden.domain.parsing.values import number, quoted, text
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.substrates import read_host
 
-__all__ = ["DockerSpec", "read_docker", "selectors_of"]
+__all__ = ["CONTAINERS", "LOCAL", "DockerSpec", "endpoint_problem", "read_docker", "reference_problem", "spec_of"]
 
+LOCAL = "local"
+# Not self-healing: a restart policy ignores health checks.  A container that the engine is restarting is "starting".
+CONTAINERS = Capabilities(adopts=True, replica_restart=True, replicas_max=1_000)
+SWARM_HEALING_S = 120.0
 _NAME = re.compile(r"[A-Za-z0-9_.-]+")
-_COMPOSE = "com.docker.compose."
-_EXPECTED = "expected either {container: NAME} or {compose: {project: NAME, service: NAME}}"
+_HOST = r"(\w[\w.-]*|\[[0-9a-fA-F:]+\])"
+_ENDPOINT = re.compile(rf"{LOCAL}|unix:///.+|tcp://{_HOST}:\d{{1,5}}|ssh://(\w[\w.-]*@)?{_HOST}(:\d{{1,5}})?")
+_REFERENCE = re.compile(r"\w[\w.:-]*(/\w[\w.:-]*)*(@sha256:[0-9a-f]{64})?", re.ASCII)
+_WORKLOADS = ("container", "compose", "swarm")
+_EXPECTED = "expected either {container: NAME} or {compose: {project: NAME, service: NAME}} or {swarm: NAME}"
 
 
 class DockerSpec(Record):
-    """Selects one container by name, or the replicas of a Compose service."""
+    """Selects one container by name, the replicas of a Compose service, or a Swarm service."""
 
     container: str = ""
     project: str = ""
     service: str = ""
+    swarm: str = ""
+    endpoint: str = LOCAL
+    tls: str = ""  # the folder of ca.pem, cert.pem and key.pem
     host: str = ""
+    capabilities: Capabilities = CONTAINERS
 
     substrate: ClassVar[str] = "docker"
-    # Not self-healing: a restart policy ignores health checks.  The observer reports a container that the engine is
-    # restarting as starting.
-    capabilities: ClassVar[Capabilities] = Capabilities(adopts=True, replica_restart=True, replicas_max=1_000)
     versions: ClassVar[Mapping[str, VersionSpec]] = {}
     env: ClassVar[Mapping[str, str]] = {}
 
     @property
     def selector(self) -> str:
-        """The selection as text; see `selectors_of`."""
+        """The workload as text, unique on its endpoint."""
+        if self.swarm:
+            return f"Swarm service {self.swarm}"
         return f"container {self.container}" if self.container else f"Compose service {self.project}/{self.service}"
 
     def identity(self, version: str, observed: ObservedService | None) -> Mapping[str, JsonValue]:
         uid = "" if observed is None else observed.uid
-        return {"host": self.host, "selector": self.selector, "version": version, "uid": uid}
+        return {"host": self.host, "endpoint": self.endpoint, "selector": self.selector, "version": version, "uid": uid}
 
     def definition(self, version: str) -> str:  # noqa: ARG002 -- containers are defined outside the registry
         return ""
@@ -53,35 +64,69 @@ class DockerSpec(Record):
         return msgspec.structs.replace(self, host=host)
 
 
-def selectors_of(name: str, labels: Mapping[str, str]) -> list[str]:
-    """The selectors that match a container.
-
-    `compose run` containers are not replicas.  Nor is a container that only inherits the project and service labels
-    from an image that Compose built: it lacks the `oneoff` label.
-    """
-    specs = [DockerSpec(container=name.removeprefix("/"))]
-    if labels.get(f"{_COMPOSE}oneoff") == "False":
-        project, service = labels.get(f"{_COMPOSE}project", ""), labels.get(f"{_COMPOSE}service", "")
-        specs.append(DockerSpec(project=project, service=service))
-    return [spec.selector for spec in specs]
+def spec_of(service: Service) -> DockerSpec:
+    """The block of a service that is known to run on Docker."""
+    spec = service.spec
+    assert isinstance(spec, DockerSpec)
+    return spec
 
 
-def read_docker(findings: Findings, node: Node) -> DockerSpec | None:
+def endpoint_problem(endpoint: str) -> str | None:
+    """The message omits the value, which may contain a password."""
+    if _ENDPOINT.fullmatch(endpoint):
+        return None
+    return "invalid docker endpoint; expected local, unix:///PATH, tcp://HOST:PORT or ssh://[USER@]HOST[:PORT]"
+
+
+def reference_problem(version: str) -> str | None:
+    if _REFERENCE.fullmatch(version) and not re.fullmatch(r"v?\d+(\.\d+)*", version):
+        return None
+    return f"invalid version {version!r}: on Docker it is a whole image reference, such as nginx:1.27"
+
+
+def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | None:
     """Parse the block, or record at least one problem and return None."""
     before = len(findings.problems)
-    keys = findings.keys(node, ("container", "compose", "endpoint", "host"), ("swarm",)) if node.mapping else {}
-    if len(findings.problems) == before and ("container" in keys) == ("compose" in keys):
+    keys = findings.keys(node, (*_WORKLOADS, "endpoint", "tls", "host", "self_healing_s")) if node.mapping else {}
+    names = {key: keys[key] for key in _WORKLOADS if key in keys}
+    if len(findings.problems) == before and len(names) != 1:
         findings.problem(node, f"docker: {_EXPECTED}")
-    if "endpoint" in keys:
-        word(findings, "docker endpoint", keys["endpoint"], ["local"])
-    names = {"container": keys["container"]} if "container" in keys else {}
-    if (compose := keys.get("compose")) is not None:
+    if (compose := names.get("compose")) is not None:
         names = findings.keys(compose, ("project", "service")) if compose.mapping else {}
         if len(names) < 2:
             findings.problem(compose, "docker compose: expected {project: NAME, service: NAME}")
-    values = {field: _name(findings, field, value) for field, value in names.items()}
-    spec = DockerSpec(**values, host=read_host(findings, keys.get("host")))
+    spec = DockerSpec(
+        **{field: _name(findings, field, value) for field, value in names.items()},
+        **_connection(findings, keys, folder),
+        host=read_host(findings, keys.get("host")),
+        capabilities=_capabilities(findings, keys),
+    )
     return spec if len(findings.problems) == before else None
+
+
+def _connection(findings: Findings, keys: Mapping[str, Node], folder: str) -> dict[str, str]:
+    endpoint, tls = LOCAL, ""
+    if "endpoint" in keys:
+        endpoint = text(findings, "docker endpoint", keys["endpoint"], show=False) or LOCAL
+        if problem := endpoint_problem(endpoint):
+            findings.problem(keys["endpoint"], problem)
+    if "tls" in keys:
+        tls = str(Path(folder, text(findings, "docker tls (a folder of certificates)", keys["tls"]) or ""))
+        if not endpoint.startswith("tcp://"):
+            findings.problem(keys["tls"], "docker tls needs endpoint: tcp://HOST:PORT")
+    return {"endpoint": endpoint, "tls": tls}
+
+
+def _capabilities(findings: Findings, keys: Mapping[str, Node]) -> Capabilities:
+    node = keys.get("self_healing_s")
+    if "swarm" not in keys:
+        if node is not None:
+            findings.problem(node, "self_healing_s applies to Swarm services only: remove it")
+        return CONTAINERS
+    seconds = None if node is None else number(findings, "self_healing_s", node, 1, 86_400)
+    return msgspec.structs.replace(
+        CONTAINERS, replica_restart=False, async_rollout=True, self_healing_s=seconds or SWARM_HEALING_S
+    )
 
 
 def _name(findings: Findings, field: str, node: Node) -> str:

@@ -1,52 +1,72 @@
-"""The open Docker substrate of one plane."""
+"""The open Docker substrate of one plane, and the settlement of unknown outcomes."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
-from fleetwarden.adapters.substrates.docker.container import restarted_by_request
-from fleetwarden.adapters.substrates.docker.engine import Engine, require_sdk
-from fleetwarden.adapters.substrates.docker.events import EventWatcher
+from fleetwarden.adapters.substrates.docker.container import UNFINISHED, restarted_by_request
+from fleetwarden.adapters.substrates.docker.engine import require_sdk
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
-from fleetwarden.adapters.substrates.docker.spec import DockerSpec
-from fleetwarden.domain.actions import OutboxRecord
-from fleetwarden.domain.fleet import ObservedService
-from fleetwarden.domain.reconciliation import recovery
-from fleetwarden.ports.substrates import SubstrateContext
+from fleetwarden.adapters.substrates.docker.spec import CONTAINERS
+from fleetwarden.adapters.substrates.docker.usage import UsageMeter
+from fleetwarden.domain.actions import Kind, OutboxRecord
+from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.reconciliation.recovery import Judgement, after_horizon, judge
+from fleetwarden.ports.substrates import SubstrateContext, Usage
 
 __all__ = ["DockerSubstrate"]
 
 
 class DockerSubstrate:
-    """See `Substrate`.  The engine is first contacted when a service with a `docker:` block is observed."""
+    """See `Substrate`.  An engine is first contacted when one of its services is observed."""
 
     def __init__(self, context: SubstrateContext) -> None:
         if context.acting:
             require_sdk()
-        self._engine = Engine(context.environment)
-        self._events = EventWatcher(self._engine, context.on_change)
-        self.observer = self.evidence = DockerFleetObserver(self._engine, self._events, host=context.host)
-        self.actuator = DockerActuator(context.clock, self._engine, self._events, self.observer, host=context.host)
+        self.observer = self.evidence = DockerFleetObserver(
+            context.environment,
+            state_dir=context.data_dir / "docker",
+            host=context.host,
+            clock=context.clock,
+            on_change=context.on_change,
+        )
+        self.actuator = DockerActuator(self.observer, store_url=context.store_url)
+        self._meter = UsageMeter(self.observer)
 
-    def judge(self, record: OutboxRecord, observed: ObservedService) -> recovery.Judgement:
-        """A new run proves our restart only if neither the restart policy nor a recreate caused it."""
-        judgement = recovery.judge(record, observed, DockerSpec.capabilities)
-        if not judgement.done:
-            return judgement
+    def usage(self, services: Sequence[Service]) -> Mapping[str, Usage]:
+        return self._meter.usage(services)
+
+    def judge(self, record: OutboxRecord, observed: ObservedService) -> Judgement:
         request = record.request
-        before = {replica["id"]: replica["identity"] for replica in request.evidence.facts.get("instances", ())}
-        for replica in observed.instances:
-            targeted = str(request.params.get("replica", replica.id)) == replica.id
-            if targeted and not restarted_by_request(before.get(replica.id, ""), replica.identity):
-                reason = f"{replica.id} was recreated, or restarted by its restart policy: settle this action manually"
-                return recovery.Judgement(done=None, by_person=True, reason=reason)
+        if request.dry_run or not observed.uid:  # no uid: unreachable or not found
+            return judge(record, None)
+        if observed.precondition and "replica" not in request.params:
+            if observed.precondition.partition(" ")[2] == record.key:
+                return Judgement(done=True, reason="the Swarm service carries this action's key")
+            return _failed(record, observed, "not_done", "the Swarm service does not carry this action's key")
+        targets = [seen for seen in observed.instances if str(request.params.get("replica", seen.id)) == seen.id]
+        for replica in targets:
+            if replica.detail.startswith(UNFINISHED):
+                return _failed(record, observed, "interrupted", f"{replica.id}: {replica.detail}")
+        judgement = judge(record, observed, CONTAINERS)
+        if judgement.done and request.kind == Kind.RESTART and not observed.precondition:
+            before = {seen["id"]: seen["identity"] for seen in request.evidence.facts.get("instances", ())}
+            for replica in targets:
+                if not restarted_by_request(before.get(replica.id, ""), replica.identity):
+                    reason = f"{replica.id} was recreated, or restarted by its restart policy: settle this manually"
+                    return Judgement(done=None, by_person=True, reason=reason)
         return judgement
 
     def unmanaged(self, _known: Collection[str]) -> Mapping[str, int]:
-        """The plane creates no containers, so it leaves none behind."""
+        """Replicas that the plane adds belong to their Compose project or Swarm service."""
         return {}
 
     def close(self) -> None:
-        self._events.close()
-        self._engine.close()
+        self.observer.close()
+
+
+def _failed(record: OutboxRecord, observed: ObservedService, code: str, reason: str) -> Judgement:
+    if after_horizon(record, observed.observed_at):
+        return Judgement(done=False, code=code, reason=reason)
+    return Judgement(done=None, reason=f"{reason}, and a write may still land")

@@ -1,0 +1,114 @@
+"""Derive the request that creates a replacement or another replica from a container's inspection.  No I/O."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from copy import deepcopy
+
+from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.engine import Json
+
+__all__ = ["replacement", "sibling", "with_image"]
+
+_ANONYMOUS = re.compile(r"[0-9a-f]{64}")
+
+
+def replacement(source: Json, defaults: Json) -> Json:
+    """The same container with its volumes and addresses, less the `defaults` of its image."""
+    body = _copy(source, same_replica=True)
+    _subtract(body, defaults)
+    host = body["HostConfig"]
+    volumes = {mount["Destination"]: mount for mount in source["Mounts"] if mount["Type"] == "volume"}
+    for bind in host["Binds"]:
+        volumes.pop(bind.split(":")[1].rstrip("/"), None)
+    for mount in host["Mounts"]:
+        if volume := volumes.pop(mount["Target"].rstrip("/"), None):
+            mount["Source"] = volume["Name"]
+    host["Mounts"] += [
+        {"Type": "volume", "Source": volume["Name"], "Target": target, "ReadOnly": not volume["RW"]}
+        for target, volume in volumes.items()
+    ]
+    body["Labels"][labels.REPLACES] = source["Id"]
+    return body
+
+
+def sibling(source: Json, number: int) -> Json:
+    """Another replica of a Compose service, with anonymous volumes of its own."""
+    body = _copy(source, same_replica=False)
+    for mount in body["HostConfig"]["Mounts"]:
+        if mount["Type"] == "volume" and _ANONYMOUS.fullmatch(mount.get("Source", "")):
+            del mount["Source"]
+    body["Labels"][labels.NUMBER] = str(number)
+    return body
+
+
+def with_image(body: Json, *, version: str, image_id: str, tag_moved: bool, key: str) -> Json:
+    own = {labels.ACTION: key, labels.VERSIONS: json.dumps({image_id: version})}
+    if labels.REPLACES in body["Labels"] and f"{labels.COMPOSE}image" in body["Labels"]:
+        own[f"{labels.COMPOSE}image"] = image_id
+    return {**body, "Image": image_id if tag_moved else version, "Labels": body["Labels"] | own}
+
+
+def _copy(source: Json, *, same_replica: bool) -> Json:
+    body: Json = deepcopy({**source["Config"], "HostConfig": source["HostConfig"]})
+    host = body["HostConfig"]
+    mode = host["NetworkMode"]
+    host["Mounts"] = host.get("Mounts") or []
+    host["Mounts"] += [{"Type": "volume", "Target": bind} for bind in host.get("Binds") or () if ":" not in bind]
+    host["Binds"] = [bind for bind in host.get("Binds") or () if ":" in bind]
+    if body["Hostname"] == source["Id"][:12] or mode.startswith("container:") or host.get("UTSMode") == "host":
+        del body["Hostname"]
+    if mode.startswith("container:"):
+        body.pop("ExposedPorts", None)
+    networks = _networks(source, same_replica=same_replica)
+    # Config holds a declared MAC, but on some engines also one that was generated from the IP address.
+    mac = body.pop("MacAddress", "")
+    if mac and networks and same_replica and mac not in _generated_macs(source):
+        body["MacAddress"] = next(iter(networks.values()))["MacAddress"] = mac
+    # Before API 1.44, a container is created with one network.
+    body["NetworkingConfig"] = {"EndpointsConfig": dict(list(networks.items())[:1])}
+    body["Labels"] = {**(body.get("Labels") or {}), labels.NETWORKS: json.dumps(dict(list(networks.items())[1:]))}
+    for label in (labels.REPLACES, f"{labels.COMPOSE}replace"):
+        body["Labels"].pop(label, None)
+    return body
+
+
+def _networks(source: Json, *, same_replica: bool) -> dict[str, Json]:
+    """The declared settings of each attachment, the primary network first."""
+    mode = source["HostConfig"]["NetworkMode"]
+    primary = "bridge" if mode == "default" else mode
+    attached = source["NetworkSettings"]["Networks"] or {}
+    dropped = {source["Id"][:12], "" if same_replica else source["Name"][1:]}
+    return {
+        name: {
+            **{key: network[key] for key in ("IPAMConfig", "Links", "DriverOpts", "GwPriority") if network.get(key)},
+            "Aliases": [alias for alias in network.get("Aliases") or () if alias not in dropped],
+        }
+        for name, network in sorted(attached.items(), key=lambda item: primary not in (item[0], item[1]["NetworkID"]))
+    }
+
+
+def _generated_macs(source: Json) -> set[str]:
+    addresses = [network["IPAddress"] for network in source["NetworkSettings"]["Networks"].values()]
+    return {"02:42:" + bytes(map(int, address.split("."))).hex(":") for address in addresses if address}
+
+
+def _subtract(body: Json, defaults: Mapping[str, Json]) -> None:
+    """The engine merges an image's defaults into Config, where they would override those of the next image."""
+    inherited = ["User", "WorkingDir", "StopSignal", "Shell"]
+    if body.get("Entrypoint") == defaults.get("Entrypoint"):  # a custom entrypoint inherits no command
+        inherited += ["Entrypoint", "Cmd"]
+    for key in inherited:
+        if body.get(key) == defaults.get(key):
+            body.pop(key, None)
+    body["Env"] = [entry for entry in body.get("Env") or () if entry not in (defaults.get("Env") or ())]
+    published = body["HostConfig"].get("PortBindings") or {}
+    for key in ("Labels", "Volumes", "ExposedPorts", "Healthcheck"):
+        default = defaults.get(key) or {}
+        body[key] = {
+            name: value
+            for name, value in (body.get(key) or {}).items()
+            if default.get(name) != value or name in published or name.startswith((labels.COMPOSE, "fleetwarden."))
+        } or None

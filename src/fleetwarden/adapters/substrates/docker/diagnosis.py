@@ -1,0 +1,54 @@
+"""The checks of `doctor`: connections, names, counts that cannot work, and a competing healer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
+
+from fleetwarden.adapters.substrates.docker import guards
+from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
+from fleetwarden.adapters.substrates.docker.spec import spec_of
+from fleetwarden.adapters.substrates.docker.swarm import read_services
+from fleetwarden.domain.errors import FleetError, Refused
+from fleetwarden.domain.fleet import Mode, Service
+
+__all__ = ["diagnose"]
+
+
+def diagnose(services: Sequence[Service], environment: Mapping[str, str]) -> list[str]:
+    problems: list[str] = []
+    with closing(DockerFleetObserver(environment)) as observer:
+        for batch in observer.batches(services):
+            spec = spec_of(batch[0])
+            try:
+                problems += (_swarm if spec.swarm else _containers)(observer.endpoint(spec), batch)
+            except FleetError as error:
+                problems.append(str(error))
+    return list(dict.fromkeys(problems))
+
+
+def _swarm(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:
+    found = read_services(endpoint.engine, {spec_of(service).swarm for service in services})
+    for service in services:
+        spec = spec_of(service)
+        if spec.swarm not in found:
+            yield f"{service.name}: {endpoint.not_found(spec)}"
+        elif found[spec.swarm].replicas is None and not service.count_as_found:
+            yield f"{service.name}: {spec.selector} is not in replicated mode; remove replicas and scaling"
+
+
+def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:
+    found = endpoint.replicas([spec_of(service).selector for service in services])
+    for service in services:
+        spec = spec_of(service)
+        replicas = found[spec.selector]
+        try:
+            if not replicas:
+                yield f"{service.name}: {endpoint.not_found(spec)}"
+            elif (service.scaling.max if service.scaling else service.replicas) > len(replicas):
+                guards.check_scalable(spec, replicas[0].container)
+            if service.mode is Mode.LIVE:
+                guards.check_other_healer(endpoint, replicas)
+        except Refused as error:
+            yield f"{service.name}: {error}"

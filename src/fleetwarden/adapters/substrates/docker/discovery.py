@@ -1,0 +1,88 @@
+"""List an engine's workloads as registry entries.  They declare no count and no image, so both stay as found."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import closing
+from pathlib import Path
+
+from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.engine import Engine, Json
+from fleetwarden.adapters.substrates.docker.inventory import Inventory
+from fleetwarden.adapters.substrates.docker.self_target import own_container_id
+from fleetwarden.adapters.substrates.docker.spec import LOCAL, DockerSpec, endpoint_problem
+from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.identifiers import digest, name_problem
+from fleetwarden.ports.substrates import Discovery
+
+__all__ = ["discover"]
+
+_TERM = re.compile(r"[\w./-]+(=(?!=).*)?")
+_Candidate = tuple[DockerSpec, Mapping[str, str], str]  # with its labels, and the reason to skip it or ""
+
+
+def discover(source: str, environment: Mapping[str, str], options: Mapping[str, str]) -> Discovery:
+    if unknown := sorted(options.keys() - {"endpoint", "selector"}):
+        raise Misconfigured(f"{unknown[0]} does not apply to {source}; expected endpoint or selector")
+    terms = [term.strip() for term in options["selector"].split(",")] if "selector" in options else []
+    if not all(map(_TERM.fullmatch, terms)):
+        raise Misconfigured(f"invalid selector: {options['selector']!r}; expected KEY or KEY=VALUE, with commas")
+    connection = _connection(options.get("endpoint", LOCAL), environment)
+    with closing(Engine(environment, **connection)) as engine:
+        candidates = list(_swarm(engine) if source == "swarm" else _containers(engine, stopped_too=bool(terms)))
+    matching = [(spec, reason) for spec, found, reason in candidates if all(_matches(term, found) for term in terms)]
+    chosen = {spec for spec, reason in matching if not reason}
+    entries: dict[str, Json] = {}
+    for spec in sorted(chosen, key=lambda spec: spec.selector):
+        name = spec.swarm or spec.container or f"{spec.project}-{spec.service}"
+        if name in entries or name_problem(name):
+            name = f"{name[:54]}-{digest(spec.selector)[-8:]}".lstrip("._-")
+        entries[name] = {"name": name, "docker": _block(spec) | connection}
+    notes = {f"Skipped {spec.selector}: {reason}." for spec, reason in matching if spec not in chosen}
+    return Discovery(services=tuple(entries.values()), notes=tuple(sorted(notes)))
+
+
+def _connection(endpoint: str, environment: Mapping[str, str]) -> dict[str, str]:
+    if problem := endpoint_problem(endpoint):
+        raise Misconfigured(problem)
+    if endpoint.startswith("tcp:") and (certificates := environment.get("DOCKER_CERT_PATH")):
+        return {"endpoint": endpoint, "tls": str(Path(certificates).absolute())}
+    return {} if endpoint == LOCAL else {"endpoint": endpoint}
+
+
+def _matches(term: str, found: Mapping[str, str]) -> bool:
+    key, equals, value = term.partition("=")
+    return found.get(key) == value if equals else key in found
+
+
+def _block(spec: DockerSpec) -> Json:
+    if spec.project:
+        return {"compose": {"project": spec.project, "service": spec.service}}
+    return {"swarm": spec.swarm} if spec.swarm else {"container": spec.container}
+
+
+def _containers(engine: Engine, *, stopped_too: bool) -> Iterator[_Candidate]:
+    """A selector keeps stopped containers: a crash must not take one out of the registry."""
+    own = own_container_id()
+    for entry in Inventory(engine).list():
+        found = entry.labels or {}
+        reasons = {
+            "it is part of the plane": entry.id == own or found.get(labels.PROTECTED) == "true",
+            "list it with discover swarm": labels.SWARM_SERVICE in found,
+            "it is a one-off container": found.get(f"{labels.COMPOSE}oneoff") == "True",
+            "it is docker-autoheal; stop it when you go live": entry.is_healer,
+            "it is not running": not stopped_too and entry.state not in ("running", "restarting", "paused"),
+        }
+        yield labels.specs_of(entry.name, found)[-1], found, next(filter(reasons.get, reasons), "")
+
+
+def _swarm(engine: Engine) -> Iterator[_Candidate]:
+    for body in engine.get("/services"):
+        spec = body["Spec"]
+        found = spec.get("Labels") or {}
+        reasons = {
+            "it is part of the plane": found.get(labels.PROTECTED) == "true",
+            "it is a job": not spec["Mode"].keys() & {"Replicated", "Global"},
+        }
+        yield DockerSpec(swarm=spec["Name"]), found, next(filter(reasons.get, reasons), "")

@@ -1,0 +1,102 @@
+"""One engine with its event stream and stored state, and the replicas of the container workloads on it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.container import UNFINISHED, Container, ExitCause
+from fleetwarden.adapters.substrates.docker.engine import Engine
+from fleetwarden.adapters.substrates.docker.events import EventWatcher
+from fleetwarden.adapters.substrates.docker.inventory import Inventory, Listed
+from fleetwarden.adapters.substrates.docker.replicas import Replica
+from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.adapters.substrates.docker.state import EndpointState
+from fleetwarden.domain.fleet import InstanceStatus
+from fleetwarden.ports.system import Clock
+
+__all__ = ["Endpoint"]
+
+
+class Endpoint:
+    """`listed`, `healers` and `last` keep the latest read, for checks that may do no I/O."""
+
+    def __init__(self, engine: Engine, clock: Clock, state_file: Path | None, on_change: Callable[[str], None]) -> None:
+        self.engine = engine
+        self.clock = clock
+        self.inventory = Inventory(engine)
+        self.state = EndpointState(state_file)
+        self.events = EventWatcher(engine, self.inventory, self.state, on_change)
+        self.listed: Sequence[Listed] = ()
+        self.healers: Sequence[Container] = ()
+        self.last: dict[str, Sequence[Replica]] = {}
+        self._acting: set[str] = set()
+
+    def replicas(self, selectors: Collection[str]) -> Mapping[str, Sequence[Replica]]:
+        """The replicas of each selector, in the order of their numbers."""
+        acting, remembered = set(self._acting), self.state.container_ids()
+        self.listed = listed = self.inventory.list()
+        self.state.forget(remembered.difference(entry.id for entry in listed))
+        self.healers = [healer for entry in listed if entry.is_healer and (healer := self.inventory.details(entry))]
+        groups: dict[str, list[Container]] = {selector: [] for selector in selectors}
+        for entry in listed:
+            for spec in labels.specs_of(entry.name, entry.labels or {}):
+                if (group := groups.get(spec.selector)) is not None and (container := self.inventory.details(entry)):
+                    group.append(container)
+        acting |= self._acting
+        found = {selector: self._pair(group, acting=selector in acting) for selector, group in groups.items()}
+        self.last.update(found)
+        return found
+
+    def replicas_of(self, spec: DockerSpec) -> Sequence[Replica]:
+        return self.replicas([spec.selector])[spec.selector]
+
+    def replica(self, container: Container, leftover: Container | None = None, *, acting: bool = False) -> Replica:
+        cause = self.state.exit_cause(container, self.clock.now())
+        status, detail = container.status(cause)
+        if acting:
+            if cause is ExitCause.INTERRUPTED or container.state == "created":
+                status, detail = InstanceStatus.STARTING, "an action is in progress"
+        elif leftover is not None and cause is not ExitCause.STOPPED and container.state != "paused":
+            status, detail = InstanceStatus.DOWN, f"{UNFINISHED}: a restart completes or reverts its replacement"
+        elif status is InstanceStatus.UP and (owner := self._restarted_network_owner(container)):
+            status, detail = InstanceStatus.DOWN, f"lost its network when {owner} restarted"
+        return Replica(container=container, leftover=leftover, cause=cause, status=status, detail=detail)
+
+    @contextmanager
+    def acting_on(self, spec: DockerSpec) -> Iterator[None]:
+        """Within this block the workload's intermediate states are not failures."""
+        self._acting.add(spec.selector)
+        try:
+            yield
+        finally:
+            self._acting.discard(spec.selector)
+
+    def not_found(self, spec: DockerSpec) -> str:
+        command = "docker service ls" if spec.swarm else "docker ps --all"
+        return f"{spec.selector} not found at {self.engine.address}; check the name with {command}"
+
+    def close(self) -> None:
+        self.events.close()
+        self.engine.close()
+
+    def _pair(self, containers: Sequence[Container], *, acting: bool) -> list[Replica]:
+        """A container and its replacement are one replica: the replacement counts once it has started."""
+        single = {container.id: container for container in containers}
+        replicas = []
+        for new in containers:
+            if (old := single.pop(new.labels.get(labels.REPLACES, ""), None)) is not None:
+                single.pop(new.id, None)
+                replicas.append(self.replica(*((new, old) if new.started_at else (old, new)), acting=acting))
+        replicas += [self.replica(container, acting=acting) for container in single.values()]
+        return sorted(replicas, key=lambda replica: (replica.container.number, replica.container.name))
+
+    def _restarted_network_owner(self, container: Container) -> str:
+        """With `network_mode: service:X`, a restart of X leaves the container in a dead network namespace."""
+        kind, _, reference = container.network_mode.partition(":")
+        for entry in self.listed if kind == "container" else ():
+            if reference in (entry.id, entry.name) and (owner := self.inventory.details(entry)):
+                return owner.name if owner.state == "running" and owner.started_at > container.started_at else ""
+        return ""

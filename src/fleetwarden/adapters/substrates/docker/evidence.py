@@ -1,0 +1,79 @@
+"""Capture the state and last log lines of replicas before an action."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from fleetwarden.adapters.substrates.docker.container import environment_of
+from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
+from fleetwarden.adapters.substrates.docker.engine import EngineError
+from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.adapters.substrates.docker.swarm import FAILED, container_of, read_services
+from fleetwarden.domain.fleet import InstanceStatus
+from fleetwarden.domain.redaction import redact_output
+from fleetwarden.ports.evidence import InstanceEvidence
+
+__all__ = ["Capture"]
+
+
+class Capture:
+    def __init__(self, endpoint: Endpoint, only: frozenset[str] | None, lines_max: int, bytes_max: int) -> None:
+        self._endpoint = endpoint
+        self._only = only
+        self._lines_max = lines_max
+        self._bytes_max = bytes_max
+
+    def containers(self, spec: DockerSpec) -> Iterator[InstanceEvidence]:
+        for replica in self._endpoint.replicas_of(spec):
+            if self._only is None or replica.name in self._only:
+                container = replica.container
+                lines, cut = self.tail(f"/containers/{container.id}", container.env)
+                yield InstanceEvidence(
+                    id=replica.name,
+                    status=replica.status.value,
+                    version=container.version,
+                    started_at=container.started_at or None,
+                    ended=container.exit_description if container.state in ("exited", "restarting") else "",
+                    lines=lines,
+                    cut=cut,
+                )
+
+    def tasks(self, spec: DockerSpec) -> Iterator[InstanceEvidence]:
+        for service in read_services(self._endpoint.engine, [spec.swarm]).values():
+            for name, tasks in service.slots.items():
+                if self._only is None or name in self._only:
+                    instance = service.instance(name)
+                    down = instance.status is InstanceStatus.DOWN
+                    task = next(task for task in tasks if not down or task["Status"]["State"] in FAILED)
+                    env = environment_of(task["Spec"].get("ContainerSpec", {}))
+                    lines, cut = self.tail(f"/tasks/{task['ID']}", env) if container_of(task) else ((), False)
+                    yield InstanceEvidence(
+                        id=name,
+                        status=instance.status.value,
+                        version=instance.version,
+                        started_at=instance.started_at,
+                        ended=instance.detail if down else "",
+                        lines=lines,
+                        cut=cut,
+                    )
+
+    def tail(self, path: str, env: Mapping[str, str]) -> tuple[tuple[str, ...], bool]:
+        """The last lines with secrets masked, and whether there are more."""
+        try:
+            output = _unframe(self._endpoint.engine.read(f"{path}/logs", stdout=1, stderr=1, tail=self._lines_max + 1))
+        except EngineError:  # some logging drivers cannot be read
+            output = b""
+        truncated = len(output) > self._bytes_max
+        # A partial first line is dropped: a secret that is cut in two would not be recognised.
+        lines = output[-self._bytes_max :].decode(errors="replace").splitlines()[1 if truncated else 0 :]
+        return tuple(redact_output(lines[-self._lines_max :], env))[::-1], truncated or len(lines) > self._lines_max
+
+
+def _unframe(output: bytes) -> bytes:
+    """Without a TTY, each chunk has a header: the stream's number, three zeros and the length."""
+    chunks, offset = [], 0
+    while output[offset + 1 : offset + 4] == b"\0\0\0":
+        start = offset + 8
+        offset = start + int.from_bytes(output[start - 4 : start])
+        chunks.append(output[start:offset])
+    return b"".join(chunks) + output[offset:]

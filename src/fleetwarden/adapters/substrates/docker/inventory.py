@@ -1,0 +1,95 @@
+"""The containers of an engine: one list call, plus an inspection of each container that has changed.
+
+An inspection is reused only while the event stream is connected, no event has named the container, and its list entry
+is the same.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from fleetwarden.adapters.substrates.docker.container import Container
+from fleetwarden.adapters.substrates.docker.engine import Engine, Json
+
+__all__ = ["Inventory", "Listed"]
+
+
+class _Network(msgspec.Struct):
+    endpoint: str = msgspec.field(name="EndpointID", default="")  # new with every start
+    address: str = msgspec.field(name="IPAddress", default="")
+
+
+class _Networks(msgspec.Struct, rename="pascal"):
+    networks: dict[str, _Network] | None = None
+
+
+class _HostConfig(msgspec.Struct, rename="pascal"):
+    network_mode: str = ""
+
+
+class Listed(msgspec.Struct, rename="pascal"):
+    """An entry of the container list."""
+
+    id: str
+    names: list[str] | None
+    image: str
+    state: str
+    status: str  # such as "Up 3 minutes (healthy)"
+    host_config: _HostConfig
+    labels: dict[str, str] | None = None
+    ports: list[Json] | None = None
+    network_settings: _Networks | None = None
+
+    @property
+    def name(self) -> str:
+        """Legacy links add names of the form /parent/alias."""
+        return next((name[1:] for name in self.names or () if name.count("/") == 1), self.id)
+
+    @property
+    def addresses(self) -> set[str]:
+        networks = self.network_settings.networks if self.network_settings else None
+        return {network.address for network in (networks or {}).values()}
+
+    @property
+    def is_healer(self) -> bool:
+        return self.state == "running" and "autoheal" in self.image.rpartition("/")[2].partition(":")[0]
+
+    def uses_network_of(self, other: Container) -> bool:
+        return self.host_config.network_mode in (f"container:{other.id}", f"container:{other.name}")
+
+
+_LIST = msgspec.json.Decoder(list[Listed])
+
+
+class Inventory:
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._caching = False
+        # Invalidation drops the inner dict, so an inspection that raced with an event is stored where nobody reads.
+        self._cache: dict[str, dict[str, tuple[object, Container]]] = {}
+
+    def list(self) -> list[Listed]:
+        return _LIST.decode(self._engine.read("/containers/json", all=1))
+
+    def inspect(self, container_id: str) -> Container | None:
+        """A fresh inspection, or None if the container has been removed."""
+        body = self._engine.find(f"/containers/{container_id}/json")
+        return None if body is None else Container.from_inspection(body)
+
+    def details(self, entry: Listed) -> Container | None:
+        """An inspection that is as recent as the entry."""
+        slot = self._cache.setdefault(entry.id, {}) if self._caching else {}
+        fingerprint = (entry.names, entry.status.partition("(")[2].partition(")")[0], entry.network_settings)
+        if (cached := slot.get(entry.state)) is not None and cached[0] == fingerprint:
+            return cached[1]
+        container = self.inspect(entry.id)
+        slot.clear()
+        if container is not None and container.health != "starting":
+            slot[container.state] = (fingerprint, container)
+        return container
+
+    def invalidate(self, container_id: str) -> None:
+        self._cache.pop(container_id, None)
+
+    def reset(self, *, caching: bool) -> None:
+        self._cache, self._caching = {}, caching

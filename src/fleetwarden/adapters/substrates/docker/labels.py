@@ -1,0 +1,41 @@
+"""The labels and name suffixes that the substrate reads and writes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+
+COMPOSE = "com.docker.compose."
+NUMBER = f"{COMPOSE}container-number"
+SWARM_SERVICE = "com.docker.swarm.service.name"
+AUTOHEAL_TIMEOUT = "autoheal.stop.timeout"
+
+PROTECTED = "fleetwarden.protected"  # set by users
+ACTION = "fleetwarden.action"  # the key of the action that created a container or last wrote a Swarm service
+VERSIONS = "fleetwarden.versions"  # JSON: for an image id or digest, the reference that it was deployed as
+NETWORKS = "fleetwarden.networks"  # JSON: the networks to connect before a container's first start
+REPLACES = "fleetwarden.replaces"  # the id of the container that this one replaces
+STOPPED = "fleetwarden.stopped"  # on a Swarm service that the plane emptied: its count before a stop, 0 after a scale
+
+NEW, OLD = "_fleetwarden-new", "_fleetwarden-old"  # name suffixes during a replacement
+
+
+def replica_name(name: str) -> str:
+    """A container's name outside a replacement."""
+    return name.removeprefix("/").removesuffix(NEW).removesuffix(OLD)
+
+
+def specs_of(name: str, labels: Mapping[str, str]) -> list[DockerSpec]:
+    """The blocks that select a container: by its name, then by its service if it has one.
+
+    `compose run` containers are not replicas.  Nor is a container that only inherits the project and service labels
+    from an image that Compose built: it lacks the `oneoff` label.
+    """
+    if SWARM_SERVICE in labels:
+        return [DockerSpec(swarm=labels[SWARM_SERVICE])]
+    specs = [DockerSpec(container=replica_name(name))]
+    if labels.get(f"{COMPOSE}oneoff") == "False":
+        project, service = labels.get(f"{COMPOSE}project", ""), labels.get(f"{COMPOSE}service", "")
+        specs.append(DockerSpec(project=project, service=service))
+    return specs

@@ -1,0 +1,77 @@
+"""The replicas of a container or Compose service, and the observation that follows from them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
+from fleetwarden.adapters.substrates.docker.labels import replica_name
+from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.adapters.substrates.docker.state import EndpointState
+from fleetwarden.adapters.substrates.status import roll_up
+from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.records import Record
+
+__all__ = ["Replica", "observe_containers"]
+
+
+class Replica(Record):
+    container: Container
+    leftover: Container | None  # the other container of an unfinished replacement
+    cause: ExitCause
+    status: InstanceStatus
+    detail: str
+
+    @property
+    def name(self) -> str:
+        return replica_name(self.container.name)
+
+    @property
+    def parked(self) -> bool:
+        """Whether the plane stopped it on purpose.  It then does not count as a replica."""
+        return self.cause in (ExitCause.STOPPED_BY_US, ExitCause.SCALED_TO_ZERO) and not self.container.alive
+
+    @property
+    def stopped_by_other(self) -> bool:
+        return self.container.state == "paused" or (self.cause is ExitCause.STOPPED and not self.container.alive)
+
+
+def observe_containers(service: Service, found: Sequence[Replica], state: EndpointState, at: Micros) -> ObservedService:
+    """`found` is not empty."""
+    replicas = [replica for replica in found if not replica.parked]
+    instances = tuple(
+        ObservedInstance(
+            id=replica.name,
+            status=replica.status,
+            detail=replica.detail,
+            version=replica.container.version,
+            started_at=replica.container.started_at or None,
+            identity=replica.container.identity,
+        )
+        for replica in replicas
+    )
+    presence, stop_key = Presence.STARTED, ""
+    if not replicas and found[0].cause is ExitCause.STOPPED_BY_US:
+        presence, stop_key = Presence.STOPPED_BY_US, state.history(found[0].container.id).own_key
+    status, detail = roll_up(instances, total=len(instances), wanted=service.wanted, presence=presence)
+    if replicas and all(replica.stopped_by_other for replica in replicas):
+        status, presence = ServiceStatus.DOWN, Presence.STOPPED_BY_OTHER
+    elif status is ServiceStatus.DOWN and any(replica.leftover and replica.container.serving for replica in replicas):
+        status = ServiceStatus.DEGRADED
+    versions = {replica.container.version for replica in replicas or found}
+    return ObservedService(
+        name=service.name,
+        observed_at=at,
+        source=DockerSpec.substrate,
+        status=status,
+        presence=presence,
+        ready=sum(replica.status is InstanceStatus.UP for replica in replicas),
+        existing=sum(replica.container.state in ("running", "restarting") for replica in replicas),
+        total=len(replicas),
+        version=versions.pop() if len(versions) == 1 else "",
+        instances=instances,
+        stop_key=stop_key,
+        detail=detail,
+        uid=found[0].container.id,  # a recreate changes it, added replicas do not
+    )

@@ -1,0 +1,124 @@
+"""Facts that the engine forgets: why a container exited, and which image a tag meant.  One file per endpoint.
+
+Losing the file is safe: an exit without a known cause is left alone, and a rollback without a recorded image is
+refused.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection
+from pathlib import Path
+from threading import RLock
+from typing import Any
+
+import msgspec
+import structlog
+
+from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
+from fleetwarden.domain.identifiers import SECOND, Micros
+
+__all__ = ["EndpointState"]
+
+log = structlog.get_logger(__name__)
+IMAGES_MAX = 50  # per workload
+STOP_SLACK_S = 30
+RACE: Micros = 5 * SECOND
+
+
+class History(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The latest events of a container, by the engine's clock, and the plane's own request to end a run."""
+
+    signalled_at: Micros = -1
+    died_at: Micros = -1
+    own_run: Micros = -1  # the start time of that run
+    own_cause: ExitCause = ExitCause.UNKNOWN
+    own_key: str = ""
+    own_at: Micros = 0
+
+
+class _Content(msgspec.Struct):
+    containers: dict[str, History] = {}
+    images: dict[str, dict[str, str]] = {}  # by selector and version
+
+
+_EMPTY = History()
+
+
+class EndpointState:
+    """Without a `path` it is kept in memory only."""
+
+    def __init__(self, path: Path | None) -> None:
+        self._path = path
+        self._lock = RLock()
+        self._content = _Content()
+        self._dirty = False
+        try:
+            if path is not None and path.exists():
+                self._content = msgspec.json.decode(path.read_bytes(), type=_Content)
+        except (OSError, ValueError, msgspec.DecodeError) as error:
+            log.warning("ignoring unreadable Docker state", path=str(path), error=str(error))
+
+    def history(self, container_id: str) -> History:
+        return self._content.containers.get(container_id, _EMPTY)
+
+    def update(self, container_id: str, **fields: Any) -> None:
+        with self._lock:
+            self._content.containers[container_id] = msgspec.structs.replace(self.history(container_id), **fields)
+            self._dirty = True
+            self.save()
+
+    def exit_cause(self, container: Container, now: Micros) -> ExitCause:
+        """Why the container's latest run ended, or is about to."""
+        history = self.history(container.id)
+        if history is _EMPTY:
+            return ExitCause.UNKNOWN
+        patience = (container.stop_timeout_s + STOP_SLACK_S) * SECOND
+        # In a crash loop, the restart policy may begin another run just before our stop arrives.
+        raced = container.restart_count and not container.alive and abs(container.started_at - history.own_at) < RACE
+        if history.own_run == container.started_at or (raced and history.own_run > 0):
+            if not container.alive or now - history.own_at < patience:
+                return history.own_cause
+            self.update(container.id, own_run=-1)  # the request never arrived
+        ended = now if container.alive else container.finished_at
+        if history.signalled_at >= max(container.started_at, ended - patience):
+            return ExitCause.STOPPED
+        if container.exit_code != 0 and history.died_at >= container.started_at:
+            return ExitCause.CRASHED
+        return ExitCause.UNKNOWN
+
+    def container_ids(self) -> set[str]:
+        with self._lock:
+            return set(self._content.containers)
+
+    def forget(self, container_ids: Collection[str]) -> None:
+        with self._lock:
+            for container_id in container_ids:
+                self._dirty |= self._content.containers.pop(container_id, None) is not None
+
+    def image(self, selector: str, version: str) -> str:
+        """The image id or digest reference that last ran healthy as this version, or ""."""
+        return self._content.images.get(selector, {}).get(version, "")
+
+    def record_image(self, selector: str, version: str, image: str) -> None:
+        if self.image(selector, version) != image:
+            with self._lock:
+                kept = list(self._content.images.get(selector, {}).items())[1 - IMAGES_MAX :]
+                self._content.images[selector] = dict([*kept, (version, image)])
+                self._dirty = True
+
+    def save(self) -> None:
+        with self._lock:
+            if self._path is None or not self._dirty:
+                return
+            try:
+                self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+                fresh = self._path.with_suffix(".new")
+                with fresh.open("wb") as file:
+                    file.write(msgspec.json.encode(self._content))
+                    file.flush()
+                    os.fsync(file.fileno())
+                fresh.replace(self._path)
+                self._dirty = False
+            except OSError as error:
+                log.warning("cannot save Docker state", path=str(self._path), error=str(error))

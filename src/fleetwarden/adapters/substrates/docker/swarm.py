@@ -1,0 +1,137 @@
+"""Swarm services and their tasks, and the observation that follows from them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping, Sequence
+
+from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.container import deployed_as, micros
+from fleetwarden.adapters.substrates.docker.engine import Engine, Json
+from fleetwarden.adapters.substrates.docker.spec import DockerSpec
+from fleetwarden.adapters.substrates.status import roll_up
+from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.identifiers import Micros, digest
+from fleetwarden.domain.redaction import redact
+
+__all__ = ["FAILED", "SwarmService", "container_of", "image_of", "read_services"]
+
+FAILED = ("failed", "rejected")
+_ENDED = (*FAILED, "complete", "shutdown", "orphaned")
+
+
+def container_of(task: Json) -> str:
+    return str(task["Status"].get("ContainerStatus", {}).get("ContainerID", ""))
+
+
+def image_of(template: Json) -> str:
+    return str(template.get("ContainerSpec", {}).get("Image", ""))
+
+
+class SwarmService:
+    """`slots` holds each replica's tasks, newest first, by the name that `docker service ps` shows."""
+
+    def __init__(self, body: Json, tasks: Sequence[Json]) -> None:
+        self.body = body
+        self.spec: Json = body["Spec"]
+        self.labels: dict[str, str] = self.spec.get("Labels") or {}
+        self.image = image_of(self.spec["TaskTemplate"])
+        self.replicas: int | None = self.spec["Mode"].get("Replicated", {}).get("Replicas")  # None: global, or a job
+        self.update_state: str = (body.get("UpdateStatus") or {}).get("State", "")
+        self.slots = self._slots(tasks)
+        self.running = [task for slot in self.slots.values() for task in slot if _serving(task)]
+
+    @property
+    def precondition(self) -> str:
+        """The specification's digest and the last action's key.  Swarm's version also moves as an update progresses."""
+        return f"{digest([self.body['ID'], self.spec])} {self.labels.get(labels.ACTION, '')}"
+
+    def version(self, image: str) -> str:
+        """The reference as its user wrote it: the CLI appends a digest to a tag."""
+        tagged = image.partition("@")[0]
+        return deployed_as(self.labels, image) or (tagged if ":" in tagged.rpartition("/")[2] else image)
+
+    def instance(self, name: str) -> ObservedInstance:
+        tasks = self.slots[name]
+        task = tasks[0]
+        state, image = task["Status"]["State"], image_of(task["Spec"])
+        # Swarm creates a successor at once, so a crash loop shows only in the task before.
+        ended = [past for past in tasks[:2] if past["Status"]["State"] in FAILED and past["Spec"] == task["Spec"]]
+        if _serving(task):
+            status, detail = InstanceStatus.UP, ""
+        elif ended:
+            status, detail = InstanceStatus.DOWN, ended[0]["Status"].get("Err", "failed")
+        elif state in _ENDED:
+            status, detail = InstanceStatus.UNKNOWN, state
+        else:
+            status, detail = InstanceStatus.STARTING, task["Status"].get("Err", "")
+        return ObservedInstance(
+            id=name,
+            status=status,
+            detail=redact(detail),
+            version=self.version(image),
+            started_at=micros(task["CreatedAt"]),
+            identity=task["ID"],
+        )
+
+    def observe(self, service: Service, at: Micros, failing_since: Micros) -> ObservedService:
+        instances = tuple(self.instance(name) for name in self.slots)
+        total = len(instances) if self.replicas is None else self.replicas
+        ready = sum(instance.status is InstanceStatus.UP for instance in instances)
+        presence = Presence.STARTED
+        if self.replicas == 0 and self.labels.get(labels.STOPPED) != "0":
+            presence = Presence.STOPPED_BY_US if labels.STOPPED in self.labels else Presence.STOPPED_BY_OTHER
+        status, detail = roll_up(instances, total=total, wanted=service.wanted, presence=presence)
+        if presence is Presence.STOPPED_BY_OTHER:
+            status, detail = ServiceStatus.UP, "scaled to zero outside fleetwarden"
+        elif len(instances) < total:
+            status, detail = ServiceStatus.DEGRADED, detail or "waiting for Swarm to create tasks"
+        return ObservedService(
+            name=service.name,
+            observed_at=at,
+            source=DockerSpec.substrate,
+            status=status,
+            presence=presence,
+            ready=ready,
+            existing=sum(slot[0]["Status"]["State"] not in _ENDED for slot in self.slots.values()),
+            total=total,
+            version=self.version(self.image),
+            instances=instances,
+            stop_key=self.labels.get(labels.ACTION, "") if presence is Presence.STOPPED_BY_US else "",
+            detail=detail,
+            since=failing_since if any(instance.status is InstanceStatus.DOWN for instance in instances) else None,
+            writer="Swarm's rollback" if self.update_state.startswith("rollback") else "",
+            uid=self.body["ID"],
+            precondition=self.precondition,
+        )
+
+    def _slots(self, tasks: Sequence[Json]) -> dict[str, list[Json]]:
+        """Swarm keeps the history of abandoned slots and drained nodes; those are not replicas."""
+        slots: dict[str, list[Json]] = {}
+        for task in sorted(tasks, key=lambda task: (_wanted(task), micros(task["CreatedAt"])), reverse=True):
+            slots.setdefault(f"{self.spec['Name']}.{task.get('Slot') or task.get('NodeID')}", []).append(task)
+        current = [
+            name
+            for name, (task, *_) in slots.items()
+            if _wanted(task) or (task["DesiredState"] != "remove" and task["Status"]["State"] in (*FAILED, "complete"))
+        ]
+        return {name: slots[name] for name in sorted(current[: self.replicas], key=lambda name: (len(name), name))}
+
+
+def _wanted(task: Json) -> bool:
+    return task["DesiredState"] in ("ready", "running")
+
+
+def _serving(task: Json) -> bool:
+    """A task with a health check is `running` only once it is healthy."""
+    return bool(task["Status"]["State"] == task["DesiredState"] == "running")
+
+
+def read_services(engine: Engine, names: Collection[str]) -> Mapping[str, SwarmService]:
+    """Those of the named services that exist, in two calls."""
+    bodies = {body["ID"]: body for body in engine.get("/services") if body["Spec"]["Name"] in names}
+    tasks: dict[str, list[Json]] = {}
+    query = {"filters": json.dumps({"service": list(bodies)})} if len(bodies) == 1 else {}
+    for task in engine.get("/tasks", **query) if bodies else ():
+        tasks.setdefault(task["ServiceID"], []).append(task)
+    return {body["Spec"]["Name"]: SwarmService(body, tasks.get(key, ())) for key, body in bodies.items()}

@@ -1,0 +1,167 @@
+"""Scaling and recreating containers, checked with the docker CLI and Compose."""
+
+import json
+
+import pytest
+
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.fleet import Presence
+from fleetwarden.domain.reconciliation.planner import converge
+from fleetwarden.domain.rollouts.versions import not_up
+from tests.acceptance.cli.world import eventually
+from tests.adapters.substrates.docker.benches import container
+from tests.docker_rig import IMAGE, NEXT_IMAGE
+
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("ACT-3")]
+HEALTHY = {"test": "true", "interval": "300ms"}
+
+
+def compose(rig, *words, **fields):
+    web = {"image": IMAGE, "volumes": ["/own", "shared:/shared"], "healthcheck": HEALTHY, "restart": "always"}
+    web |= {"networks": {"front": {"aliases": ["shop"]}, "back": {"aliases": ["api"]}}, **fields}
+    networks = {"front": {}, "back": {"ipam": {"config": [{"subnet": "10.99.0.0/24"}]}}}
+    file = {"services": {"web": web}, "networks": networks, "volumes": {"shared": {}}}
+    return rig.docker("compose", "-p", "web", "-f", "-", *words, stdin=json.dumps(file))
+
+
+def succeeds(outcome):
+    assert outcome.ok, outcome.detail
+
+
+def test_a_recreate_keeps_volumes_networks_and_settings_but_not_the_defaults_of_the_old_image(bench, rig):
+    networks = {"front": {"aliases": ["shop"]}, "back": {"ipv4_address": "10.99.0.77"}}
+    compose(rig, "up", "-d", networks=networks, environment={"A": "b"}, labels={"team": "x"}, ports=["8099:8080"])
+    rig.docker("exec", "web-web-1", "sh", "-c", "echo 1 >/own/f; echo 2 >/shared/f")
+    volumes, hostname = rig.volumes(), rig.inspect(".Config.Hostname", "web-web-1")
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
+    assert (rig.names(), rig.volumes()) == (["web-web-1"], volumes)
+    script = "cat /own/f /shared/f; echo $A; for h in shop web web-web-1 10.99.0.77; do wget -qO- $h:8080; done"
+    assert rig.docker("exec", "web-web-1", "sh", "-c", script).split() == ["1", "2", "b", "2", "2", "2", "2"]
+    assert rig.script("run", "busybox", "wget", "-Y", "off", "-qO-", "127.0.0.1:8099") == "2"
+    assert rig.inspect(".Config.Labels.team}} {{.HostConfig.RestartPolicy.Name", "web-web-1") == ["x", "always"]
+    assert rig.inspect(".Config.Hostname", "web-web-1") != hostname
+
+
+@pytest.mark.parametrize("mac", ["02:00:00:00:00:07", ""])
+def test_a_recreate_keeps_a_declared_mac_address_and_does_not_pin_a_generated_one(bench, rig, mac):
+    service = container(bench, "--network=bridge", "--volume=/data", f"--mac-address={mac}")
+    volumes = rig.volumes()
+    succeeds(bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE))
+    assert rig.volumes() == volumes
+    assert mac in rig.docker("exec", "app", "cat", "/sys/class/net/eth0/address")
+    rig.docker("stop", "app")
+    container(bench, "--network=bridge", name="other")  # takes the freed IP address
+    rig.docker("start", "app")
+    assert len(set(rig.inspect(".NetworkSettings.Networks.bridge.MacAddress", "app", "other"))) == 2
+
+
+def test_compose_accepts_our_replicas_and_each_has_its_own_anonymous_volume(bench, rig):
+    compose(rig, "up", "--detach", "--wait")
+    service, names = bench.service(), [f"web-web-{number}" for number in (1, 2, 3)]
+    rig.docker("exec", names[0], "touch", "/own/a", "/shared/b")
+    succeeds(bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE))
+    succeeds(bench.act(Kind.ROLLBACK, service, version=IMAGE))
+    succeeds(bench.act(Kind.SCALE, service, replicas=3))
+    assert compose(rig, "ps", "--format={{.Name}}").split() == names
+    assert rig.docker("exec", names[2], "find", "/own", "/shared", "-type", "f") == "/shared/b"
+    started = rig.started(*names)
+    compose(rig, "up", "--detach", "--scale=web=3")
+    assert rig.started(*names) == started
+    rig.docker("stop", *names[:2])
+    assert rig.docker("exec", names[2], "wget", "-qO-", "shop:8080", "api:8080").split() == ["1", "1"]
+    compose(rig, "up", "--detach")
+    assert bench.see(service).total == 1
+    succeeds(bench.act(Kind.SCALE, service, replicas=2))
+    compose(rig, "down")
+    assert rig.names() == []
+
+
+def test_scaling_down_removes_unhealthy_replicas_first_keeps_volumes_and_can_reach_zero(bench, rig):
+    _, names = rig.compose("web", volumes=["/own"])
+    service, volumes = bench.service(), rig.volumes()
+    rig.make_unhealthy(names[0])
+    eventually(lambda: bench.see(service).ready == 2)
+    succeeds(bench.act(Kind.SCALE, service, replicas=2))
+    assert (rig.names(), rig.volumes()) == (names[1:], volumes)
+    succeeds(bench.act(Kind.SCALE, service, replicas=0))
+    assert (rig.docker("ps", "-q"), bench.see(service).total, bench.see(service).presence) == ("", 0, Presence.STARTED)
+    succeeds(bench.act(Kind.SCALE, service, replicas=2))
+    eventually(lambda: all(map(rig.answers, names[:2])))
+
+
+def test_a_start_without_a_declared_count_brings_back_every_replica(bench, rig):
+    bench.stopped(replicas=3)
+    service = bench.service()
+    succeeds(bench.act(Kind.START, service, **converge(service, bench.see(service)).params))
+    assert rig.inspect(".State.Status", *rig.names()) == ["running"] * 3
+
+
+def test_a_rollback_uses_the_image_id_after_the_tag_has_moved(bench, rig):
+    rig.docker("tag", IMAGE, "localhost/app:stable")
+    service = container(bench, image="localhost/app:stable")
+    assert bench.act(Kind.ROLLBACK, service, version=NEXT_IMAGE).code == "unknown_version"
+    succeeds(bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE))
+    rig.docker("tag", NEXT_IMAGE, "localhost/app:stable")
+    succeeds(bench.act(Kind.ROLLBACK, service, version="localhost/app:stable"))
+    assert (rig.version("app"), bench.see(service).version) == ("1", "localhost/app:stable")
+
+
+@pytest.mark.parametrize(
+    ("instruction", "evidence"),
+    [("CMD echo bad release; exit 3", "bad release"), ("RUN touch /tmp/broken", "health"), ('CMD ["/nope"]', "/nope")],
+)
+def test_a_broken_image_leaves_the_old_containers_running(bench, rig, instruction, evidence):
+    _, names = rig.compose("web", replicas=2, restart="always", volumes=["/own"])
+    before = rig.inspect(".Id}} {{.HostConfig.RestartPolicy.Name", *names), rig.started(names[1]), rig.volumes()
+    outcome = bench.act(Kind.DEPLOY, bench.service(), version=rig.build("localhost/bad:1", instruction))
+    assert not_up(Kind.DEPLOY, outcome), outcome
+    assert evidence in outcome.detail
+    assert rig.names() == names
+    assert (
+        rig.inspect(".Id}} {{.HostConfig.RestartPolicy.Name", *names),
+        rig.started(names[1]),
+        rig.volumes(),
+    ) == before
+    eventually(lambda: all(map(rig.answers, names)))
+
+
+def test_a_missing_image_changes_nothing(bench, rig):
+    service, before = container(bench), rig.started("app")
+    outcome = bench.act(Kind.DEPLOY, service, version="localhost/absent:1")
+    assert (outcome.code, rig.names(), rig.started("app")) == ("image_missing", ["app"], before)
+    assert "localhost/absent:1 is not on the engine and cannot be pulled" in outcome.detail
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({"ports": ["8099:8080"]}, "fixed host port 8099"),
+        ({"container_name": "shop"}, "container_name"),
+        ({"networks": {"back": {"ipv4_address": "10.99.0.77"}}}, "fixed IP address"),
+    ],
+)
+def test_a_service_that_cannot_have_a_second_replica_is_not_scaled(bench, rig, proxy, fields, message):
+    compose(rig, "up", "--detach", **fields)
+    service = bench.service(replicas=2)
+    call = bench.call(Kind.SCALE, service, replicas=2)
+    assert message in bench.actuator.refusal(call.request, service)
+    assert message in bench.provider.diagnose([service], bench.environment)[0]
+    assert (bench.actuator.actuate(call).code, proxy.writes) == ("not_scalable", [])
+
+
+def test_a_container_run_with_rm_is_never_stopped(bench, proxy):
+    service = container(bench, "--rm")
+    assert {bench.act(kind, service, **bench.params(kind)).code for kind in (Kind.STOP, Kind.DEPLOY)} == {"unsupported"}
+    assert proxy.writes == []
+
+
+def test_a_container_that_shares_a_network_is_restarted_after_its_owner(bench, rig):
+    owner = container(bench)
+    client = container(bench, "--network=container:app", name="client", script="sleep 600")
+    assert "client uses the network of app" in bench.act(Kind.DEPLOY, owner, version=NEXT_IMAGE).detail
+    succeeds(bench.act(Kind.RESTART, owner))
+    assert "lost its network when app restarted" in converge(client, bench.see(client)).reason
+    succeeds(bench.act(Kind.RESTART, client))
+    assert (rig.answers("client"), bench.see(client).ready) == (True, 1)
+    succeeds(bench.act(Kind.DEPLOY, client, version=NEXT_IMAGE))
+    assert rig.answers("client")

@@ -1,0 +1,105 @@
+"""Socket, TLS and ssh endpoints."""
+
+import os
+import shutil
+import ssl
+import subprocess
+import sys
+from contextlib import closing
+
+import pytest
+
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.errors import Retryable
+from tests.acceptance.cli.world import eventually
+from tests.adapters.substrates.docker.benches import DockerBench, container
+from tests.docker_proxy import proxy_to
+
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("OBS-2")]
+
+
+def heals(bench, **connection):
+    container(bench)
+    service = bench.service(docker={"container": "app", **connection})
+    assert bench.see(service).ready == 1
+    bench.rig.crash("app")
+    eventually(lambda: "web" in bench.changes and bench.see(service).status == "down")
+    assert bench.act(Kind.RESTART, service).ok
+    eventually(lambda: bench.rig.answers("app"))
+
+
+def certificates(folder):
+    folder.mkdir()
+    request = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=rig -addext subjectAltName=IP:127.0.0.1"
+    subprocess.run(f"{request} -keyout key.pem -out cert.pem".split(), cwd=folder, check=True, capture_output=True)
+    shutil.copy(folder / "cert.pem", folder / "ca.pem")
+    return folder
+
+
+def test_mutual_tls(bench, rig, tmp_path, monkeypatch):
+    trusted, other = certificates(tmp_path / "certs"), certificates(tmp_path / "other")
+    monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(other / "ca.pem"))
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=trusted / "ca.pem")
+    tls.load_cert_chain(trusted / "cert.pem", trusted / "key.pem")
+    tls.verify_mode = ssl.CERT_REQUIRED
+    with proxy_to(rig, tls) as secure:
+        heals(bench, endpoint=secure.address, tls="certs")
+        with pytest.raises(Retryable, match="certificate verify failed"):
+            bench.see(bench.service(docker={"container": "app", "endpoint": secure.address, "tls": "other"}))
+
+
+def test_ssh(rig, tmp_path):
+    """A stand-in for ssh runs the remote command, the real `docker system dial-stdio`, against the rig."""
+    script = 'until [ "$1" = -- ]; do shift; done; [ "$2" = ssh://ops@127.0.0.1:2222 ] || exit 255; shift 2'
+    (tmp_path / "ssh").write_text(f'#!/bin/sh\n{script}; DOCKER_HOST={rig.address} exec "$@"\n')
+    (tmp_path / "ssh").chmod(0o755)
+    with closing(DockerBench(tmp_path, rig, PATH=f"{tmp_path}:{os.environ['PATH']}")) as bench:
+        heals(bench, endpoint="ssh://ops@127.0.0.1:2222")
+        with pytest.raises(Retryable, match="works without a prompt"):
+            bench.see(bench.service(docker={"container": "app", "endpoint": "ssh://127.0.0.1"}))
+
+
+def test_an_unreachable_endpoint_does_not_hide_the_others(bench, rig):
+    lost = bench.service("lost", docker={"container": "app", "endpoint": f"unix://{rig.folder}/none"})
+    seen = bench.substrate.observer.observe([container(bench), lost], 1)
+    assert (seen["web"].status, seen["lost"].status) == ("up", "unknown")
+    assert "cannot reach Docker" in seen["lost"].detail
+
+
+def test_a_denied_socket_names_the_remedy(rig):
+    script = f"""
+import os
+from fleetwarden.adapters.substrates.docker.engine import Engine
+engine = Engine({{}}, {rig.address!r})
+engine.get("/version")
+engine.close()
+os.setuid(65534)
+engine.get("/version")
+"""
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=False)
+    assert "permission denied; give the plane's user access to the socket" in done.stderr
+
+
+def test_a_pass_over_unchanged_containers_is_one_call(bench, rig, proxy):
+    service = bench.running(replicas=3)
+
+    def calls():
+        proxy.requests.clear()
+        bench.see(service)
+        return proxy.requests
+
+    eventually(lambda: calls() == [("GET", "/containers/json?all=1")])
+    before = bench.see(service).instances[0].identity
+    rig.docker("restart", "web-web-1")
+    assert bench.see(service).instances[0].identity != before
+
+
+def test_without_the_event_stream_every_pass_is_a_full_read_and_a_reconnect_catches_up(bench, rig, proxy):
+    proxy.fault = lambda _, path: "drop" if path.startswith("/events") else None
+    service = container(bench)
+    bench.see(service)
+    bench.see(service)
+    assert sum(path.endswith("/json") for _, path in proxy.requests) == 2
+    rig.crash("app")
+    proxy.fault = lambda *_: None
+    eventually(lambda: "web" in bench.changes and bench.see(service).status == "down")

@@ -1,0 +1,120 @@
+"""An action is cut off after each of its writes, and a fresh substrate recovers from what the engine shows."""
+
+from contextlib import closing
+
+import pytest
+
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.fleet import Presence
+from fleetwarden.domain.reconciliation.planner import PlannedAction, converge
+from tests.acceptance.cli.world import eventually
+from tests.adapters.substrates.docker.benches import DockerBench, container
+from tests.adapters.substrates.docker.test_containers import compose
+from tests.docker_rig import IMAGE, NEXT_IMAGE
+
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("ACT-3")]
+
+
+def interrupt(bench, proxy, step, kind, service, **params):
+    """Return the verdict on the interrupted action, once a new substrate has reconciled the service."""
+    with closing(DockerBench(bench.folder, bench.rig, proxy.address)) as first:
+        call = first.call(kind, service, **params)
+        proxy.fail_write(step, "lose")
+        assert first.actuator.actuate(call).unknown_outcome
+    with closing(DockerBench(bench.folder, bench.rig)) as second:
+        verdict = second.judge(call).done
+
+        def reconciled():
+            plan = converge(service, second.see(service))
+            if isinstance(plan, PlannedAction):
+                second.act(plan.kind, service, **plan.params)
+                return False
+            return plan.code == "as_declared"
+
+        eventually(reconciled)
+    return verdict
+
+
+def assert_intact(rig, count):
+    names = [f"web-web-{number + 1}" for number in range(count)]
+    assert rig.names() == names
+    state = rig.inspect(".State.Status}}/{{.HostConfig.RestartPolicy.Name}}/{{len .NetworkSettings.Networks", *names)
+    assert state == ["running/always/2"] * count
+    assert rig.docker("exec", names[0], "ls", "/own") == "data"
+
+
+@pytest.fixture
+def volumes(rig):
+    compose(rig, "up", "--detach", "--wait")
+    rig.docker("exec", "web-web-1", "touch", "/own/data")
+    return rig.volumes()
+
+
+def test_a_recreate(bench, rig, proxy, volumes):
+    assert bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE).ok
+    bench.close()
+    steps = len(proxy.writes)
+    for step in range(1, steps + 1):
+        image = IMAGE if step % 2 else NEXT_IMAGE
+        assert interrupt(bench, proxy, step, Kind.DEPLOY, bench.service(version=image), version=image) is (
+            step == steps
+        )
+        assert_intact(rig, 1)
+        assert (rig.version("web-web-1"), rig.volumes()) == (image[-1], volumes)
+
+
+def test_the_revert_of_a_failed_recreate(bench, rig, proxy, volumes):
+    broken, service = rig.broken_image(), bench.service()
+    assert not bench.act(Kind.DEPLOY, service, version=broken).ok
+    bench.close()
+    started = next(number for number, path in enumerate(proxy.writes, 1) if path.endswith("/start"))
+    for step in range(started, len(proxy.writes) + 1):
+        assert interrupt(bench, proxy, step, Kind.DEPLOY, service, version=broken) is False
+        assert_intact(rig, 1)
+        assert (rig.inspect(".Config.Image", "web-web-1"), rig.volumes()) == ([IMAGE], volumes)
+
+
+def test_a_scale(bench, rig, proxy, volumes):
+    for step in (1, 2, 3):  # create, connect, start
+        count = step + 1
+        assert interrupt(bench, proxy, step, Kind.SCALE, bench.service(replicas=count), replicas=count) is (step == 3)
+        assert_intact(rig, count)
+    for step in (1, 2):  # stop, remove
+        count = 4 - step
+        assert interrupt(bench, proxy, step, Kind.SCALE, bench.service(replicas=count), replicas=count) is (step == 2)
+        assert_intact(rig, count)
+    assert len(rig.volumes()) == len(volumes) + 3
+
+
+@pytest.mark.parametrize(("fault", "done"), [("hang", True), ("drop", False)])
+def test_a_write_without_a_response_is_sent_once_and_settled_by_evidence(bench, proxy, fault, done):
+    call = bench.call(Kind.RESTART, container(bench), replica="app", left_s=3)
+    proxy.fail_write(1, fault)
+    assert bench.actuator.actuate(call).unknown_outcome
+    eventually(lambda: bench.judge(call).done is done)
+    assert len(proxy.writes) == 1
+
+
+def test_a_denied_write_changes_nothing_and_does_not_mask_a_manual_stop(bench, rig, proxy):
+    service, before = container(bench), rig.started("app")
+    proxy.fail_write(1, "deny")
+    assert (bench.act(Kind.RESTART, service).code, rig.started("app")) == ("denied", before)
+    rig.docker("stop", "app")
+    eventually(lambda: bench.see(service).presence is Presence.STOPPED_BY_OTHER)
+
+
+def test_exit_causes_survive_a_restart_of_both_plane_and_engine(bench, rig):
+    stopped, crashed = container(bench), container(bench, name="crashed")
+    rig.docker("kill", "app")
+    rig.crash("crashed")
+    eventually(lambda: bench.see(crashed).status == "down")
+    bench.close()
+    rig.script("stop-engine")
+    rig.script("start-engine")
+    with closing(DockerBench(bench.folder, rig)) as second:
+        assert second.see(stopped).presence is Presence.STOPPED_BY_OTHER
+        assert converge(crashed, second.see(crashed)).kind is Kind.RESTART
+    [file] = (bench.folder / "docker").iterdir()
+    file.write_text("{")
+    with closing(DockerBench(bench.folder, rig)) as third:
+        assert converge(crashed, third.see(crashed)).code == "unknown"

@@ -1,0 +1,108 @@
+"""Swarm-specific behaviour on a real one-node Swarm."""
+
+import pytest
+
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.reconciliation.planner import converge
+from tests.acceptance.cli.world import eventually
+from tests.docker_rig import IMAGE, NEXT_IMAGE
+
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("ACT-3")]
+
+
+def swarm(bench, *options, **fields):
+    bench.rig.swarm("web", *options, **fields)
+    service = bench.service(docker={"swarm": "web"})
+    eventually(lambda: bench.see(service).status == "up")
+    return service
+
+
+def count(rig):
+    return int(*rig.inspect(".Spec.Mode.Replicated.Replicas", "web"))
+
+
+def await_version(bench, service, version, replicas):
+    expected = [(version, "up")] * replicas
+    eventually(lambda: [(task.version, task.status) for task in bench.see(service).instances] == expected)
+
+
+def test_a_write_that_races_with_another_is_rejected_and_is_not_an_unknown_outcome(bench, rig, proxy):
+    service = swarm(bench)
+    proxy.fault = lambda method, _: method == "POST" and rig.docker("service", "scale", "--detach", "web=1")
+    outcome = bench.act(Kind.SCALE, service, replicas=3)
+    assert (outcome.code, outcome.unknown_outcome, count(rig)) == ("target_changed", False, 1)
+
+
+def test_the_same_change_by_someone_else_does_not_settle_our_action(bench, rig):
+    call = bench.call(Kind.SCALE, swarm(bench), replicas=3)
+    rig.docker("service", "scale", "--detach", "web=3")
+    assert (bench.judge(call).done, bench.actuator.actuate(call).code) == (False, "target_changed")
+
+
+def test_a_rollback_after_a_scale_restores_the_recorded_image_and_keeps_the_count(bench, rig):
+    rig.docker("tag", IMAGE, "localhost/app:stable")
+    service = swarm(bench, "--update-monitor=1ms", replicas=1, image="localhost/app:stable")
+    assert bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE).ok
+    await_version(bench, service, NEXT_IMAGE, 1)
+    rig.docker("service", "scale", "--detach", "web=2")
+    rig.docker("tag", NEXT_IMAGE, "localhost/app:stable")
+    await_version(bench, service, NEXT_IMAGE, 2)
+    assert bench.act(Kind.ROLLBACK, service, version="localhost/app:stable").ok
+    await_version(bench, service, "localhost/app:stable", 2)
+    assert [rig.version(task) for task in rig.tasks("web")] == ["1", "1"]
+
+
+@pytest.mark.req("REC-11", "ACT-6")
+def test_a_paused_update_is_not_resumed_and_swarm_heals_first(bench, rig):
+    service = swarm(bench, "--health-cmd=true", "--health-interval=1s", "--restart-delay=2s", replicas=3)
+    assert bench.act(Kind.DEPLOY, service, version=rig.broken_image()).ok
+    eventually(lambda: rig.inspect("with .UpdateStatus}}{{.State}}{{end", "web") == ["paused"])
+    eventually(lambda: converge(service, bench.see(service)).code == "self_healing")
+    assert bench.see(service).status == "degraded"
+    assert bench.act(Kind.SCALE, service, replicas=4).code == "update_paused"
+    eventually(
+        lambda: "bad release" in repr(bench.substrate.evidence.capture(service, None, lines_max=5, bytes_max=99))
+    )
+
+
+@pytest.mark.req("REC-11")
+def test_a_task_that_swarm_has_given_up_on_is_repaired(bench, rig):
+    swarm(bench, "--restart-condition=none", replicas=1)
+    service = bench.service(docker={"swarm": "web", "self_healing_s": 3})
+    rig.crash(*rig.tasks("web"))
+    eventually(lambda: getattr(converge(service, bench.see(service)), "kind", None) is Kind.RESTART)
+    assert bench.act(Kind.RESTART, service).ok
+    await_version(bench, service, IMAGE, 1)
+
+
+def test_unschedulable_tasks_and_zero_replicas_are_not_failures(bench, rig):
+    service = swarm(bench, "--replicas-max-per-node=1", replicas=1)
+    rig.docker("service", "scale", "--detach", "web=3")
+    eventually(lambda: "no suitable node" in bench.see(service).detail)
+    assert (bench.see(service).status, converge(service, bench.see(service)).code) == ("degraded", "starting")
+    rig.docker("service", "scale", "--detach", "web=0")
+    assert (bench.see(service).status, converge(service, bench.see(service)).code) == ("up", "stopped")
+
+
+@pytest.mark.parametrize(
+    ("option", "replicas", "kind", "params", "code"),
+    [
+        ("--quiet", None, Kind.SCALE, {"replicas": 2}, "not_scalable"),
+        ("--publish=mode=host,published=8099,target=8080", 1, Kind.SCALE, {"replicas": 2}, "not_scalable"),
+        ("--quiet", 1, Kind.DEPLOY, {"version": "localhost/absent:1"}, "image_missing"),
+        ("--update-failure-action=continue", 1, Kind.DEPLOY, {"version": NEXT_IMAGE}, "unsafe_update"),
+        ("--label=fleetwarden.protected=true", 1, Kind.STOP, {}, "self_target"),
+    ],
+)
+def test_an_action_that_cannot_work_writes_nothing(bench, proxy, option, replicas, kind, params, code):
+    assert (bench.act(kind, swarm(bench, option, replicas=replicas), **params).code, proxy.writes) == (code, [])
+
+
+@pytest.mark.req("SGP-12")
+def test_usage_is_not_reported_if_some_tasks_are_on_other_nodes(bench, rig, proxy):
+    service = swarm(bench, "--reserve-cpu=0.1")
+    assert [replica.cpu_request_percent for replica in bench.substrate.usage([service])["web"].replicas] == [10, 10]
+    task = min(rig.tasks("web"))  # a manager answers 404 for the containers of other nodes, as for a removed one
+    proxy.fault = lambda _, path: task in path and rig.docker("rm", "--force", task)
+    usage = bench.substrate.usage([service])["web"]
+    assert (usage.replicas, usage.problem[:28]) == ((), "1 of 2 replicas run on nodes")
