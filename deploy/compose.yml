@@ -1,11 +1,11 @@
-# A plane on PostgreSQL behind a proxy that ends TLS.  Before the first start: docs/how-to/run-in-containers.md
+# A plane on PostgreSQL behind a proxy that terminates TLS.  Before the first start: docs/how-to/run-in-containers.md
 name: fleetwarden
 
 services:
   plane:
     image: fleetwarden:dev
     build: {context: .., dockerfile: deploy/Containerfile}
-    init: true                     # ends what local processes leave behind
+    init: true                     # reaps orphaned processes
     restart: unless-stopped
     stop_grace_period: 60s
     read_only: true
@@ -13,6 +13,7 @@ services:
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     environment:
+      FLEET_HOST: fleetwarden                  # stays the same when the container is recreated
       FLEET_HTTP_HOST: 0.0.0.0
       FLEET_HTTP_PROXY: 172.30.88.2            # only the proxy below is answered
       FLEET_STORE_URL_FILE: /run/secrets/store_url
@@ -36,7 +37,7 @@ services:
     volumes: ["store:/var/lib/postgresql/data"]
     networks: [inside]
     healthcheck:
-      test: [CMD, pg_isready, -U, fleetwarden]
+      test: [CMD, pg_isready, -h, 127.0.0.1, -U, fleetwarden]
       interval: 5s
       timeout: 3s
       retries: 12
@@ -58,7 +59,7 @@ services:
 
 networks:
   inside:
-    ipam: {config: [{subnet: 172.30.88.0/24}]}
+    ipam: {config: [{subnet: 172.30.88.0/24, ip_range: 172.30.88.128/25}]}   # keeps the proxy's address free
 
 volumes: {state: {}, store: {}, proxy: {}}
 

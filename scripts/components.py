@@ -127,6 +127,14 @@ COMPONENTS = {
             find=lambda: _on_path("nginx"),
         ),
         Component(
+            name="debootstrap",
+            used_for="the base image on which the deployment recipes are tested",
+            packages=("debootstrap",),
+            elsewhere="not available; these tests need Debian",
+            find=lambda: _on_path("debootstrap"),
+            usable=rigs_usable,
+        ),
+        Component(
             name="docker",
             used_for="containers and Compose services on a private engine",
             # docker.io would replace an engine that was installed from another source.

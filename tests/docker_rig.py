@@ -11,11 +11,19 @@ from pathlib import Path
 
 from tests.acceptance.cli.world import eventually
 
-SCRIPT = Path(__file__).resolve().parents[1] / "scripts" / "rigs" / "docker.sh"
+ROOT = Path(__file__).resolve().parents[1]
+TOOLS = os.environ.get("RIG_TOOLS", f"{sys.prefix}/rig-tools")
+SCRIPT = ROOT / "scripts" / "rigs" / "docker.sh"
 IMAGE, NEXT_IMAGE = "localhost/busybox:1", "localhost/busybox:2"
 # The image writes index.html when it starts: deleting the file breaks the service until the next restart.
 # /tmp/broken survives a restart.
 PROBE = "test ! -e /tmp/broken && timeout 20 wget -qO- http://127.0.0.1:8080/"
+
+
+def code_blocks(page):
+    """The indented blocks of a Markdown page, as lists of lines."""
+    blocks = [block for block in page.read_text().split("\n\n") if block.startswith("    ")]
+    return [[line.strip() for line in block.splitlines()] for block in blocks]
 
 
 class Rig:
@@ -24,11 +32,17 @@ class Rig:
         self.address = f"unix://{folder}/state/docker.sock"
 
     def script(self, verb, *words, stdin=""):
-        env = {"RIG_TOOLS": f"{sys.prefix}/rig-tools", **os.environ}
+        env = {"RIG_TOOLS": TOOLS, **os.environ}
         command = [SCRIPT, verb, self.folder, *words]
         done = subprocess.run(command, env=env, input=stdin, capture_output=True, text=True, timeout=600, check=False)
         assert done.returncode == 0, (words, done.stdout, done.stderr)
         return done.stdout.strip()
+
+    def shell(self, lines, folder, **env):
+        """Run documented commands in the rig's network."""
+        env = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", **env}
+        settings = [f"{name}={value}" for name, value in env.items()]
+        return self.script("run", "env", "-C", folder, *settings, "bash", "-ec", "\n".join(lines))
 
     def docker(self, *words, stdin=""):
         return self.script("run", "docker", *words, stdin=stdin)

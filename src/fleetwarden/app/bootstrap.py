@@ -29,6 +29,7 @@ from fleetwarden.app.auth import initial_token
 from fleetwarden.app.auth.identity import Caller, authenticate, authenticate_digest
 from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
 from fleetwarden.app.cluster import cluster_peers_of
+from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.context import ComponentContext
 from fleetwarden.app.diagnostics.checks import Diagnosis
 from fleetwarden.app.diagnostics.metrics import Metrics
@@ -142,6 +143,8 @@ class Plane:
         self._mark = HighWaterMark(settings) if store is None else None
         self.holder = f"{settings.fleet_host}:{os.getpid()}:{self.ids.new()}"
         self.wakes = Wakeups()
+        if configuration is None:
+            self.configuration = SelectedConfiguration(self.configuration, self.clock, settings.client_variables)
         self._admin_token = initial_token.watched(self.store, settings)
         self.neighbours = cluster_peers_of(
             settings, self.clock, self.store, self.configuration, self.wakes, holder=self.holder, by_hand=self._by_hand

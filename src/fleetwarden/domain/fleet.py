@@ -36,6 +36,7 @@ __all__ = [
     "ProcessSpec",
     "ScalingBlock",
     "ScalingError",
+    "Selector",
     "Service",
     "ServiceStatus",
     "SubstrateSpec",
@@ -277,6 +278,15 @@ class Service(Record):
         return self.replicas if self.desired is DesiredState.RUNNING else 0
 
 
+class Selector(Record):
+    """An entry of `discover:`.  `template` has the name prefix, group, mode and owner of the services that it adds."""
+
+    query: tuple[str, tuple[tuple[str, str], ...]]  # the source and its options
+    template: Service
+    file: str
+    line: int
+
+
 class Fleet(Record):
     """All services of one reading of the files.
 
@@ -286,6 +296,7 @@ class Fleet(Record):
     """
 
     services: Mapping[str, Service] = {}
+    selectors: tuple[Selector, ...] = ()
     groups: Mapping[str, Mode | None] = {}
     min_healthy: Mapping[str, int] = {}  # by group: how many of its services must stay healthy
     problems: tuple[Problem, ...] = ()

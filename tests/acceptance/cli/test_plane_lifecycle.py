@@ -46,7 +46,8 @@ def test_up_starts_the_fleet_from_nothing_and_says_so(shared: World, plane: Runn
     assert "SQLite  ·  acting on: process  ·  policy: fleet/policy.yml (1 rule)" in lines[0]
     assert any(line.startswith("✓ web     2 of 2 ready") and "started by policy.yml:3" in line for line in lines)
     assert any(line.startswith("✓ worker  1 of 1 ready") for line in lines)
-    assert f"token {plane.token}  (saved in fleet/data/admin.token)" in plane.text
+    assert "token in fleet/data/admin.token" in plane.text
+    assert plane.token not in plane.text
     assert len(world.pids("web")) == 2
     status = world.run("status")
     assert status.lines[0].startswith("2 services · 2 up · acting on process · autoscaler off · last pass ")

@@ -84,9 +84,9 @@ class Running:
 
     @property
     def token(self) -> str:
-        found = re.search(r"token (fw_\S+)", self.text)
+        found = re.search(r"token in (\S+)", self.text)
         assert found is not None, self.text
-        return found[1]
+        return (self._screen.parent / found[1]).read_text().strip()
 
     def tries(self) -> list[str]:
         """The commands under "Try:", as printed."""

@@ -2,17 +2,9 @@
 
 import pytest
 
-from tests.acceptance.cli.world import SETTINGS, eventually, world_in
+from tests.acceptance.cli.world import eventually
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("OBS-2", "ACT-3")]
-
-
-@pytest.fixture
-def world(tmp_path, rig):
-    with world_in(tmp_path) as made:
-        made.env = {name: value for name, value in made.env.items() if not name.startswith("DOCKER_")}
-        made.write(".env", SETTINGS.replace("=process", "=docker") + f"DOCKER_HOST={rig.address}\n")
-        yield made
 
 
 def manage(world, project, fields="", **env):
@@ -57,8 +49,8 @@ def test_only_the_unhealthy_replica_is_restarted_once_and_explain_says_why(world
     for expected in (f"web#{names[1]} is down", "health check failed", "404", "policy.yml"):
         assert expected in explained
     assert len(actions(world)) == 1
-    assert "web keeps running" in world.run("down", "--services").out
-    assert all(rig.answers(name) for name in names)
+    assert world.run("down", "--services").code == 0
+    assert rig.inspect(".State.Status", *names) == ["exited"] * 3
 
 
 def test_under_the_built_in_policy_the_restart_waits_for_approval(world, rig):
@@ -113,3 +105,42 @@ def test_doctor_names_a_wrong_container_and_an_unreachable_engine(world):
     world.write("fleet.yml", "version: 1\nservices: [{name: web, docker: {container: wbe}}]\n")
     assert "container wbe not found" in world.run("doctor").out
     assert "cannot reach Docker" in world.run("doctor", DOCKER_HOST=f"unix://{world.folder}/none").out
+
+
+@pytest.mark.req("REC-9")
+def test_a_manual_scale_of_a_declared_count_is_drift_until_it_is_reasserted(world, rig):
+    project, _ = rig.compose(replicas=1, probe=False)
+    manage(world, project, "replicas: 1, ")
+    await_passes(world)
+    _, names = rig.compose(project, replicas=2, probe=False)
+    eventually(lambda: web(world)["reason_code"] == "foreign_held")
+    assert (actions(world), rig.names()) == ([], names)
+    assert world.run("reassert", "web").code == 0
+    eventually(lambda: rig.names() == names[:1])
+
+
+@pytest.mark.req("REC-9")
+def test_a_manual_stop_of_a_declared_service_survives_a_restart_of_the_plane(world, rig):
+    project, names = rig.compose(replicas=2, probe=False)
+    manage(world, project, "replicas: 2, ")
+    await_passes(world)
+    rig.docker("kill", *names)
+    world.planes[0].ends(9)
+    world.up()
+    eventually(lambda: web(world)["reason_code"] == "foreign_held")
+    await_passes(world)
+    assert (actions(world), rig.docker("ps", "--quiet")) == ([], "")
+
+
+@pytest.mark.req("REC-11")
+def test_docker_autoheal_goes_first_until_it_is_stopped(world, rig):
+    project, [name] = rig.compose(replicas=1, labels={"autoheal": "true"})
+    rig.docker("tag", "localhost/busybox:1", "localhost/autoheal:1")
+    rig.docker("run", "--detach", "--name=healer", "--network=none", "localhost/autoheal:1")
+    manage(world, project)
+    rig.make_unhealthy(name)
+    eventually(lambda: "docker stop healer" in web(world)["reason"])
+    await_passes(world)
+    assert actions(world) == []
+    rig.docker("stop", "healer")
+    await_restart(world, name)

@@ -1,152 +1,109 @@
-"""The container image, built by the recipe and run as the Compose file runs it, on an engine given to the tests.
+"""The deployment recipes, run as their pages print them.  A Debian root file system stands in for the public images."""
 
-FLEETWARDEN_TEST_DOCKER_HOST names the engine.  Where no image can be pulled, import one that has Python and the
-locked packages, and name it in FLEETWARDEN_TEST_IMAGE_BASE: then nothing is asked of a network.
-"""
-
-from __future__ import annotations
-
-import json
-import os
+import re
+import shutil
 import subprocess
-import time
-import uuid
-from collections.abc import Iterator
-from pathlib import Path
-from typing import Any
+import sys
 
 import pytest
-import yaml
 
-from tests.postgresql import Cluster
-
-ROOT = Path(__file__).resolve().parents[3]
-COMPOSE = ROOT / "deploy" / "compose.yml"
-ENGINE = os.environ.get("FLEETWARDEN_TEST_DOCKER_HOST", "")
-BASE = os.environ.get("FLEETWARDEN_TEST_IMAGE_BASE", "")
-TOKEN = "fw_the-token-of-the-container-0123456789"
-PATIENCE_S = 90.0
-SOCKETS = "/run/postgresql"
-REGISTRY = """\
-version: 1
-services:
-  - {name: web, replicas: 2, process: {command: [sleep, "1000"], stop_grace_s: 2}}
-"""
-POLICY = 'version: 1\nrules:\n  - {kind: "*_service", target: "*", tier: auto}\n'
-SETTINGS = "FLEET_RECONCILER=true\nFLEET_RECONCILER_INTERVAL=1\nFLEET_ACTUATOR=process\n"
-
+from tests.acceptance.cli.world import AUTO, eventually
+from tests.architecture.test_deploy import compose, instructions, unit
+from tests.docker_rig import NEXT_IMAGE, ROOT, SCRIPT, TOOLS, code_blocks
 
 pytestmark = [
-    pytest.mark.needs("postgresql"),
-    pytest.mark.skipif(not ENGINE, reason="set FLEETWARDEN_TEST_DOCKER_HOST to an engine that can build the image"),
+    pytest.mark.needs("docker"),
+    pytest.mark.needs("debootstrap"),
+    pytest.mark.deep,
+    pytest.mark.req("RUN-15"),
 ]
+BUILD, HEAL, FULL = code_blocks(ROOT / "docs/how-to/run-in-containers.md")
+PYTHON = dict(instructions())["ARG"].removeprefix("PYTHON=")
+STAND_INS = {
+    "proxy": "ENV XDG_CONFIG_HOME=/config XDG_DATA_HOME=/data\nCMD exec caddy run --config /etc/caddy/Caddyfile",
+    "store": """RUN install -d -o postgres /var/lib/postgresql/data
+        USER postgres
+        ENV PGDATA=/var/lib/postgresql/data
+        CMD cd /usr/lib/postgresql/*/bin && ./initdb -E UTF8 -U $POSTGRES_USER --pwfile $POSTGRES_PASSWORD_FILE \
+        && echo host all all all scram-sha-256 >>$PGDATA/pg_hba.conf \
+        && echo create database $POSTGRES_DB | ./postgres --single postgres && exec ./postgres -h '*'""",
+}
 
 
-def docker(*words: str, must: bool = True) -> str:
-    done = subprocess.run(
-        ["docker", "--host", ENGINE, *words], capture_output=True, text=True, check=False, timeout=600, cwd=ROOT
-    )
-    assert done.returncode == 0 or not must, f"docker {' '.join(words)}: {done.stdout[-2000:]} {done.stderr[-2000:]}"
-    return done.stdout
-
-
-@pytest.fixture(scope="module")
-def image() -> Iterator[str]:
-    name = f"fleetwarden-test:{uuid.uuid4().hex[:12]}"
-    without_network = ["--network", "none", "--build-arg", f"PYTHON={BASE}"] if BASE else []
-    docker("build", "-f", "deploy/Containerfile", "-t", name, *without_network, ".")
-    yield name
-    docker("rmi", "-f", name, must=False)
-
-
-class Container:
-    """A plane, run with what the Compose file says of it, over a database whose socket is put into it."""
-
-    def __init__(self, image: str, folder: Path, cluster: Cluster) -> None:
-        self.name = f"fleetwarden-{uuid.uuid4().hex[:12]}"
-        database = cluster.empty_database()
-        with cluster.connect() as connection:
-            [[sockets]] = connection.execute("SHOW unix_socket_directories").fetchall()
-        Path(sockets).chmod(0o711)  # whoever the container runs as may reach the socket, and nothing else there
-        url = f"postgresql://postgres@/{database}?host={SOCKETS}&port={cluster.port}"
-        fleet, secrets = folder / "fleet", folder / "secrets"
-        for place, texts in (
-            (fleet, {"fleet.yml": REGISTRY, "policy.yml": POLICY, ".env": SETTINGS}),
-            (secrets, {"store_url": url, "admin_token": TOKEN}),
-        ):
-            place.mkdir()
-            for name, text in texts.items():
-                (place / name).write_text(text, encoding="utf-8")
-        for one in (folder, *folder.parents[:2]):
-            one.chmod(0o755)
-        plane: dict[str, Any] = yaml.safe_load(COMPOSE.read_text(encoding="utf-8"))["services"]["plane"]
-        assert (plane["read_only"], plane["init"]) == (True, True)
-        words = ["--read-only", "--init", *(f"--tmpfs={one}" for one in plane["tmpfs"])]
-        words += [f"--cap-drop={one}" for one in plane["cap_drop"]]
-        words += [f"--security-opt={one}" for one in plane["security_opt"]]
-        words += [f"--env={name}={value}" for name, value in plane["environment"].items()]
-        words += [f"--volume={fleet}:/etc/fleetwarden:ro", f"--volume={secrets}:/run/secrets:ro"]
-        words += [f"--volume={self.name}:/var/lib/fleetwarden", f"--volume={sockets}:{SOCKETS}"]
-        docker("run", "--detach", "--name", self.name, "--network", "none", *words, image)
-
-    def told(self) -> str:
-        done = subprocess.run(
-            ["docker", "--host", ENGINE, "logs", self.name], capture_output=True, text=True, check=False, timeout=60
+@pytest.fixture(scope="module", autouse=True)
+def images(docker_engine):
+    subprocess.run([SCRIPT.with_name("base-image.sh"), f"{TOOLS}/base-image", sys.executable], check=True)
+    env = "ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin PIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels"
+    load = f"tar -C {TOOLS}/base-image -c . | docker import -c '{env}' - {PYTHON}"
+    docker_engine.shell([load, *BUILD], ROOT, DOCKER_BUILDKIT="1")
+    for service, steps in STAND_INS.items():
+        docker_engine.docker(
+            "build", "-t", compose()["services"][service]["image"], "-", stdin=f"FROM {PYTHON}\n{steps}"
         )
-        return done.stdout + done.stderr
-
-    def state(self) -> dict[str, Any]:
-        found: list[dict[str, Any]] = json.loads(docker("inspect", self.name))
-        state: dict[str, Any] = found[0]["State"]
-        return state
-
-    def run(self, *words: str) -> str:
-        return docker("exec", "--env", f"FLEET_TOKEN={TOKEN}", self.name, *words, must=False)
-
-    def eventually(self, holds: Any) -> None:
-        until = time.monotonic() + PATIENCE_S
-        while not holds():
-            assert time.monotonic() < until, self.told()
-            time.sleep(0.5)
-
-    def ready(self) -> int:
-        """How many instances of `web` the plane says are ready."""
-        out = self.run("fleetwarden", "status", "--url", "http://127.0.0.1:8800", "--json")
-        try:
-            return sum(one["ready"] for one in json.loads(out)["services"])
-        except (ValueError, KeyError, TypeError):
-            return 0
-
-    def processes(self) -> set[int]:
-        """The pids of `web` in the container, as its kernel has them."""
-        code = "import psutil; print(*(p.pid for p in psutil.process_iter() if p.name() == 'sleep'))"
-        return set(map(int, self.run("python", "-c", code).split()))
-
-    def close(self) -> None:
-        docker("rm", "-f", self.name, must=False)
-        docker("volume", "rm", "-f", self.name, must=False)
 
 
 @pytest.fixture
-def container(image: str, tmp_path: Path, postgresql: Cluster) -> Iterator[Container]:
-    made = Container(image, tmp_path, postgresql)
-    try:
-        yield made
-    finally:
-        made.close()
+def fleet(tmp_path):
+    shutil.copytree(ROOT / "deploy", tmp_path / "deploy", ignore=lambda *_: ["fleet", "secrets"])
+    return tmp_path / "deploy" / "fleet"
 
 
-@pytest.mark.req("RUN-15")
-def test_the_image_runs_as_the_compose_file_says_heals_its_processes_and_ends_when_told(container: Container) -> None:
-    container.eventually(lambda: container.state()["Health"]["Status"] == "healthy")
-    assert container.run("id", "-u").strip() == "10001"
-    assert container.run("sh", "-c", "touch /etc/x /opt/x 2>/dev/null; ls /etc/x /opt/x 2>/dev/null") == ""
-    container.eventually(lambda: container.ready() == 2)
-    before = container.processes()
-    assert len(before) == 2
-    container.run("python", "-c", f"import os; os.kill({min(before)}, 9)")
-    container.eventually(lambda: len(container.processes() - {min(before)}) == 2)
-    container.eventually(lambda: container.ready() == 2)
-    assert TOKEN not in container.told()
-    docker("stop", "--time", "60", container.name)
-    assert container.state()["ExitCode"] == 0, container.told()
+def test_the_plane_heals_a_container_from_inside_its_image_through_the_socket_proxy(rig, tmp_path, fleet):
+    _, [name] = rig.compose("shop", replicas=1)
+    assert "shop-web" in rig.shell(HEAL, tmp_path, DOCKER_SOCKET=rig.address.removeprefix("unix://"))
+    plane, registry = "fleetwarden-heal-plane-1", (fleet / "fleet.yml").read_text()
+    (fleet / "policy.yml").write_text(AUTO)
+    (fleet / "fleet.yml").write_text(
+        registry.replace("dry_run", "live") + f"- {{name: me, docker: {{container: {plane}}}}}\n"
+    )
+
+    def run(command):
+        return " ".join(rig.docker("exec", plane, "sh", "-c", f"{command} 2>&1 || true").split())
+
+    eventually(lambda: plane in run("fleetwarden status me"))
+    rig.make_unhealthy(name)
+    before = rig.started(name)
+    eventually(lambda: rig.started(name) != before and rig.answers(name))
+    assert "is this plane" in run("fleetwarden action propose restart me --reason test --wait")
+    assert "not allowed by" in run(
+        f"fleetwarden action propose deploy shop-web --param version={NEXT_IMAGE} --reason t --wait"
+    )
+    assert run("id -u") == "10001"
+    assert run("cat admin.token") not in rig.shell([f"docker logs {plane} 2>&1"], tmp_path)
+    rig.docker("stop", plane)
+    assert rig.inspect(".State.ExitCode", plane) == ["0"]
+
+
+def test_the_plane_runs_behind_tls_on_postgresql_and_keeps_its_services_when_recreated(rig, tmp_path, fleet):
+    rig.shell(FULL, tmp_path)
+    (fleet / "policy.yml").write_text(AUTO)
+    status = 'curl -sk --noproxy "*" -H "Authorization: Bearer $(cat secrets/admin_token)" https://localhost/api/fleet/status'
+
+    def runs():
+        answer = rig.shell([f"{status} || true"], fleet.parent)
+        return re.search('"ready": ?1', answer) and "while true" in rig.docker(
+            "exec", "fleetwarden-plane-1", "sh", "-c", "cat /proc/[0-9]*/cmdline || :"
+        )
+
+    eventually(runs)
+    rig.shell(["docker compose up -d --wait --force-recreate --no-deps plane"], fleet.parent)
+    eventually(runs)
+
+
+def test_the_systemd_recipe_starts_a_plane_that_commands_can_find(rig):
+    """No systemd runs here: the unit's command is started with its user, folders and environment."""
+    install, [check] = code_blocks(ROOT / "docs/how-to/run-under-systemd.md")
+    service = {key: " ".join(values) for key, values in unit().items()}
+    start = """install -d -o {User} -m {StateDirectoryMode} /var/lib/{StateDirectory}; cd {WorkingDirectory}
+        runuser -u {User} -- env {Environment} {ExecStart} >/journal 2>&1 &
+        until grep -q Console /journal; do kill -0 $!; sleep 1; done""".format(**service)
+    prepare = "fleetwarden init; rm -r /opt/fleetwarden /etc/fleetwarden; userdel fleetwarden"
+    script = [prepare, "unset FLEET_CONFIG FLEET_DATA_DIR", *install[:-1], start, check, "cat /journal"]
+    checkout = [
+        f"-v{ROOT / name}:/checkout/{name}:ro" for name in ("src", "deploy", "pyproject.toml", "README.md", "LICENSE")
+    ]
+    output = rig.docker(
+        "run", "-u0", "-w/checkout", *checkout, "--entrypoint=bash", "fleetwarden:dev", "-ec", "\n".join(script)
+    )
+    assert "hello" in output
+    assert "fw_" not in output

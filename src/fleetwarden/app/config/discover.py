@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -21,6 +22,13 @@ groups:
 """
 
 
+class _Dumper(yaml.SafeDumper):
+    """Also quotes names such as 1e3 and 08, which are numbers in YAML 1.2."""
+
+
+_Dumper.add_implicit_resolver("tag:yaml.org,2002:float", re.compile(r"\d[\w.-]*$"), list("0123456789"))
+
+
 @dataclass(frozen=True, slots=True)
 class Discovered:
     substrate: str
@@ -32,7 +40,7 @@ class Discovered:
         group = {"group": "default"} if dry_run else {}
         entries = [{"name": entry["name"], **group, **entry} for entry in self.found.services]
         notes = "".join(f"# {' '.join(note.split())}\n" for note in self.found.notes)
-        services = yaml.safe_dump({"services": entries}, sort_keys=False, default_flow_style=None, width=120)
+        services = yaml.dump({"services": entries}, Dumper=_Dumper, sort_keys=False, default_flow_style=None, width=120)
         return f"{notes}version: 1\n\n{DRY_RUN_GROUP if dry_run else ''}{services}"
 
     def settings(self, starter: str) -> str:

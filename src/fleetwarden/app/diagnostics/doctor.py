@@ -15,6 +15,7 @@ from pathlib import Path
 
 from fleetwarden.adapters.files.reloading import EVENTS, NOTIFY, PLAYBOOKS, SIGNALS, EventsFile, SignalsFile
 from fleetwarden.app.config.check import check_notify, check_playbooks
+from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.diagnostics.checks import Finding, Level, examine_store, store_unreachable
 from fleetwarden.app.events.playbooks import with_installed
 from fleetwarden.app.offline import configuration_of
@@ -65,9 +66,13 @@ def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalEx
     return LocalExamination(found, settings, running)
 
 
+def _selected(settings: Settings) -> SelectedConfiguration:
+    return SelectedConfiguration(configuration_of(settings, system_clock()), system_clock(), settings.client_variables)
+
+
 def _substrates(settings: Settings, environ: Mapping[str, str]) -> list[Finding]:
     """Check the substrates that this host's services use."""
-    services = configuration_of(settings, system_clock()).current().fleet.services.values()
+    services = _selected(settings).current().fleet.services.values()
     local = [service for service in services if service.host in (None, "", settings.fleet_host)]
     problems: list[str] = []
     for name, provider in providers(problems.append).items():
@@ -91,7 +96,7 @@ def _configuration(settings: Settings) -> list[Finding]:
     if not settings.config_dir.is_dir():
         message = f"there is no configuration folder {settings.config_dir}"
         return [Finding(check="configuration", level="error", told=message, hint="fleetwarden init makes one")]
-    read = configuration_of(settings, system_clock())
+    read = _selected(settings)
     current, found = read.current(), list[Finding]()
     if current.fleet.error:
         message = f"the registry cannot be read: {current.fleet.error}"

@@ -216,7 +216,8 @@ def _token(call: Call, plane: Plane, settings: Settings) -> str:
         keep_token(settings, secret)
     made = first_admin_token(plane.store, settings, secret)
     if made is not None:
-        return f"token {made}  (saved in {where})" if kept is None else f"token in {where}"
+        show = kept is None and sys.stdout.isatty()  # redirected output ends up in logs
+        return f"token {made}  (saved in {where})" if show else f"token in {where}"
     if kept is None:
         forget_token(settings)
         return f"no token is kept here; a lost one is replaced with {call.command('token create --local')}"

@@ -17,6 +17,7 @@ from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, quoted, whole, word
 from fleetwarden.domain.reconciliation.dependencies import refuse_cycles, refuse_unknown
+from fleetwarden.domain.registry.selectors import read_selectors
 from fleetwarden.domain.registry.service import Entry, Group, build_service, read_entry
 from fleetwarden.domain.registry.substrates import SubstrateParser
 
@@ -94,7 +95,7 @@ def read_fleet(
     parsers.
     """
     top = Findings()
-    keys = _top_level(top, registry, ("version", "groups", "services", *CONTRACT))
+    keys = _top_level(top, registry, ("version", "groups", "services", "discover", *CONTRACT))
     services = _entries(top, registry, keys)
     layers: Sequence[Entry] = ()
     if override is not None:
@@ -108,6 +109,7 @@ def read_fleet(
     found = Findings()
     found.warnings += top.warnings
     groups = _groups(found, groups_node)
+    selectors = read_selectors(found, keys.get("discover"), groups, parsers)
     entries = [read_entry(node, parsers, override=False) for node in services]
     _refuse_doubles(entries)
     _refuse_doubles(layers)
@@ -136,6 +138,7 @@ def read_fleet(
     catalogue, unit_problems = contract_of(found, keys, services_by_name)
     return Fleet(
         services=services_by_name,
+        selectors=selectors,
         groups={name: group.mode for name, group in groups.items()},
         min_healthy={name: group.min_healthy for name, group in groups.items() if group.min_healthy is not None},
         problems=tuple(sorted(found.problems)),
@@ -172,14 +175,14 @@ def _entries(top: Findings, file: Node, keys: Mapping[str, Node]) -> tuple[Node,
     """The items of `services:`.  A missing list is a finding, an empty one a warning: it was written on purpose."""
     services = keys.get("services")
     if services is None:
-        if file.mapping and not top.problems:
+        if file.mapping and not top.problems and "discover" not in keys:
             top.problem(file, "no services: the file needs a list, such as services: [{name: web}]")
     elif not services.is_list:
         top.problem(
             services, f"services: {quoted(services)} is {services.shape}, a list is needed, such as [{{name: web}}]"
         )
     else:
-        if not services.items():
+        if not services.items() and "discover" not in keys:
             top.warn(services, "services: an empty list, so nothing is declared here")
         return services.items()
     return ()

@@ -1,6 +1,7 @@
 """Scaling and recreating containers, checked with the docker CLI and Compose."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -165,3 +166,12 @@ def test_a_container_that_shares_a_network_is_restarted_after_its_owner(bench, r
     assert (rig.answers("client"), bench.see(client).ready) == (True, 1)
     succeeds(bench.act(Kind.DEPLOY, client, version=NEXT_IMAGE))
     assert rig.answers("client")
+
+
+def test_a_recreate_by_compose_is_not_a_change_of_the_count(bench, rig):
+    service, totals = bench.running(), set()
+    with ThreadPoolExecutor(1) as pool:
+        recreated = pool.submit(rig.compose, "web", replicas=2, probe=False, image=NEXT_IMAGE)
+        while not recreated.done():
+            totals.add(bench.see(service).total)
+    assert (totals, bench.see(service).version) == ({2}, NEXT_IMAGE)

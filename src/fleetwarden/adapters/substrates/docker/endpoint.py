@@ -84,7 +84,9 @@ class Endpoint:
 
     def _pair(self, containers: Sequence[Container], *, acting: bool) -> list[Replica]:
         """A container and its replacement are one replica: the replacement counts once it has started."""
-        single = {container.id: container for container in containers}
+        # While Compose recreates a replica, the second container's name is prefixed with a short id.
+        names = {container.name for container in containers}
+        single = {each.id: each for each in containers if not (each.name[12:13] == "_" and each.name[13:] in names)}
         replicas = []
         for new in containers:
             if (old := single.pop(new.labels.get(labels.REPLACES, ""), None)) is not None:

@@ -1,0 +1,4 @@
+version: 1
+
+rules:
+  - {kind: scale_service, target: worker, tier: auto, rate_limit: {max: 30, window_s: 3600}}
