@@ -40,7 +40,7 @@ class Rig:
 
     def shell(self, lines, folder, **env):
         """Run documented commands in the rig's network."""
-        env = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", **env}
+        env = {"PATH": f"{Path(sys.executable).parent}:{self.folder}/state/bin:{os.environ['PATH']}", **env}
         settings = [f"{name}={value}" for name, value in env.items()]
         return self.script("run", "env", "-C", folder, *settings, "bash", "-ec", "\n".join(lines))
 

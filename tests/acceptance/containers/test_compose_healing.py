@@ -120,6 +120,7 @@ def test_a_manual_scale_of_a_declared_count_is_drift_until_it_is_reasserted(worl
 
 
 @pytest.mark.req("REC-9")
+@pytest.mark.deep
 def test_a_manual_stop_of_a_declared_service_survives_a_restart_of_the_plane(world, rig):
     project, names = rig.compose(replicas=2, probe=False)
     manage(world, project, "replicas: 2, ")

@@ -98,7 +98,8 @@ def converge(service: Service, observed: ObservedService | None) -> PlannedActio
 
 def _towards_stopped(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
     wish = service.state_wish
-    if observed.existing > 0:
+    drift = bool(service.held) and wish is not None and not wish.person  # tolerated, but not enforced until adopted
+    if observed.existing > 0 and not drift:
         if (why := not_ours(service, Kind.STOP)) is not None:
             return NoAction(code="count_not_ours", reason=why)
         how = "declared stopped" if wish is None else f"stopped by {wish.words}"

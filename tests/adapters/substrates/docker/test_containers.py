@@ -44,6 +44,7 @@ def test_a_recreate_keeps_volumes_networks_and_settings_but_not_the_defaults_of_
 
 
 @pytest.mark.parametrize("mac", ["02:00:00:00:00:07", ""])
+@pytest.mark.deep
 def test_a_recreate_keeps_a_declared_mac_address_and_does_not_pin_a_generated_one(bench, rig, mac):
     service = container(bench, "--network=bridge", "--volume=/data", f"--mac-address={mac}")
     volumes = rig.volumes()

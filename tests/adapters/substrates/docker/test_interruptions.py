@@ -63,6 +63,7 @@ def test_a_recreate(bench, rig, proxy, volumes):
         assert (rig.version("web-web-1"), rig.volumes()) == (image[-1], volumes)
 
 
+@pytest.mark.deep
 def test_the_revert_of_a_failed_recreate(bench, rig, proxy, volumes):
     broken, service = rig.broken_image(), bench.service()
     assert not bench.act(Kind.DEPLOY, service, version=broken).ok
