@@ -1,8 +1,8 @@
-"""Approvals: a person's yes becomes work, and the work asks everything again.
+"""Approval workflow: voting, expiry and execution of grants.
 
-A grant names one exact request.  It skips what the person was asked about and nothing else, so the step that carries
-it out looks at the service and asks policy anew; what changed meanwhile ends the approval and says so, or waits.  The
-approval row is never the work itself.  No self-approval, no second answer by one person, no answer after the end.
+A grant covers one exact request and waives only the checks that required approval. It is executed by a separate work
+item, which observes the service and re-evaluates policy. If conditions have changed, the approval waits or ends with a
+reason. Self-approval, repeat votes and votes on ended approvals are refused.
 """
 
 from __future__ import annotations
@@ -52,21 +52,21 @@ __all__ = ["WORK_KIND", "ApprovalService", "VoteResult"]
 
 log = structlog.get_logger(__name__)
 WORK_KIND = "approved_action"
-_Seen: TypeAlias = tuple[Service | None, ObservedService | None]  # one look, and the declaration that it went by
-RETRY_S = 5.0  # while something temporary (freeze, rate, another action) holds a granted request
+_Seen: TypeAlias = tuple[Service | None, ObservedService | None]  # a declaration and the observation made with it
+RETRY_S = 5.0  # while a freeze, rate limit or other action blocks a granted request
 
 
 class VoteResult(StrEnum):
-    """What a person's answer led to."""
+    """The result of a vote."""
 
     GRANTED = "granted"
     REJECTED = "rejected"
-    NOTED = "noted"  # a vote among several that are needed
+    NOTED = "noted"  # recorded, but the quorum is not reached yet
     VOIDED = "voided"  # granted, and refused at once: policy forbids it or it is not needed any more
 
 
 class ApprovalService:
-    """Takes answers, ends what expired, turns grants into work, and carries out that work's step."""
+    """Records votes, expires approvals, and enqueues and executes grants."""
 
     def __init__(
         self,
@@ -90,11 +90,11 @@ class ApprovalService:
     def grant(
         self, seq: int, *, by: str, reason: str, teams: tuple[str, ...] = ()
     ) -> tuple[VoteResult, ActionApproval, str]:
-        """Say yes.  Returns what it led to, the approval as it stands, and a sentence.
+        """Vote to approve. Return the result, the updated approval and a message.
 
-        `teams` are the person's.  Raises NotFound, Conflict (already ended, already answered by this person,
-        or load does not ask for it now: then nothing is written, and it can be granted when load asks again), Refused
-        (own request, or in none of the teams that are needed).
+        `teams` are the voter's. Raises NotFound, Conflict (already ended, already voted, or not justified by current
+        load, in which case nothing is written and it can be granted later) or Refused (own request, or not in a
+        required team).
         """
         approval = self._store.read(lambda tx: tx.approvals.get(seq))
         seen = self._look(approval.request)
@@ -112,16 +112,16 @@ class ApprovalService:
                 )
             self._still_wanted(tx, now)
             voted = tx.approvals.vote(seq, Vote(by=by, decision="approved", reason=reason, at=tx.now(), teams=teams))
-            yes = sum(vote.decision == "approved" for vote in voted.votes)
+            in_favour = sum(vote.decision == "approved" for vote in voted.votes)
             self._note(tx, voted, by, "granted", reason)
-            if yes < voted.needed.count:
-                return VoteResult.NOTED, voted, f"{yes} of {voted.needed.count} needed have granted {voted.id}"
+            if in_favour < voted.needed.count:
+                return VoteResult.NOTED, voted, f"{in_favour} of {voted.needed.count} needed have granted {voted.id}"
             granted = tx.approvals.move(seq, came_from=ApprovalState.PENDING, to=ApprovalState.GRANTED)
             ruling = evaluate_policy(tx, configuration, freeze_file, granted.request, waives=frozenset(granted.waives))
-            if (why := _ends_it(granted, ruling, seen, configuration)) is not None:
-                approval_ended(tx, granted, why)
-                end_approval(tx, granted, ApprovalState.VOIDED, f"not carried out: {why}")
-                return VoteResult.VOIDED, tx.approvals.get(seq), why
+            if (void_reason := _ends_it(granted, ruling, seen, configuration)) is not None:
+                approval_ended(tx, granted, void_reason)
+                end_approval(tx, granted, ApprovalState.VOIDED, f"not carried out: {void_reason}")
+                return VoteResult.VOIDED, tx.approvals.get(seq), void_reason
             tx.after_commit(self._wakes.waker("fleet_reconciler"))
             next_ = "may be claimed" if executed_externally(granted.request) else "carried out on the next pass"
             if ruling.verdict is Verdict.QUEUE_APPROVAL:
@@ -132,25 +132,25 @@ class ApprovalService:
         return self._store.transact("grant", run)
 
     def _still_wanted(self, tx: Tx, approval: ActionApproval) -> None:
-        """Raises Conflict where the evidence of a question about load is gone, or too old."""
+        """Raise Conflict if a scale approval's load evidence is contradicted or stale."""
         if not belongs_to_intent(approval):
             return
-        if (why := evidence_gone(tx, tx.intents.by_approval(approval.seq), self._patience)) is not None:
+        if (reason := evidence_gone(tx, tx.intents.by_approval(approval.seq), self._patience)) is not None:
             raise Conflict(
-                f"{approval.id} is not granted: {why}",
+                f"{approval.id} is not granted: {reason}",
                 code="evidence_gone",
                 hint=f"grant it when load asks for it again (fleetwarden explain {approval.request.target}); "
                 "if load does not, it is withdrawn by itself",
             )
 
     def show(self, seq: int) -> ActionApproval:
-        """The approval as it stands.  Raises NotFound."""
+        """Return an approval. Raises NotFound."""
         return self._store.read(lambda tx: tx.approvals.get(seq))
 
     def reject(self, seq: int, *, by: str, reason: str, teams: tuple[str, ...] = ()) -> ActionApproval:
-        """Say no: one is enough, of whatever team.  Also takes back a grant that has not begun.
+        """Reject an approval, or revoke a grant whose action has not started. One vote from any team suffices.
 
-        Raises NotFound, Conflict.
+        Raises NotFound or Conflict.
         """
 
         def run(tx: Tx) -> ActionApproval:
@@ -170,15 +170,15 @@ class ApprovalService:
         return self._store.transact("reject", run)
 
     def expire_due(self, fence: LeaseFence | None = None) -> int:
-        """End what nobody answered, and grants that could not be carried out in time; returns how many.
+        """Expire overdue pending and granted approvals, and return the count.
 
-        An approval whose action has begun cannot expire.  `fence`: the lease of the pass that asks, checked with each.
+        An approval whose action has started cannot expire. `fence` is the calling pass's lease, checked for each.
         """
         read = self._store.read(
             lambda tx: (tx.now(), tx.approvals.in_state(ApprovalState.PENDING, ApprovalState.GRANTED))
         )
-        due = [one for one in read[1] if one.expires_at <= read[0]]
-        return sum(self._expire(one.seq, fence) for one in due)
+        due = [approval for approval in read[1] if approval.expires_at <= read[0]]
+        return sum(self._expire(approval.seq, fence) for approval in due)
 
     def _expire(self, seq: int, fence: LeaseFence | None) -> int:
         def run(tx: Tx) -> int:
@@ -241,23 +241,24 @@ class ApprovalService:
     def drain(
         self, most: int, fence: LeaseFence | None = None, unready: Callable[[str], str | None] = lambda _: None
     ) -> int:
-        """Make at most `most` granted approvals into work; returns how many were new.  Raises Fenced.
+        """Enqueue up to `most` granted approvals and return how many were new. Raises Fenced.
 
-        `unready`: why nothing may be done with a service now, so that its grants stay what they are.
+        Grants are skipped while `unready` returns a reason for their service.
         """
         granted = self._store.read(lambda tx: tx.approvals.in_state(ApprovalState.GRANTED))
-        granted = [one for one in granted if not executed_externally(one.request)]  # whoever asked claims it
-        granted = [one for one in granted if unready(one.request.target) is None]
+        # the requester claims those
+        granted = [approval for approval in granted if not executed_externally(approval.request)]
+        granted = [approval for approval in granted if unready(approval.request.target) is None]
 
         def run(tx: Tx) -> int:
             if fence is not None:
                 tx.leases.check(fence)
-            made = 0
+            enqueued = 0
             for approval in granted:
-                if made >= most:
+                if enqueued >= most:
                     break
                 if belongs_to_intent(approval):
-                    made += self._accept_intent(tx, approval.seq)
+                    enqueued += self._accept_intent(tx, approval.seq)
                     continue
                 draft = WorkDraft(
                     kind=WORK_KIND,
@@ -267,14 +268,14 @@ class ApprovalService:
                     target=approval.request.target,
                 )
                 item = tx.work.enqueue(draft)
-                made += item.attempts == 0 and item.created_at == tx.now()
+                enqueued += item.attempts == 0 and item.created_at == tx.now()
             tx.after_commit(self._wakes.waker("worker"))
-            return made
+            return enqueued
 
         return self._store.transact("drain", run) if granted else 0
 
     def _accept_intent(self, tx: Tx, seq: int) -> int:
-        """A grant of what follows load makes its intent acceptable; the reconciler carries that out, not a step."""
+        """Accept a granted scale intent. The reconciler executes it, so it needs no work item."""
         now = tx.approvals.get(seq)
         if now.status is not ApprovalState.GRANTED:
             return 0
@@ -288,7 +289,7 @@ class ApprovalService:
         return 1
 
     def carry_out(self, item: WorkItem) -> Step:
-        """One step of an approved action: admit it again, or say why not; repeated until the approval has ended."""
+        """Try to admit an approved action. The work item repeats until the approval ends."""
         seq = int(item.payload["approval"])
         approval = self._store.read(lambda tx: tx.approvals.get(seq))
         if approval.status is not ApprovalState.GRANTED:
@@ -304,18 +305,18 @@ class ApprovalService:
             if now.status is not ApprovalState.GRANTED:
                 return Step.done(f"{now.id} is {_told(now)}")
             self._gate.texts.keep(tx, configuration)
-            if now.request.kind in PROPOSALS:  # nothing is carried out: the grant says that somebody took it up
+            if now.request.kind in PROPOSALS:  # nothing to execute: the grant is an acknowledgement
                 tx.approvals.move(seq, came_from=now.status, to=ApprovalState.CLOSED, note="taken up by a person")
                 return Step.done(f"{now.id} is taken up by a person")
             if tx.outbox.by_approval(seq) is not None:
                 return Step.later(RETRY_S, "begun; its outcome ends the approval")
-            asked = msgspec.structs.replace(now.request, evidence=_evidence(now, seen[1]))
-            ruling = evaluate_policy(tx, configuration, freeze_file, asked, waives=frozenset(now.waives))
-            if (why := _ends_it(now, ruling, seen, configuration)) is not None:
-                end_approval(tx, now, ApprovalState.VOIDED, f"not carried out: {why}")
-                return Step.done(why)
-            if (why := _holds_it(tx, now, seen, configuration)) is not None:
-                return Step.later(RETRY_S, why)
+            request = msgspec.structs.replace(now.request, evidence=_evidence(now, seen[1]))
+            ruling = evaluate_policy(tx, configuration, freeze_file, request, waives=frozenset(now.waives))
+            if (reason := _ends_it(now, ruling, seen, configuration)) is not None:
+                end_approval(tx, now, ApprovalState.VOIDED, f"not carried out: {reason}")
+                return Step.done(reason)
+            if (reason := _holds_it(tx, now, seen, configuration)) is not None:
+                return Step.later(RETRY_S, reason)
             return self._admit_again(tx, now, ruling, seen)
 
         return self._store.transact("admit_grant", run)
@@ -346,7 +347,7 @@ class ApprovalService:
         return Step.later(RETRY_S, "authorised")
 
     def _ask_again(self, tx: Tx, approval: ActionApproval, decision_seq: int, ruling: Ruling) -> Step:
-        """Something else asks for a person by now than what was granted: ask about that too, visibly."""
+        """Replace a grant with a new approval request, because further checks now require approval."""
         waives = tuple(sorted({*approval.waives, *ruling.queued_by}))
         tx.approvals.move(
             approval.seq,
@@ -367,9 +368,9 @@ class ApprovalService:
         if now.expires_at <= tx.now():
             raise Conflict(f"{now.id} expired at {rfc3339(now.expires_at)}", code="expired")
         if any(vote.by == by for vote in now.votes):
-            yes = sum(vote.decision == "approved" for vote in now.votes)
+            in_favour = sum(vote.decision == "approved" for vote in now.votes)
             raise Conflict(
-                f"{by} has answered {now.id} already: {yes} of {now.needed.count} needed have granted it",
+                f"{by} has answered {now.id} already: {in_favour} of {now.needed.count} needed have granted it",
                 code="already_voted",
                 hint="somebody else has to answer",
             )
@@ -386,17 +387,17 @@ class ApprovalService:
         )
 
     def _look(self, request: ActionRequest) -> _Seen:
-        asked = self._store.read(
+        effective = self._store.read(
             lambda tx: effective_configuration(tx, self._configuration.current(), [request.target])
         )
-        service = asked.fleet.services.get(request.target)
+        service = effective.fleet.services.get(request.target)
         return service, None if service is None else self._sightings.look_at(service)
 
 
 def _ends_it(approval: ActionApproval, ruling: Ruling, seen: _Seen, configuration: Configuration) -> str | None:
-    """What makes a grant void for good: the target is gone, not needed any more, or forbidden by now.
+    """Return why a grant is permanently void: its target is gone, or the action is unnecessary or forbidden.
 
-    A registry that cannot be read, or a service that nobody can judge now, proves nothing and ends nothing.
+    An unreadable registry or an unobserved service never voids it.
     """
     if ruling.permanent:
         return ruling.reason
@@ -405,8 +406,8 @@ def _ends_it(approval: ActionApproval, ruling: Ruling, seen: _Seen, configuratio
     service = configuration.fleet.services.get(approval.request.target)
     if service is None:
         return f"{approval.request.target} is no longer in the registry"
-    if belongs_to_intent(approval) and (why := closed(service)) is not None:
-        return why
+    if belongs_to_intent(approval) and (reason := closed(service)) is not None:
+        return reason
     if service != seen[0] or undecidable(approval.request, seen[1]) is not None:
         return None
     return still_needed(approval.request, service, seen[1])
@@ -426,7 +427,7 @@ def _obsolete(
 
 
 def _holds_it(tx: Tx, approval: ActionApproval, seen: _Seen, configuration: Configuration) -> str | None:
-    """What waiting may cure."""
+    """Return the reason for a temporary block, or None."""
     request = msgspec.structs.replace(approval.request, evidence=_evidence(approval, seen[1]))
     if configuration.fleet.error:
         return f"the registry cannot be read: {configuration.fleet.error}"
@@ -453,5 +454,5 @@ def _evidence(approval: ActionApproval, observed: ObservedService | None) -> Evi
 
 
 def _told(approval: ActionApproval) -> str:
-    words = approval.status.value
-    return f"{words} ({approval.note})" if approval.note else words
+    description = approval.status.value
+    return f"{description} ({approval.note})" if approval.note else description

@@ -37,7 +37,6 @@ def plane_facts(
 
 
 def executor_limits(settings: Settings) -> ExecutorLimits:
-    """The executor's limits."""
     return ExecutorLimits(
         fence_gap_max_s=settings.fence_gap_max_s,
         lease_ttl_s=settings.fleet_lease_ttl_s,

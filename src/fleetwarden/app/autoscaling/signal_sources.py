@@ -1,7 +1,7 @@
-"""Which provider answers for scaling signals, built from what was injected, `signals.yml` and the settings.
+"""Builds the scaling signal provider from injection, `signals.yml` and the settings.
 
-An injected provider answers alone.  Else each signal has exactly one source, the one that its definition names, and a
-source that fails is never replaced by another.
+An injected provider replaces all others. Otherwise each signal uses only the source in its definition, with no
+failover.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ from fleetwarden.ports.stores import Store
 __all__ = ["DefinedSignals", "SignalSources", "build"]
 
 
-OWN = (PUSHED, LOCAL)  # sources that no server answers for
+OWN = (PUSHED, LOCAL)  # sources without a server
 
 
 class DefinedSignals:
-    """Answers by the document in force: each definition from its own source."""
+    """Reads each defined signal from its own source."""
 
     name = "signals.yml"
 
@@ -62,11 +62,11 @@ class DefinedSignals:
         """See ScalingSignalProvider.  Raises Retryable only if every source that was asked failed."""
         document = self._document()
         by_source: dict[str, dict[Pair, Definition]] = {}
-        answers: dict[Pair, Reading] = {}
+        readings: dict[Pair, Reading] = {}
         for pair in pairs:
             definition = document.definition(pair.service, pair.signal)
             if definition is None:
-                answers[pair] = NoSample(
+                readings[pair] = NoSample(
                     service=pair.service,
                     signal=pair.signal,
                     fault=SampleFault.UNDEFINED,
@@ -74,25 +74,30 @@ class DefinedSignals:
                 )
             else:
                 by_source.setdefault(definition.source, {})[pair] = definition
-        servers = [(self._source(document, name), asked) for name, asked in by_source.items() if name not in OWN]
+        servers = [
+            (self._source(document, name), definitions) for name, definitions in by_source.items() if name not in OWN
+        ]
         failed: list[str] = []
-        for found, why in read_all(servers, within_s=document.caps.timeout_s):
-            answers |= found
-            failed += [why] if why else []
+        for found, failure in read_all(servers, within_s=document.caps.timeout_s):
+            readings |= found
+            failed += [failure] if failure else []
         if PUSHED in by_source:
-            found, why = self._read_pushed(by_source[PUSHED])
-            answers |= found
-            failed += [why] if why else []
+            found, failure = self._read_pushed(by_source[PUSHED])
+            readings |= found
+            failed += [failure] if failure else []
         if LOCAL in by_source and self._gauges is not None:
-            answers.update(self._gauges.signal_values(list(by_source[LOCAL]), at))
+            readings.update(self._gauges.signal_values(list(by_source[LOCAL]), at))
         if LOCAL in by_source and self._usage is not None:
-            answers |= self._usage.read([pair for pair in by_source[LOCAL] if pair.signal in USAGE])
+            readings |= self._usage.read([pair for pair in by_source[LOCAL] if pair.signal in USAGE])
         if failed and len(failed) == len(by_source):
             raise Retryable("; ".join(failed))
-        return answers
+        return readings
 
     def _read_pushed(self, pairs: Mapping[Pair, Definition]) -> tuple[dict[Pair, Reading], str]:
-        """The answers, and why there are none.  Raises StoreUnavailable: without the store nothing goes on at all."""
+        """Return pushed readings and any error message.
+
+        StoreUnavailable propagates, since nothing works without the store.
+        """
         try:
             return self._pushed.read(pairs), ""
         except StoreUnavailable:
@@ -108,27 +113,27 @@ class DefinedSignals:
             return none, error.message
 
     def close(self) -> None:
-        """Let connections go."""
+        """Close all connections."""
         with self._lock:
             known, self._known = list(self._known.values()), {}
-        for one in known:
-            one.close()
+        for source in known:
+            source.close()
 
     def _source(self, document: SignalsDocument, name: str) -> PrometheusSource:
-        """The server of that name; made anew when the document has changed."""
+        """Return the named Prometheus client, rebuilding the clients when the document changes."""
         with self._lock:
             if self._digest != document.digest:
                 old, self._known, self._digest = list(self._known.values()), {}, document.digest
-                for one in old:
-                    one.close()
+                for source in old:
+                    source.close()
             if name not in self._known:
-                spec, among = document.sources[name], len(document.sources)
-                self._known[name] = PrometheusSource(spec, self._folder, among=among)
+                spec, source_count = document.sources[name], len(document.sources)
+                self._known[name] = PrometheusSource(spec, self._folder, among=source_count)
             return self._known[name]
 
 
 class SignalSources:
-    """What was built.  `document`: what is in force, the shipped definitions included."""
+    """The provider and its configuration. `document` includes the built-in definitions."""
 
     def __init__(
         self,
@@ -145,7 +150,7 @@ class SignalSources:
         self.close = close
 
     def declared(self, service: str, signal: str) -> Definition | None:
-        """What that signal of that service is declared as."""
+        """Return the signal's definition for this service, or None."""
         return self.document().definition(service, signal)
 
 
@@ -156,7 +161,7 @@ def build(
     url = "" if settings.scaling_prometheus_url is None else str(settings.scaling_prometheus_url)
     file = SignalsFile(settings.config_dir, default_url=url)
     authenticator = KeyedAuthenticator(file.current, settings.config_dir)
-    if injected is not None:  # what the file declares holds for its samples too
+    if injected is not None:  # the file's definitions apply to its samples too
         provider = as_provider(injected, time.monotonic)
         return SignalSources(provider, file.current, file, authenticator, lambda: None)
     worker = settings.fleet_worker_service or ""
@@ -164,20 +169,20 @@ def build(
 
     def completed(current: SignalsDocument) -> SignalsDocument:
         # A rejected file leaves no source; the local gauges do not step in for a Prometheus that the settings name.
-        shipped = current if url and not current.sources else with_shipped(current, worker)
+        with_built_ins = current if url and not current.sources else with_shipped(current, worker)
         if usage is None or file.unreadable:  # the file may define cpu or ram differently
-            return shipped
-        return msgspec.structs.replace(shipped, definitions={**USAGE, **shipped.definitions})
+            return with_built_ins
+        return msgspec.structs.replace(with_built_ins, definitions={**USAGE, **with_built_ins.definitions})
 
-    known = [(file.current(), completed(file.current()))]  # it is asked for once a pair
+    known = [(file.current(), completed(file.current()))]  # cached: read once per pair
 
     def document() -> SignalsDocument:
         current = file.current()
-        of, shipped = known[0]
+        of, with_built_ins = known[0]
         if of is not current:
-            shipped = completed(current)
-            known[0] = (current, shipped)
-        return shipped
+            with_built_ins = completed(current)
+            known[0] = (current, with_built_ins)
+        return with_built_ins
 
     defined = DefinedSignals(document, settings.config_dir, store, gauges, usage)
     return SignalSources(defined, document, file, authenticator, defined.close)

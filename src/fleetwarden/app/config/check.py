@@ -1,7 +1,6 @@
-"""Validate and lint policy.yml and notify.yml offline, with the plane's own parsers.
+"""Validate and lint policy.yml and notify.yml offline.
 
-Reads files and nothing else; no store is opened and nothing is changed.  It applies the very rules by which a plane
-takes or rejects the file, so that what passes here is what will be in force.
+It reads only files and uses the plane's own parsers, so a file that passes here will be accepted by a plane.
 """
 
 from __future__ import annotations
@@ -26,14 +25,11 @@ from fleetwarden.domain.registry import parser as registry_parser
 __all__ = ["PlaybookFindings", "PolicyFindings", "check_notify", "check_playbooks", "check_policy", "notify_warnings"]
 
 REGISTRY, OVERRIDE = "fleet.yml", "desired-state.yml"
-UNREAD_MAX = 20  # findings of the fleet that are told beside those of a policy
+UNREAD_MAX = 20  # registry findings reported alongside a policy's
 
 
 class PolicyFindings(Record):
-    """What was found in one policy file.  `digest` is of the file's bytes, as `status` shows that of the one in force.
-
-    `rules` is None where the file cannot be used.
-    """
+    """Findings for a policy file. `digest` is comparable with the one in `status`. `rules` is None if it is invalid."""
 
     file: str
     problems: tuple[Problem, ...] = ()
@@ -43,10 +39,9 @@ class PolicyFindings(Record):
 
 
 def check_policy(path: Path, *, folder: Path | None = None) -> PolicyFindings:
-    """Check the policy file at `path`.  Never raises for what is wrong with it.
+    """Check the policy file at `path`, returning its problems instead of raising.
 
-    `folder`: the configuration folder whose services' scaling blocks are held against its limits; left out, the folder
-    that the file lies in.
+    Its limits are compared with the scaling blocks in `folder`, which defaults to the file's own folder.
     """
     name = str(path)
     try:
@@ -63,10 +58,7 @@ def check_policy(path: Path, *, folder: Path | None = None) -> PolicyFindings:
 
 
 def _fleet(folder: Path) -> tuple[Fleet, tuple[Problem, ...]]:
-    """The fleet beside the policy, and what of it could not be held against the policy, for people to see.
-
-    An empty one where there is no file, or none that can be used.
-    """
+    """Load the folder's fleet (empty if missing or invalid), with warnings for entries that could not be checked."""
     if not (folder / REGISTRY).exists():
         return Fleet(), ()
     try:
@@ -79,19 +71,19 @@ def _fleet(folder: Path) -> tuple[Fleet, tuple[Problem, ...]]:
 
 
 def _unread(problems: Sequence[Problem]) -> tuple[Problem, ...]:
-    told = "what it is about was not held against this policy"
-    return tuple(Problem(one.file, one.line, f"{one.reason} ({told})") for one in problems[:UNREAD_MAX])
+    note = "what it is about was not held against this policy"
+    return tuple(Problem(problem.file, problem.line, f"{problem.reason} ({note})") for problem in problems[:UNREAD_MAX])
 
 
 class PlaybookFindings(Record):
-    """What was found in one file of playbooks.  `number`: how many it has, 0 where it cannot be used."""
+    """Findings for a playbooks file. `number` counts its playbooks, and is 0 if it is invalid."""
 
     problems: tuple[Problem, ...] = ()
     number: int = 0
 
 
 def check_playbooks(path: Path) -> PlaybookFindings:
-    """Check the file of playbooks at `path`.  Never raises for what is wrong with it."""
+    """Check the playbooks file at `path`, returning its problems instead of raising."""
     name = str(path)
     try:
         return PlaybookFindings(number=len(read_playbooks_file(read_document(path, name).tree())))
@@ -100,43 +92,43 @@ def check_playbooks(path: Path) -> PlaybookFindings:
 
 
 def check_notify(folder: Path) -> dict[str, Any]:
-    """`{file, problems, warnings, told, routes}`: sentences for people, problems with their lines."""
+    """Check `notify.yml` and return `{file, problems, warnings, told, routes}`."""
     file = NotifyFile(folder, log_problems=False)
-    document, problems = file.current(), [str(one) for one in file.problems]
+    document, problems = file.current(), [str(problem) for problem in file.problems]
     if problems:
-        told = f"{len(problems)} problem{'s' if len(problems) > 1 else ''}; a running plane keeps the last good one"
+        summary = f"{len(problems)} problem{'s' if len(problems) > 1 else ''}; a running plane keeps the last good one"
     elif not file.exists:
-        told = f"{folder} has no {NOTIFY}: notices stand in the journal, and nobody else is told"
+        summary = f"{folder} has no {NOTIFY}: notices stand in the journal, and nobody else is told"
     else:
-        told = f"{_many(document.targets, 'target')} and {_many(document.routes, 'route')} can be used"
+        summary = f"{_many(document.targets, 'target')} and {_many(document.routes, 'route')} can be used"
     return {
         "file": str(folder / NOTIFY),
         "problems": problems,
         "warnings": notify_warnings(document, folder),
-        "told": told,
-        "routes": [_words(one) for one in document.routes],
+        "told": summary,
+        "routes": [_words(route) for route in document.routes],
     }
 
 
 def notify_warnings(document: NotifyDocument, folder: Path) -> list[str]:
-    """What is legal and will not work, or tells nobody."""
-    used = {name for one in document.routes for name in one.to}
+    """Warn about valid configuration that cannot deliver or is unused."""
+    used = {name for route in document.routes for name in route.to}
     idle = [name for name in document.targets if name not in used]
     found = [f"{NOTIFY}  target {name} is in no route: it is told nothing" for name in idle]
-    if any(not one.plugin for one in document.targets.values()) and (why := library_problem()):
-        found.append(f"{NOTIFY}  {why}")
-    for name, one in document.targets.items():
-        if one.url_file and not (folder / one.url_file).is_file():
-            found.append(f"{NOTIFY}:{one.line}  target {name}: there is no file {one.url_file}")
-        if one.plugin and one.plugin not in discovery.installed(discovery.NOTIFIERS):
-            found.append(f"{NOTIFY}:{one.line}  target {name}: no notifier {one.plugin!r} is installed")
+    if any(not target.plugin for target in document.targets.values()) and (problem := library_problem()):
+        found.append(f"{NOTIFY}  {problem}")
+    for name, target in document.targets.items():
+        if target.url_file and not (folder / target.url_file).is_file():
+            found.append(f"{NOTIFY}:{target.line}  target {name}: there is no file {target.url_file}")
+        if target.plugin and target.plugin not in discovery.installed(discovery.NOTIFIERS):
+            found.append(f"{NOTIFY}:{target.line}  target {name}: no notifier {target.plugin!r} is installed")
     return found
 
 
 def _words(route: Route) -> str:
-    what = " or ".join(route.severity) or "everything"
+    severities = " or ".join(route.severity) or "everything"
     where = f" of group {route.group}" if route.group else ""
-    return f"{what}{where} → {', '.join(route.to)}"
+    return f"{severities}{where} → {', '.join(route.to)}"
 
 
 def _many(things: Sized, word: str) -> str:

@@ -1,7 +1,6 @@
-"""The fleet for people: one line per service, the first line of `status`, and why nothing happens.
+"""Fleet and service status views.
 
-Reads what the last pass saw and what the ledger says; it changes nothing and observes nothing by itself.  Evidence that
-is too old is shown as no evidence.
+They read the last pass's observations and the ledger, without probing. Stale observations are shown as missing.
 """
 
 from __future__ import annotations
@@ -36,11 +35,11 @@ from fleetwarden.ports.system import Clock
 
 __all__ = ["FleetViews", "PlaneFacts"]
 
-APPROVALS_TOLD = 3  # of one service, besides the foremost; of more, how many
+APPROVALS_TOLD = 3  # additional approvals listed per service; the rest are counted
 
 
 class PlaneFacts:
-    """What is fixed while a plane runs and people want to see."""
+    """Static facts about a running plane, for display."""
 
     def __init__(
         self,
@@ -68,31 +67,33 @@ class PlaneFacts:
 
 
 class _Rows:
-    """What one read transaction says of all services, and the FREEZE file that was there before it."""
+    """Stored state of all services from one read transaction, and the FREEZE file found just before it."""
 
     def __init__(self, tx: Tx, names: list[str], freeze_file: str) -> None:
         self.freeze_file = freeze_file
         self.now = tx.now()
         self.decisions: Mapping[str, ActionDecision] = tx.decisions.latest_by_target(names)
         self.executions: Mapping[str, ActionExecution] = tx.executions.latest_by_target(names)
-        self.overrides = {one.service: fleet_overrides.override_view(one) for one in tx.service_overrides.standing()}
+        self.overrides = {
+            override.service: fleet_overrides.override_view(override) for override in tx.service_overrides.standing()
+        }
         self.foreign: dict[str, list[serializers.Item]] = {}
-        for one in tx.foreign.standing():
-            self.foreign.setdefault(one.service, []).append(fleet_overrides.change_view(one))
+        for change in tx.foreign.standing():
+            self.foreign.setdefault(change.service, []).append(fleet_overrides.change_view(change))
         self.scaling = tx.autoscale_rows.all()
         self.intents = tx.intents.latest_of(names)
         self.active = tx.freezes.active()
         self.storms = known_storms(tx)
-        self.freezes = [serializers.freeze(one) for one in self.active]
+        self.freezes = [serializers.freeze(freeze) for freeze in self.active]
         self.open = {
-            one.request.target: one
-            for one in tx.outbox.in_state(OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
+            record.request.target: record
+            for record in tx.outbox.in_state(OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
         }
         waiting = tx.approvals.in_state(ApprovalState.PENDING, ApprovalState.GRANTED)
         self.waiting: dict[str, list[ActionApproval]] = {}
-        for asked in waiting:
-            self.waiting.setdefault(asked.request.target, []).append(asked)
-        self.pending = sum(1 for one in waiting if one.status is ApprovalState.PENDING)
+        for approval in waiting:
+            self.waiting.setdefault(approval.request.target, []).append(approval)
+        self.pending = sum(1 for approval in waiting if approval.status is ApprovalState.PENDING)
 
 
 class FleetViews:
@@ -112,7 +113,7 @@ class FleetViews:
         neighbours: Callable[[], Sequence[str]] = tuple,
         scaling: ScalingViews | None = None,
     ) -> None:
-        """`neighbours`: what there is to say of other hosts' planes; `scaling`: what the autoscaler says."""
+        """`neighbours` supplies warnings about other hosts, and `scaling` the autoscaler status."""
         self._scaling = scaling or ScalingViews()
         self._neighbours = neighbours
         self._unmanaged = unmanaged
@@ -129,7 +130,7 @@ class FleetViews:
         """All services, by name."""
         require(caller, Role.VIEWER)
         services, rows = self._rows()
-        return {"items": [self._service(one, rows) for one in services.values()], "next": None}
+        return {"items": [self._service(service, rows) for service in services.values()], "next": None}
 
     def service(self, caller: Caller, name: str) -> serializers.Item:
         """One service.  Raises NotFound."""
@@ -143,7 +144,7 @@ class FleetViews:
 
     def _rows(self) -> tuple[dict[str, Service], _Rows]:
         files = self._configuration.current()
-        file = self._configuration.freeze_file()  # no file is looked for inside a transaction
+        file = self._configuration.freeze_file()  # no file I/O inside a transaction
 
         def read(tx: Tx) -> tuple[dict[str, Service], _Rows]:
             services = dict(sorted(effective_configuration(tx, files).last_good_fleet.services.items()))
@@ -155,8 +156,8 @@ class FleetViews:
         seen = self.seen(service.name, rows.now)
         decision, execution = rows.decisions.get(service.name), rows.executions.get(service.name)
         standing = self._standing(service, seen)
-        opened, asked = rows.open.get(service.name), rows.waiting.get(service.name, [])
-        waiting = _foremost(asked, standing)
+        opened, approvals = rows.open.get(service.name), rows.waiting.get(service.name, [])
+        waiting = _foremost(approvals, standing)
         status = ServiceStatus.UNKNOWN if seen is None else seen.status
         item: serializers.Item = {
             "id": service.name,
@@ -177,7 +178,7 @@ class FleetViews:
             "observed": _observed(seen),
             "status": status.value,
             "ready": 0 if seen is None else seen.ready,
-            "instances": [] if seen is None else [serializers.instance(one) for one in seen.instances],
+            "instances": [] if seen is None else [serializers.instance(instance) for instance in seen.instances],
             "last_decision": None if decision is None else serializers.decision(decision),
             "last_action": None if execution is None else serializers.execution(execution),
             "last_counts": _counts(decision, execution),
@@ -200,16 +201,21 @@ class FleetViews:
             item["notes"].append(f"{service.name}: {service.quarantined}")
         if seen is not None and (conflict := writer_conflict(service, seen.scalers)):
             item["notes"].append(f"{service.name}: {conflict}")
-        item["notes"] += _also_waiting(service, [one for one in asked if one is not waiting])
+        item["notes"] += _also_waiting(service, [approval for approval in approvals if approval is not waiting])
         return item
 
     def _standing(self, service: Service, seen: ObservedService | None) -> ReconcileStatus | None:
-        """Where it stood at the end of the last pass; while another plane leads, what can be told from what is seen."""
+        """Return the service's status after the last pass, or on a standby plane derive it from observations."""
         host = service.host or ""
-        looks = self._ticks.get(HOST_OBSERVER)
-        if seen is None and host not in ("", self.facts.host) and looks is not None and looks.last_ended is not None:
-            told = f"no plane of host {host} is heard of now: nothing is done without evidence"
-            return ReconcileStatus(code="host_silent", reason=told)
+        observer_tick = self._ticks.get(HOST_OBSERVER)
+        if (
+            seen is None
+            and host not in ("", self.facts.host)
+            and observer_tick is not None
+            and observer_tick.last_ended is not None
+        ):
+            message = f"no plane of host {host} is heard of now: nothing is done without evidence"
+            return ReconcileStatus(code="host_silent", reason=message)
         tick = self._ticks.get(LEADING)
         if tick is None or tick.leader or tick.last_ended is None:
             return self._reconciler.standings().get(service.name)
@@ -221,7 +227,7 @@ class FleetViews:
         )
 
     def seen(self, name: str, now: Micros) -> ObservedService | None:
-        """What was last seen of a service, unless that is too old to say anything about now."""
+        """Return the service's last observation, unless it is stale."""
         last = self._sightings.last().get(name)
         bound = int(self.facts.evidence_age_s * SECOND)
         return None if last is None or now - last.observed_at > bound else last
@@ -230,8 +236,8 @@ class FleetViews:
         """The first line of `status`, its warnings, and all services."""
         require(caller, Role.VIEWER)
         services, rows = self._rows()
-        items = [self._service(one, rows) for one in services.values()]
-        counts = {state: sum(1 for one in items if one["status"] == state) for state in map(str, ServiceStatus)}
+        items = [self._service(service, rows) for service in services.values()]
+        counts = {state: sum(1 for item in items if item["status"] == state) for state in map(str, ServiceStatus)}
         return {
             "at": rfc3339(rows.now),
             "version": self.facts.version,
@@ -245,7 +251,7 @@ class FleetViews:
             "freezes": rows.freezes,
             "freeze_file": rows.freeze_file or None,
             "approvals_waiting": rows.pending,
-            "outcome_unknown": sum(1 for one in rows.open.values() if one.state is OutboxState.RECOVERY_PENDING),
+            "outcome_unknown": sum(1 for record in rows.open.values() if record.state is OutboxState.RECOVERY_PENDING),
             "health": self._supervision.evidence().status.value,
             "policy": self._policy(),
             "warnings": [*storm_warnings(rows.storms), *self.warnings()],
@@ -282,62 +288,65 @@ class FleetViews:
         }
 
     def policy(self, caller: Caller) -> dict[str, JsonValue]:
-        """The policy in force, with the overrides that stand before it and what is wrong with a newer file."""
+        """Return the active policy, its overrides and any errors in a newer file."""
         require(caller, Role.VIEWER)
         configuration = self._configuration.current()
         overrides = self._store.read(lambda tx: tx.overrides.all())
         problems = configuration.policy_problems
         return {
             **configuration.policy.plain(),
-            "overrides": [serializers.override(one) for one in overrides],
+            "overrides": [serializers.override(override) for override in overrides],
             "error": "a newer policy file was rejected whole" if problems else None,
-            "problems": [str(one) for one in problems],
+            "problems": [str(problem) for problem in problems],
         }
 
     def warnings(self) -> list[str]:
-        """What an operator should know before trusting the picture."""
+        """Return the warnings shown by `status`."""
         configuration = self._configuration.current()
-        told = [*self.facts.fallbacks]
+        warnings = [*self.facts.fallbacks]
         if configuration.fleet.error:
-            told.append(f"the registry cannot be read, nothing is reconciled: {configuration.fleet.error}")
+            warnings.append(f"the registry cannot be read, nothing is reconciled: {configuration.fleet.error}")
         if configuration.fleet.outdated:
-            told.append("the registry is invalid: using its last good content")
-        told += [f"rejected: {one}" for one in configuration.fleet.problems]
-        told += [
-            f"policy rejected, the one in force stays {configuration.policy.source}: {one}"
-            for one in configuration.policy_problems
+            warnings.append("the registry is invalid: using its last good content")
+        warnings += [f"rejected: {problem}" for problem in configuration.fleet.problems]
+        warnings += [
+            f"policy rejected, the one in force stays {configuration.policy.source}: {problem}"
+            for problem in configuration.policy_problems
         ]
-        told += [str(one) for one in configuration.fleet.warnings]
+        warnings += [str(warning) for warning in configuration.fleet.warnings]
         fleet = configuration.last_good_fleet
         known = {*fleet.services, *fleet.rejected}
-        told += [
+        warnings += [
             f"{name} is not in the registry: {count} of its processes still run, unmanaged"
             for name, count in sorted(self._unmanaged(known).items())
         ]
         if not self.facts.acting:
-            told.append(
+            warnings.append(
                 "the actuator is dryrun: nothing will change, except what other systems do themselves: "
                 "their actions are authorised for real"
             )
         if self._reconciler.paused:
-            told.append("services are being stopped (down --services): nothing is started for up to a minute")
+            warnings.append("services are being stopped (down --services): nothing is started for up to a minute")
         if not self.facts.reconciler_on:
-            told.append("the reconciler is off: nothing is proposed; what people grant is done (FLEET_RECONCILER=1)")
+            warnings.append(
+                "the reconciler is off: nothing is proposed; what people grant is done (FLEET_RECONCILER=1)"
+            )
         if configuration.policy.options.allow_self_approval:
-            told.append("the policy allows people to approve their own requests")
-        told += self._scaling.warnings(fleet, reconciler_on=self.facts.reconciler_on)
-        told += self._neighbours()
-        told += [f"{name}: {state.error}" for name, state in self._ticks.items() if state.error]
-        told += [f"{name}: {state.late}" for name, state in self._ticks.items() if state.late]
-        told += [
-            f"{name} is {one.status.value}, so nothing is proposed: {'; '.join(one.diagnostics) or 'no evidence'}"
-            for name, one in self._supervision.evidence().dependencies.items()
-            if one.status is not HealthStatus.HEALTHY and not name.startswith("controller:")
+            warnings.append("the policy allows people to approve their own requests")
+        warnings += self._scaling.warnings(fleet, reconciler_on=self.facts.reconciler_on)
+        warnings += self._neighbours()
+        warnings += [f"{name}: {state.error}" for name, state in self._ticks.items() if state.error]
+        warnings += [f"{name}: {state.late}" for name, state in self._ticks.items() if state.late]
+        warnings += [
+            f"{name} is {dependency.status.value}, so nothing is proposed: "
+            f"{'; '.join(dependency.diagnostics) or 'no evidence'}"
+            for name, dependency in self._supervision.evidence().dependencies.items()
+            if dependency.status is not HealthStatus.HEALTHY and not name.startswith("controller:")
         ]
-        return told
+        return warnings
 
     def health(self) -> tuple[dict[str, JsonValue], bool]:
-        """The fleet.health.v1 envelope, and whether it is healthy.  Open to whoever asks with a token."""
+        """Return the fleet.health.v1 envelope and whether it is healthy. Needs no particular role."""
         evidence = self._supervision.evidence()
         return serializers.health(evidence), evidence.convergence_ready
 
@@ -355,34 +364,37 @@ def _counts(decision: ActionDecision | None, execution: ActionExecution | None) 
 
 
 def _foremost(asked: Sequence[ActionApproval], standing: ReconcileStatus | None) -> ActionApproval | None:
-    """The newest request for what the service needs now; without one, the newest of all."""
-    needed = [one for one in asked if standing is not None and one.request.kind == standing.kind]
-    return max(needed or asked, key=lambda one: one.seq, default=None)
+    """Return the latest approval for the action that the service needs, or else the latest of all."""
+    needed = [approval for approval in asked if standing is not None and approval.request.kind == standing.kind]
+    return max(needed or asked, key=lambda approval: approval.seq, default=None)
 
 
 def _also_waiting(service: Service, others: Sequence[ActionApproval]) -> list[str]:
-    """One request must not hide another: a restart of a failed version waits beside its rollback."""
-    pending = [one for one in others if one.status is ApprovalState.PENDING]
-    told = []
-    for one in pending[:APPROVALS_TOLD]:
-        params = one.request.params
-        what = ", ".join(
-            [one.request.kind, *(f"{key} {params[key]}" for key in ("version", "replicas") if key in params)]
+    """List other pending approvals, such as a restart that waits alongside a rollback."""
+    pending = [approval for approval in others if approval.status is ApprovalState.PENDING]
+    notes = []
+    for approval in pending[:APPROVALS_TOLD]:
+        params = approval.request.params
+        description = ", ".join(
+            [approval.request.kind, *(f"{key} {params[key]}" for key in ("version", "replicas") if key in params)]
         )
-        told.append(f"{service.name}: {one.id} also waits for approval: {what} (fleetwarden approvals show {one.id})")
-    if more := len(pending) - len(told):
-        told.append(f"{service.name}: and {more} more (fleetwarden approvals list)")
-    return told
+        notes.append(
+            f"{service.name}: {approval.id} also waits for approval: "
+            f"{description} (fleetwarden approvals show {approval.id})"
+        )
+    if more := len(pending) - len(notes):
+        notes.append(f"{service.name}: and {more} more (fleetwarden approvals list)")
+    return notes
 
 
 def _freezes_of(service: Service, rows: _Rows) -> list[serializers.Item]:
-    """What holds something of what could be done to a service."""
-    told = [
-        serializers.freeze(one)
-        for one in rows.active
-        if freezes.covers_service(one.scope, one.value, service=service.name, group=service.group)
+    """Return the freezes that block any action on the service."""
+    views = [
+        serializers.freeze(freeze)
+        for freeze in rows.active
+        if freezes.covers_service(freeze.scope, freeze.value, service=service.name, group=service.group)
     ]
-    return [*told, serializers.freeze_file(rows.freeze_file)] if rows.freeze_file else told
+    return [*views, serializers.freeze_file(rows.freeze_file)] if rows.freeze_file else views
 
 
 def _observed(seen: ObservedService | None) -> serializers.Item | None:

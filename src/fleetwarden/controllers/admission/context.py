@@ -1,7 +1,7 @@
-"""What rules on every request of one transaction: freezes, overrides and budgets, each read at most once.
+"""Per-transaction cache of policy inputs: freezes, overrides and budgets.
 
-A list of wishes is decided under the admission lock, so that nothing of this can change between two of them but by the
-list itself, and what the list decides is added here.  It never outlives its transaction.
+A batch is decided under the admission lock, so these change only through the batch's own decisions, which are added to
+the cache. It must not outlive its transaction.
 """
 
 from __future__ import annotations
@@ -23,13 +23,16 @@ from fleetwarden.ports.stores import DecisionDraft, Freeze, Tx
 
 __all__ = ["PolicyContext"]
 
-NOT_NUMBERED = 0  # a decision of this transaction: whom it counts for is known before its number is
+NOT_NUMBERED = 0  # placeholder for a decision of this transaction that has no number yet
 FREEZES_TOLD = 3  # named in a denial; `freeze status` names all
 _USES = frozenset({Verdict.ALLOW, Verdict.ALLOW_NOTIFY})
 
 
 class PolicyContext:
-    """Implements `domain.policy.budgets.BudgetLedger` for its transaction.  `targets`: whom it will be asked about."""
+    """Implements `domain.policy.budgets.BudgetLedger` for one transaction.
+
+    `targets` are those it will be queried for.
+    """
 
     def __init__(self, tx: Tx, freeze_file: str, targets: Sequence[str] = ()) -> None:
         self._tx = tx
@@ -41,8 +44,11 @@ class PolicyContext:
 
     @cached_property
     def rules(self) -> Sequence[Rule]:
-        """The overrides that are in force.  Raises Misconfigured for one that cannot be read."""
-        stored = [policies.read_override(one.id, one.rule, active=one.active) for one in self._tx.overrides.all()]
+        """The active overrides. Raises Misconfigured if one is invalid."""
+        stored = [
+            policies.read_override(override.id, override.rule, active=override.active)
+            for override in self._tx.overrides.all()
+        ]
         return [rule for rule in stored if rule is not None]
 
     @cached_property
@@ -50,18 +56,21 @@ class PolicyContext:
         return self._tx.freezes.active()
 
     def situation(self, request: ActionRequest) -> policies.Situation:
-        """What holds for this request now: freezes that cover it, by command or by file, unless the glass is broken."""
+        """Return the runtime conditions for this request, including freezes and the FREEZE file.
+
+        Empty for break-glass.
+        """
         if request.break_glass:
             return policies.Situation()
         active = [
-            one
-            for one in self._freezes
-            if freezes.covers(one.scope, one.value, kind=request.kind, target=request.target, group=request.group)
+            freeze
+            for freeze in self._freezes
+            if freezes.covers(freeze.scope, freeze.value, kind=request.kind, target=request.target, group=request.group)
         ]
-        told = tuple(_frozen_by(one) for one in active[:FREEZES_TOLD])
+        descriptions = tuple(_frozen_by(freeze) for freeze in active[:FREEZES_TOLD])
         if len(active) > FREEZES_TOLD:
-            told = (*told, f"and {len(active) - FREEZES_TOLD} more freezes")
-        return policies.Situation(freezes=told, freeze_file=self._freeze_file, storm=self._storm(request))
+            descriptions = (*descriptions, f"and {len(active) - FREEZES_TOLD} more freezes")
+        return policies.Situation(freezes=descriptions, freeze_file=self._freeze_file, storm=self._storm(request))
 
     @cached_property
     def _storms(self) -> Storms | None:
@@ -71,7 +80,7 @@ class PolicyContext:
             return None
 
     def _storm(self, request: ActionRequest) -> str:
-        """Why a storm denies a controller's request.  What a person asks, and a start of what did not run, pass."""
+        """Return why an open circuit breaker denies this request, or "". Manual requests and starts are exempt."""
         if request.is_manual or request.kind not in ACTUATED_KINDS or request.kind == Kind.START:
             return ""
         if request.kind == Kind.ROLLBACK:  # a watch only returns to a verified version
@@ -107,12 +116,12 @@ class PolicyContext:
         return self._at_most[key]
 
     def forget_uses(self) -> None:
-        """Read them anew: a decision that had given its slot back has taken it again.  The bound counted it anyway."""
+        """Drop cached budget uses after a decision retook its slot. The upper bound already includes it."""
         self._uses.clear()
         self._waves.clear()
 
     def note(self, decision: DecisionDraft) -> None:
-        """Count what this transaction has decided.  An authorisation that it gave up may be counted a little longer."""
+        """Count a decision of this transaction. An abandoned authorisation may stay counted briefly."""
         request = decision.request
         if decision.verdict not in _USES or decision.approval_seq is not None:
             return
@@ -127,6 +136,6 @@ class PolicyContext:
 
 
 def _frozen_by(one: Freeze) -> str:
-    what = "" if one.scope == "all" else f" ({freezes.describe_freeze(one.scope, one.value)})"
+    scope = "" if one.scope == "all" else f" ({freezes.describe_freeze(one.scope, one.value)})"
     until = "" if one.until is None else f", until {rfc3339(one.until)}"
-    return f"frozen by {one.owner}{what}" + (f": {one.reason}" if one.reason else "") + until
+    return f"frozen by {one.owner}{scope}" + (f": {one.reason}" if one.reason else "") + until

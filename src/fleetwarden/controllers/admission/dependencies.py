@@ -1,8 +1,8 @@
-"""What a service depends on, asked once more right before the side effect.
+"""Rechecks a service's dependencies just before the side effect.
 
-Between a proposal and its call a dependency may have gone down or come under repair.  Then a controller's request
-waits and lapses on its own; a person's is not held, as it was not when it was proposed.  It reads the look that
-commit 1 rests on and the open records; it never looks itself, and a dependency that nobody can see holds nothing up.
+If one has gone down or come under repair since the proposal, a controller's request waits until it expires. Manual
+requests are exempt, as at proposal time. The check uses commit 1's observation and the open records; an unobserved
+dependency does not block.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ __all__ = ["dependencies_of", "dependency_wait"]
 
 
 def dependencies_of(service: Service, fleet: Mapping[str, Service]) -> list[Service]:
-    """The declared services that this one needs, itself not among them."""
+    """Return the service's declared direct dependencies."""
     return [fleet[name] for name in service.depends_on if name in fleet]
 
 
@@ -29,7 +29,7 @@ def dependency_wait(
     fleet: Mapping[str, Service],
     seen: Mapping[str, ObservedService],
 ) -> str | None:
-    """Why this request has to wait for another service now, or None.  `seen`: the dependencies, looked at just now."""
+    """Return why this request must wait for a dependency, or None. `seen` holds their fresh observations."""
     if not service.depends_on or request.is_manual:
         return None
     return holds_up(service, request, fleet, seen, repairs(list(tx.outbox.open_of_each(service.depends_on).values())))

@@ -27,7 +27,7 @@ CODE = "escalated"
 
 
 class Escalated(Record):
-    """`approval`: the one that waits, "" if nobody can be asked.  `fresh`: it was filed now."""
+    """An escalation's result. `approval` is "" if none could be requested; `fresh` means that it is new."""
 
     approval: str
     reason: str
@@ -42,10 +42,9 @@ def escalate_for_approval(
     request: ActionRequest,
     reason: str,
 ) -> Escalated:
-    """Ask a person about this request, whatever tier policy gives it.  Part of the caller's transaction, under the
-    exclusive admission lock.
+    """Request approval regardless of the policy tier, reusing a pending or granted approval if there is one.
 
-    One that waits or was granted already stands for this one too.
+    Runs in the caller's transaction, under the exclusive admission lock.
     """
     for known in tx.approvals.open_of(request.target, request.kind):
         if known.status in (ApprovalState.PENDING, ApprovalState.GRANTED):
@@ -56,11 +55,11 @@ def escalate_for_approval(
         return Escalated(approval="", reason=ruling.reason)
     texts.keep(tx, configuration)
     queued = tuple(sorted({*ruling.queued_by, "tier"}))
-    asked = msgspec.structs.replace(
+    escalated = msgspec.structs.replace(
         ruling, verdict=Verdict.QUEUE_APPROVAL, code=CODE, reason=f"escalated: {reason}", queued_by=queued
     )
-    decision = tx.decisions.append(draft_of(request, asked))
-    approval = request_approval(tx, configuration, decision, asked.reason, queued, ruling.approvers)
+    decision = tx.decisions.append(draft_of(request, escalated))
+    approval = request_approval(tx, configuration, decision, escalated.reason, queued, ruling.approvers)
     return Escalated(approval=approval.id, reason=reason, fresh=True)
 
 
@@ -83,12 +82,12 @@ def escalate_failure_gap(
     event: StoredEvent,
     outages: Sequence[StoredEvent],
 ) -> str:
-    """Ask somebody to look into a service that keeps failing; returns the approval that stands for it, or "".
+    """Request an investigation of a repeatedly failing service. Return the approval id, or "".
 
-    `outages`: the failures in a row, newest first.  Part of the caller's transaction.
+    `outages` are its consecutive failures, newest first. Runs in the caller's transaction.
     """
     service = event.event.service or ""
-    names: list[JsonValue] = [one.id for one in outages]
+    names: list[JsonValue] = [outage.id for outage in outages]
     reason = f"{service} failed {len(outages)} times in a row ({', '.join(map(str, names))}): find out why"
     request = ActionRequest(
         kind=Kind.FAILURE_GAP,

@@ -32,7 +32,7 @@ from fleetwarden.ports.stores import Tx
 
 __all__ = ["evaluate_policy"]
 
-BROKEN_GLASS = frozenset({"window"})  # besides freezes; what a rule forbids, limits or asks a person about stands
+BROKEN_GLASS = frozenset({"window"})  # waived along with freezes; tiers and limits still apply
 
 
 def evaluate_policy(
@@ -45,13 +45,15 @@ def evaluate_policy(
     exclude_decision: int | None = None,
     standing: PolicyContext | None = None,
 ) -> policies.Ruling:
-    """The policy's answer now, with budgets, overrides and freezes read in this transaction, and what the target's
-    quota, pool and maintenance window leave of it.  `standing`: for many requests of one transaction."""
+    """Evaluate policy with this transaction's budgets, overrides and freezes, then apply the scaling contract.
+
+    Pass `standing` to share those inputs between requests in one transaction.
+    """
     declared = configuration.last_good_fleet.services.get(request.target)
-    if declared is not None and (why := not_ours(declared, request.kind)) is not None:
-        return policies.refuse(configuration.policy, "structure", why, rule="one writer of a count")
-    if why := quarantine.refused(tx, request, declared):
-        return policies.refuse(configuration.policy, "structure", why, rule="quarantine")
+    if declared is not None and (reason := not_ours(declared, request.kind)) is not None:
+        return policies.refuse(configuration.policy, "structure", reason, rule="one writer of a count")
+    if reason := quarantine.refused(tx, request, declared):
+        return policies.refuse(configuration.policy, "structure", reason, rule="quarantine")
     standing = standing or PolicyContext(tx, freeze_file)
     situation = standing.situation(request)
     if marked := versions.irreversible(request, configuration.fleet.services.get(request.target)):
@@ -89,7 +91,7 @@ def evaluate_policy(
                 strictest(ruling, implied, effect), implied=(*ruling.implied, (other, implied))
             )
     if ruling.verdict is Verdict.DENY or stands_for_intent(request):
-        return ruling  # an intent's own steps ask the same of the contract, and let it wait for its window
+        return ruling  # intents check the contract themselves, and can wait for its window
     total = request.evidence.facts.get("total")
     current = total if type(total) is int else 0
     refused = unit_refusal(tx, configuration.last_good_fleet, request, current=current)

@@ -1,9 +1,9 @@
 """The gate: the only place where a request becomes an authorisation.
 
-`admit` is one transaction under the fleet's admission lock: it reads budgets, overrides and freezes, appends each
-decision, and by verdict writes a `prepared` outbox row, a pending approval, or nothing.  The authorisation is that row;
-nothing is handed over in memory.  The gate never observes, never acts, and never answers yes because something could
-not be read: whatever fails inside a decision is a denial, on record.
+`admit` is one transaction under the fleet's admission lock. It reads budgets, overrides and freezes, records each
+decision, and depending on the verdict writes a `prepared` outbox row, a pending approval or nothing. That row is the
+authorisation; nothing is passed in memory. The gate neither observes nor acts, and fails closed: an error during a
+decision is a recorded denial.
 """
 
 from __future__ import annotations
@@ -56,27 +56,27 @@ __all__ = [
     "request_approval",
 ]
 
-REPEAT_AFTER: Micros = 3600 * SECOND  # an unchanged denial is written down again after this long, not on every pass
+REPEAT_AFTER: Micros = 3600 * SECOND  # interval for re-recording an unchanged denial
 CHARGED = "charged"  # the code of a decision that uses a budget slot and authorises nothing
-REBUILD_SPAN: Micros = 86_400 * SECOND  # how far back a lost execution row could still hold an action up
+REBUILD_SPAN: Micros = 86_400 * SECOND  # how far back a missing execution row could still block an action
 
 
 class AdmissionResult(StrEnum):
-    """What became of a request at the gate."""
+    """The result of admitting a request."""
 
     PREPARED = "prepared"  # authorised: an outbox row waits for the executor
     ALLOWED = "allowed"  # authorised, and there is nothing for our executor to do
-    QUEUED = "queued"  # a person is asked
-    WAITING = "waiting"  # a person was asked before; nothing was written
+    QUEUED = "queued"  # approval was requested
+    WAITING = "waiting"  # approval is already pending; nothing was written
     DENIED = "denied"
     REPEATED = "repeated"  # denied as before, for the same reason; nothing was written
-    BUSY = "busy"  # another action of the target is open, or its last call may still land
+    BUSY = "busy"  # the target has an open action, or its last call may still take effect
     STALE = "stale"  # the evidence is older than the target's last settled action
-    DEFERRED = "deferred"  # this pass has done enough
+    DEFERRED = "deferred"  # this pass reached its action limit
 
 
 class Admission(Record):
-    """The gate's answer to one request, with what it wrote."""
+    """The admission result for one request, with the records written."""
 
     request: ActionRequest
     answer: AdmissionResult
@@ -89,8 +89,8 @@ class Admission(Record):
 class Gate:
     """Admits requests.
 
-    `prepared_ttl_s`: how long an authorisation waits for the executor before it lapses.  `claim`: makes what a request
-    rests on last (whose host a service is), in the same transaction, or says why it does not hold by now.
+    `prepared_ttl_s` is how long an authorisation waits for the executor before expiring. `claim` records the request's
+    host placement in the same transaction, or returns why it is no longer valid.
     """
 
     def __init__(
@@ -119,18 +119,18 @@ class Gate:
     ) -> list[Admission]:
         """Decide these requests, in order, in one transaction.
 
-        `fence` is the asking controller's lease (None for a person); `still` raises Fenced where it is not the asker's
-        turn any more.  At most `most` of them are prepared or queued; the rest are DEFERRED and get no decision.
-        Raises Fenced, StoreUnavailable, OutboxConflict.
+        `fence` is the controller's lease, or None for an operator. `still` raises Fenced if the caller has lost its
+        claim. At most `most` requests are prepared or queued; the rest are DEFERRED without a decision. Raises Fenced,
+        StoreUnavailable or OutboxConflict.
         """
         if not requests:
             return []
         return self._store.transact("admit", self._admission(requests, fence, most, still))
 
     def rehearse(self, requests: Sequence[ActionRequest], *, most: int | None = None) -> list[Admission]:
-        """What `admit` would answer now: the very same transaction, taken back at its end.
+        """Preview `admit` by running its transaction and rolling it back.
 
-        What the answers name (decisions, records, approvals) does not exist.  Raises StoreUnavailable.
+        The returned decisions, records and approvals are not stored. Raises StoreUnavailable.
         """
         return preview_transaction(self._store, self._admission(requests, None, most)) if requests else []
 
@@ -145,25 +145,25 @@ class Gate:
 
         def run(tx: Tx) -> list[Admission]:
             tx.lock_admission(exclusive=True)
-            configuration = self._configuration.current()  # here, so that a rule declared before this one counts
+            configuration = self._configuration.current()  # read here, so that the latest rules apply
             if fence is not None:
                 tx.leases.check(fence)
             if still is not None:
                 still(tx)
-            tx.executions.rebuild((one.target for one in requests), tx.now() - REBUILD_SPAN)
+            tx.executions.rebuild((item.target for item in requests), tx.now() - REBUILD_SPAN)
             self.texts.keep(tx, configuration)
-            standing = PolicyContext(tx, freeze_file)
-            spent, answers = 0, []
+            context = PolicyContext(tx, freeze_file)
+            spent, admissions = 0, []
             for request in requests:
                 if most is not None and spent >= most:
-                    answers.append(
+                    admissions.append(
                         Admission(request=request, answer=AdmissionResult.DEFERRED, reason="this pass has done enough")
                     )
                     continue
-                one = self._admit_one(tx, configuration, freeze_file, request, standing)
-                spent += one.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED)
-                answers.append(one)
-            return answers
+                admission = self._admit_one(tx, configuration, freeze_file, request, context)
+                spent += admission.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED)
+                admissions.append(admission)
+            return admissions
 
         return run
 
@@ -202,18 +202,18 @@ class Gate:
         return self.prepare(tx, decision, None)
 
     def _redelivered(self, tx: Tx, before: ActionDecision, request: ActionRequest) -> Admission:
-        """The same key again: the stored answer for the same request, a conflict for another."""
+        """Handle a repeated key: return the stored result for the same request, or raise a conflict."""
         if before.request_digest != request.digest() or before.request.break_glass != request.break_glass:
             raise OutboxConflict(f"key {request.key} was used for another request ({before.id})")
         record = tx.outbox.by_key(request.key)
         approval = None if before.approval_seq is None else tx.approvals.get(before.approval_seq)
-        answer = {Verdict.DENY: AdmissionResult.DENIED, Verdict.QUEUE_APPROVAL: AdmissionResult.QUEUED}.get(
+        result = {Verdict.DENY: AdmissionResult.DENIED, Verdict.QUEUE_APPROVAL: AdmissionResult.QUEUED}.get(
             before.verdict, AdmissionResult.ALLOWED
         )
         if record is not None:
-            answer = AdmissionResult.PREPARED
+            result = AdmissionResult.PREPARED
         return Admission(
-            request=request, answer=answer, reason=before.reason, decision=before, approval=approval, record=record
+            request=request, answer=result, reason=before.reason, decision=before, approval=approval, record=record
         )
 
     def _deny(self, tx: Tx, request: ActionRequest, ruling: policies.Ruling) -> Admission:
@@ -231,7 +231,7 @@ class Gate:
         ruling: policies.Ruling,
         waiting: Sequence[ActionApproval],
     ) -> Admission:
-        for old in waiting:  # the pending row must go first: there is one per kind and target
+        for old in waiting:  # end it first: only one may be pending per kind and target
             withdraw(tx, old, f"replaced by another request ({decision.id})", None)
         waives = tuple(sorted(ruling.queued_by))
         approval = request_approval(tx, configuration, decision, ruling.reason, waives, ruling.approvers)
@@ -257,7 +257,7 @@ class Gate:
                 expires_at=tx.now() + self._ttl,
             )
         )
-        if decision.action_seq is None:  # an intent that is authorised anew shows its newest record itself
+        if decision.action_seq is None:  # a reauthorised intent links its latest record itself
             tx.decisions.link(decision.seq, action_seq=record.seq)
         tx.after_commit(self._wakes.waker("action_executor"))
         return Admission(
@@ -280,9 +280,9 @@ def repeated_denial(tx: Tx, request: ActionRequest, ruling: policies.Ruling) -> 
 
 
 def simulated_already(tx: Tx, configuration: Configuration, request: ActionRequest) -> str | None:
-    """Whether a controller's dry run would only repeat the last one: same request, same policy, same sight.
+    """Detect a controller's dry run that repeats the last one, with the same request, policy and observation.
 
-    Nothing is changed by a dry run, so its need stays; asking a person or writing rows on every pass would be noise.
+    A dry run fixes nothing, so it would otherwise write rows or request approval on every pass.
     """
     if not request.dry_run or request.is_manual:
         return None
@@ -297,21 +297,21 @@ def simulated_already(tx: Tx, configuration: Configuration, request: ActionReque
 
 
 def busy_reason(tx: Tx, request: ActionRequest) -> str | None:
-    """Why nothing may be authorised for this target now: an open record, or a call that may still land."""
+    """Return why the target is busy (an open record, or a call that may still take effect), or None."""
     if request.kind not in ACTUATED_KINDS:
-        return None  # somebody else's own kinds are asked this when they are claimed
+        return None  # external kinds are checked when they are claimed
     if (record := tx.outbox.open_of(request.target)) is not None:
         return busy_with(record)
     return held_until(tx, request.target)
 
 
 def busy_with(record: OutboxRecord) -> str:
-    """An open record as the reason why its target waits."""
+    """Describe an open record as the reason why its target is busy."""
     return f"{record.id} ({record.request.kind}) of {record.request.target} is {_words(record)}"
 
 
 def held_until(tx: Tx, target: str) -> str | None:
-    """Whether the last call's effect may still land (its horizon), unless an acknowledged call is final."""
+    """Return a reason if the last call is within its horizon and had no final acknowledgement, else None."""
     last = tx.outbox.last_called(target)
     if last is None or last.horizon_at is None or tx.now() > last.horizon_at:
         return None
@@ -323,7 +323,7 @@ def held_until(tx: Tx, target: str) -> str | None:
 
 
 def stale_reason(tx: Tx, request: ActionRequest) -> str | None:
-    """Evidence from before the target's last settled action proves nothing about now."""
+    """Return a reason if the request's evidence predates the target's last settled action, else None."""
     seen = request.evidence.observed_at
     last = None if seen is None else tx.executions.latest_of_target(request.target)
     if seen is None or last is None or last.at <= seen:
@@ -332,7 +332,7 @@ def stale_reason(tx: Tx, request: ActionRequest) -> str | None:
 
 
 def withdraw(tx: Tx, approval: ActionApproval, note: str, by: int | None) -> ActionApproval:
-    """Supersede an open approval, visibly, and the scale intent that waited for it."""
+    """Supersede an open approval and any scale intent that waits for it."""
     approval_withdrawn(tx, approval, note)
     return tx.approvals.move(
         approval.seq, came_from=approval.status, to=ApprovalState.SUPERSEDED, note=note, superseded_by=by
@@ -347,7 +347,7 @@ def request_approval(
     waives: tuple[str, ...],
     approvers: Approvers | None,
 ) -> ActionApproval:
-    """Ask people about exactly this request: those whom the rule names, or the team that owns the target."""
+    """Request approval from the rule's approvers, or else the team that owns the target."""
     ttl = configuration.policy.options.approval_expires_s
     service = configuration.last_good_fleet.services.get(decision.request.target)
     owner = "" if service is None else service.owner
@@ -375,11 +375,15 @@ def request_approval(
 
 
 def _asked(tx: Tx, request: ActionRequest) -> Sequence[ActionApproval]:
-    """What people were asked about this kind and target.  Nothing takes the place of what is claimed elsewhere: the
-    same request again is that one, and another is asked about beside it."""
+    """Return the open approvals that this request could reuse or replace.
+
+    A claimed external approval is never replaced: the same request reuses it, and a different one gets its own.
+    """
     open_ = tx.approvals.open_of(request.target, request.kind)
-    begun = [one for one in open_ if _claimed(tx, one)]
-    return [one for one in begun if one.digest == request.digest()] or [one for one in open_ if one not in begun]
+    claimed = [approval for approval in open_ if _claimed(tx, approval)]
+    return [approval for approval in claimed if approval.digest == request.digest()] or [
+        approval for approval in open_ if approval not in claimed
+    ]
 
 
 def _claimed(tx: Tx, approval: ActionApproval) -> bool:
@@ -387,11 +391,11 @@ def _claimed(tx: Tx, approval: ActionApproval) -> bool:
 
 
 def _replaces(request: ActionRequest, pending: ActionApproval) -> bool:
-    """Whether another request takes a pending one's place: a person's own always, a controller's only if the pending
-    one became invalid (declared differently) or, unless it is a person's, the direction turned.
+    """Whether the request supersedes a pending approval.
 
-    The same action is another request where it breaks the glass, or is a person's beside a controller's that nobody
-    answered yet: that one is void once the fleet does not need it.
+    An operator's request always does. A controller's does only if the declaration changed, or if the direction reversed
+    and the pending request is not an operator's. An identical action supersedes it only with break-glass, or when an
+    operator takes over a reconciler request without votes, which would be voided once it is no longer needed.
     """
     old = pending.request
     if pending.digest == request.digest():
@@ -407,7 +411,7 @@ def _replaces(request: ActionRequest, pending: ActionApproval) -> bool:
 
 
 def draft_of(request: ActionRequest, ruling: policies.Ruling) -> DecisionDraft:
-    """The decision that this ruling is, before it is numbered and dated."""
+    """Build the decision draft for a ruling."""
     return DecisionDraft(
         request=request,
         verdict=ruling.verdict,

@@ -1,8 +1,8 @@
-"""What an accepted intent is asked again, before it is authorised and in commit 1: one list of questions for both.
+"""Revalidates an accepted intent, both before it is authorised and in commit 1.
 
-The latest revision is read in the caller's transaction and nothing lies between that and the fence.  Whatever may pass
-by itself lets the intent wait; what policy refuses for good rejects it; what another wish has overtaken supersedes it.
-Nothing here spends a budget slot, files an approval or decides anew.
+The latest revision is read in the caller's transaction, with no gap before the fence. A temporary block defers the
+intent, a permanent denial rejects it, and a newer desired state supersedes it. Validation never uses budget, requests
+approval or records a decision.
 """
 
 from __future__ import annotations
@@ -32,8 +32,11 @@ __all__ = ["IntentLimits", "Validation", "ValidationResult", "end_intent", "vali
 
 
 class IntentLimits(Record):
-    """`max_age_s`: how long an accepted intent may wait; `skew_s`: how far ahead a ledger's time may lie;
-    `patience`: how old the evidence of a question may be."""
+    """Intent time limits.
+
+    `max_age_s` bounds an accepted intent's wait, `skew_s` how far ledger times may be in the future, and `patience` the
+    age of an approval's evidence.
+    """
 
     max_age_s: float = 300.0
     skew_s: float = 5.0
@@ -42,14 +45,14 @@ class IntentLimits(Record):
 
 class ValidationResult(StrEnum):
     PROCEED = "goes"
-    WAIT = "waits"  # asked again on a later pass
+    WAIT = "waits"  # retried on a later pass
     REJECTED = "rejected"
-    SUPERSEDED = "superseded"  # not wanted any more
-    GONE = "gone"  # another revision or state than was read
+    SUPERSEDED = "superseded"  # no longer needed
+    GONE = "gone"  # its revision or state has changed
 
 
 class Validation(Record):
-    """`until`: when it may go, where that is a matter of time."""
+    """A validation result. `until` is when a time-based block ends."""
 
     fate: ValidationResult
     reason: str = ""
@@ -69,10 +72,10 @@ def validate_intent(
     room: Callable[[], Room] | None = None,
     standing: PolicyContext | None = None,
 ) -> Validation:
-    """Whether this intent may be carried out now.
+    """Check whether the intent may be executed now.
 
-    `request`: the decided one, with the evidence of the look that `observed` is; `service` is as asked for now.
-    `room` and `standing`: for many intents of one transaction.
+    `request` is the decided request with evidence from `observed`, and `service` is the effective desired state. Pass
+    `room` and `standing` to share reads within a transaction.
     """
     latest = tx.intents.latest(row.intent.service)
     if latest is None or (latest.seq, latest.intent.intent_id, latest.intent.revision) != (
@@ -95,17 +98,17 @@ def validate_intent(
         return Validation(fate=ValidationResult.SUPERSEDED, reason=f"{row.intent.service} is no longer in the registry")
     if observed is None:
         return Validation(fate=ValidationResult.WAIT, reason=f"{service.name} cannot be observed now")
-    if (why := still_needed(request, service, observed) or closed(service)) is not None:
-        return Validation(fate=ValidationResult.SUPERSEDED, reason=why)
+    if (reason := still_needed(request, service, observed) or closed(service)) is not None:
+        return Validation(fate=ValidationResult.SUPERSEDED, reason=reason)
     if (old := _age(tx, latest, limits)) is not None:
         return old
-    if (why := evidence_gone(tx, latest, limits.patience)) is not None:
-        return Validation(fate=ValidationResult.WAIT, reason=why)
+    if (reason := evidence_gone(tx, latest, limits.patience)) is not None:
+        return Validation(fate=ValidationResult.WAIT, reason=reason)
     return _limits(tx, latest, request, service, observed, configuration, freeze_file, limits, room, standing)
 
 
 def end_intent(tx: Tx, row: IntentRow, found: Validation) -> None:
-    """Carry out a final answer: the intent, its authorisation and its approval end together."""
+    """Apply a final validation result, ending the intent, its authorisation and its approval together."""
     if found.fate is ValidationResult.REJECTED:
         reject(tx, row, found.reason)
     elif found.fate is ValidationResult.SUPERSEDED:
@@ -132,7 +135,7 @@ def _limits(
     room: Callable[[], Room] | None,
     standing: PolicyContext | None,
 ) -> Validation:
-    """Cooldown, contract, policy: in this order, because the first two need no policy to be read."""
+    """Check cooldown, contract and then policy, since the first two need no policy reads."""
     assert service.scaling is not None
     pause = service.scaling.cooldown_s(up=request.direction == "up")
     last = tx.cooldowns.last_scales([service.name]).get(service.name)
@@ -141,8 +144,8 @@ def _limits(
         return Validation(fate=ValidationResult.WAIT, reason=found.reason, until=found.until)
     refused = unit_refusal(tx, configuration.fleet, request, current=observed.total, room=room)
     if refused is not None:
-        fate = ValidationResult.REJECTED if refused.lasting else ValidationResult.WAIT
-        return Validation(fate=fate, reason=refused.reason, until=refused.queues_until)
+        result = ValidationResult.REJECTED if refused.lasting else ValidationResult.WAIT
+        return Validation(fate=result, reason=refused.reason, until=refused.queues_until)
     approval = None if row.approval_seq is None else tx.approvals.get(row.approval_seq)
     if approval is not None and approval.status is not ApprovalState.GRANTED:
         return Validation(fate=ValidationResult.REJECTED, reason=f"approval {approval.id} is {approval.status.value}")
@@ -152,6 +155,6 @@ def _limits(
     )
     if ruling.allows:
         return Validation(fate=ValidationResult.PROCEED, reason=ruling.reason)
-    unasked = ruling.verdict is Verdict.QUEUE_APPROVAL and "tier" in ruling.queued_by
-    fate = ValidationResult.REJECTED if ruling.permanent or unasked else ValidationResult.WAIT
-    return Validation(fate=fate, reason=f"refused at the last check: {ruling.reason}")
+    needs_approval = ruling.verdict is Verdict.QUEUE_APPROVAL and "tier" in ruling.queued_by
+    result = ValidationResult.REJECTED if ruling.permanent or needs_approval else ValidationResult.WAIT
+    return Validation(fate=result, reason=f"refused at the last check: {ruling.reason}")

@@ -1,8 +1,7 @@
-"""One proposal at a time: what stands in its way, what policy says, and the revision that comes of it.
+"""Decides a batch of scale proposals and writes their intent revisions.
 
-Everything that a proposal is held against is read once for the whole list, in the list's own transaction.  A proposal
-that is refused leaves no revision; one that a person is asked about leaves it proposed.  A request that waits for a
-person is not replaced by every next reading of a signal.
+Inputs are read once per batch, in its transaction. A refused proposal creates no revision, and one that needs approval
+stays proposed. A pending approval is not replaced on every new sample.
 """
 
 from __future__ import annotations
@@ -37,26 +36,28 @@ __all__ = ["IntentBatch", "ScaleProposal", "WriteResult", "WriteStatus"]
 
 
 class WriteStatus(StrEnum):
-    """What became of one proposal."""
+    """The result of one proposal."""
 
     ACCEPTED = "accepted"
-    PROPOSED = "proposed"  # a person is asked, or a maintenance window has to open
-    SAME = "same"  # the latest revision says so already
-    WAITING = "waiting"  # a person was asked for another count a moment ago
+    PROPOSED = "proposed"  # waiting for approval or a maintenance window
+    SAME = "same"  # same as the latest revision
+    WAITING = "waiting"  # approval for another count was requested recently
     DENIED = "denied"
     REPEATED = "repeated"  # denied as before; nothing was written
-    STALE = "stale"  # another revision, or another declaration, than the proposal rests on
+    STALE = "stale"  # the revision or declaration changed since the proposal
     BUSY = "busy"  # an action of the service is under way
     COOLDOWN = "cooldown"
     UNKNOWN_COOLDOWN = "unknown_cooldown"
     UNIT = "unit"  # the scaling contract
-    SUSPENDED = "suspended"  # an override or a stop holds the count
-    DEFERRED = "deferred"  # this pass has done enough
+    SUSPENDED = "suspended"  # an override or stop pins the count
+    DEFERRED = "deferred"  # this pass reached its action limit
 
 
 class ScaleProposal(Record):
-    """One proposal.  `request` lacks only its key, which is the intent's identity.  `query_text`: of the signals'
-    queries, which its evidence names by digest; "": it rests on none."""
+    """A scale proposal. `request` lacks only its key, which will be the intent id.
+
+    `query_text` is the signal query that its evidence cites by digest, or "".
+    """
 
     service: Service
     expected_revision: int
@@ -70,7 +71,7 @@ class ScaleProposal(Record):
 
 
 class WriteResult(Record, gc=False):
-    """The desk's answer to one proposal, with what it wrote."""
+    """The result of one proposal, with the records written."""
 
     service: str
     answer: WriteStatus
@@ -82,7 +83,7 @@ class WriteResult(Record, gc=False):
 
 
 class _Plain(Record, gc=False):
-    """An accepted proposal that nothing else hangs on: its decision and its revision are written with others."""
+    """An accepted proposal without dependent writes, which can be inserted in bulk."""
 
     place: int
     proposal: ScaleProposal
@@ -93,8 +94,8 @@ class _Plain(Record, gc=False):
 class IntentBatch:
     """One transaction's proposals.
 
-    Those that are simply accepted wait, counted in every budget, and are written together: before anything else is
-    written, so that the ledger keeps the order of the list, and at its end.
+    Accepted ones are buffered, though counted against budgets. They are flushed at the end and before any other write,
+    so that the ledger keeps the batch's order.
     """
 
     def __init__(
@@ -108,7 +109,7 @@ class IntentBatch:
         skew_s: float,
         patience: ApprovalValidity,
     ) -> None:
-        names = [one.service.name for one in proposals]
+        names = [proposal.service.name for proposal in proposals]
         self._tx = tx
         self._configuration = configuration
         self._freeze_file = freeze_file
@@ -121,43 +122,46 @@ class IntentBatch:
         self._last_scales = tx.cooldowns.last_scales(names)
         self._records = tx.outbox.open_of_each(names)
         self._approvals: dict[tuple[str, str], ActionApproval] = {
-            (one.request.kind, one.request.target): one for one in tx.approvals.in_state(*OPEN_APPROVALS)
+            (approval.request.kind, approval.request.target): approval
+            for approval in tx.approvals.in_state(*OPEN_APPROVALS)
         }
         self._answers: list[WriteResult] = []
         self._plain: dict[str, _Plain] = {}  # not written yet, by service
 
     def put(self, proposal: ScaleProposal) -> WriteStatus:
-        """Decide one proposal, in the list's transaction."""
+        """Decide one proposal."""
         if proposal.service.name in self._plain:
             self._write()
         self._answers.append(self._weigh(proposal))
         return self._answers[-1].answer
 
     def defer(self, proposal: ScaleProposal, reason: str) -> None:
-        """Answer one proposal without deciding it."""
+        """Defer a proposal without deciding it."""
         self._answers.append(_answer(proposal, WriteStatus.DEFERRED, reason))
 
     def answers(self) -> list[WriteResult]:
-        """What came of every proposal, in order, with what was written."""
+        """Flush and return all results in order."""
         self._write()
         return self._answers
 
     def _write(self) -> None:
-        """Write what waits: all decisions, then all revisions."""
+        """Flush buffered proposals: all decisions, then all revisions."""
         waiting = list(self._plain.values())
         self._plain.clear()
         if not waiting:
             return
-        decisions = self._tx.decisions.append_many([one.draft for one in waiting])
+        decisions = self._tx.decisions.append_many([buffered.draft for buffered in waiting])
         rows = self._tx.intents.accept_many(
             [
-                NextRevision(intent=self._intent(one.proposal, decision), decision_seq=decision.seq, latest=one.latest)
-                for one, decision in zip(waiting, decisions, strict=True)
+                NextRevision(
+                    intent=self._intent(buffered.proposal, decision), decision_seq=decision.seq, latest=buffered.latest
+                )
+                for buffered, decision in zip(waiting, decisions, strict=True)
             ]
         )
-        for one, decision, row in zip(waiting, decisions, rows, strict=True):
-            self._answers[one.place] = WriteResult(
-                service=one.proposal.service.name,
+        for buffered, decision, row in zip(waiting, decisions, rows, strict=True):
+            self._answers[buffered.place] = WriteResult(
+                service=buffered.proposal.service.name,
                 answer=WriteStatus.ACCEPTED,
                 reason=decision.reason,
                 row=row,
@@ -166,15 +170,15 @@ class IntentBatch:
 
     def _weigh(self, proposal: ScaleProposal) -> WriteResult:
         latest = self._latest.get(proposal.service.name)
-        held = (
+        blocked = (
             self._declared_otherwise(proposal)
             or self._other_revision(proposal, latest)
             or self._said_already(proposal, latest)
             or self._busy(proposal, latest)
             or self._cooling(proposal)
         )
-        if held is not None:
-            return held
+        if blocked is not None:
+            return blocked
         request = msgspec.structs.replace(
             proposal.request,
             key=intent_id(
@@ -191,8 +195,8 @@ class IntentBatch:
         if self._configuration.fleet.error or now is None or now.scaling is None:
             return _answer(proposal, WriteStatus.STALE, "its declaration cannot be read, or is gone, a moment later")
         if now.count_wish is not None or now.desired is DesiredState.STOPPED:
-            why = "it is to be stopped" if now.count_wish is None else f"its count is held by {now.count_wish.words}"
-            return _answer(proposal, WriteStatus.SUSPENDED, why)
+            reason = "it is to be stopped" if now.count_wish is None else f"its count is held by {now.count_wish.words}"
+            return _answer(proposal, WriteStatus.SUSPENDED, reason)
         if now != proposal.service:
             return _answer(proposal, WriteStatus.STALE, "it was declared anew a moment ago")
         return None
@@ -208,7 +212,7 @@ class IntentBatch:
         )
 
     def _said_already(self, proposal: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
-        """The same count again makes no new revision; another one has to wait where a person has just been asked."""
+        """Skip a proposal that repeats the latest count, or defer it if approval was just requested for another."""
         if latest is None:
             return None
         same = latest.intent.desired_replicas == proposal.desired
@@ -226,17 +230,17 @@ class IntentBatch:
         wait = max(wait, int(self._patience.floor_s * SECOND))
         if since >= wait or self._overtaken(proposal, latest):
             return None
-        asked = self._tx.approvals.get(latest.approval_seq)
+        approval = self._tx.approvals.get(latest.approval_seq)
         return _answer(
             proposal,
             WriteStatus.WAITING,
-            f"waiting for approval {asked.id} of {latest.intent.desired_replicas}",
+            f"waiting for approval {approval.id} of {latest.intent.desired_replicas}",
             row=latest,
         )
 
     @staticmethod
     def _overtaken(proposal: ScaleProposal, latest: IntentRow) -> bool:
-        """Whether what a person was asked about makes no sense any more: the other way, or out of bounds by now."""
+        """Whether the pending intent is obsolete, because the direction reversed or it is now out of bounds."""
         before = latest.intent.desired_replicas - latest.intent.observed_replicas
         if before * (proposal.desired - proposal.observed) < 0:
             return True
@@ -259,8 +263,8 @@ class IntentBatch:
         if found.state is CooldownState.OVER:
             return None
         running = found.state is CooldownState.RUNNING
-        answer = WriteStatus.COOLDOWN if running else WriteStatus.UNKNOWN_COOLDOWN
-        return _answer(proposal, answer, found.reason, until=found.until)
+        status = WriteStatus.COOLDOWN if running else WriteStatus.UNKNOWN_COOLDOWN
+        return _answer(proposal, status, found.reason, until=found.until)
 
     def _decide(
         self, proposal: ScaleProposal, request: ActionRequest, latest: IntentRow | None, refused: UnitRefusal | None
@@ -270,16 +274,18 @@ class IntentBatch:
         if ruling.verdict is Verdict.DENY:
             return self._deny(proposal, request, ruling)
         open_one = self._approvals.get((request.kind, request.target))
-        asks = ruling.verdict is Verdict.QUEUE_APPROVAL
-        if asks and open_one is not None and (latest is None or latest.approval_seq != open_one.seq):
-            who = open_one.request.requested_by
-            return _answer(proposal, WriteStatus.WAITING, f"{who} has asked for another count: approval {open_one.id}")
-        if asks and (until := self._too_soon(proposal, latest)) is not None:
+        needs_approval = ruling.verdict is Verdict.QUEUE_APPROVAL
+        if needs_approval and open_one is not None and (latest is None or latest.approval_seq != open_one.seq):
+            requester = open_one.request.requested_by
+            return _answer(
+                proposal, WriteStatus.WAITING, f"{requester} has asked for another count: approval {open_one.id}"
+            )
+        if needs_approval and (until := self._too_soon(proposal, latest)) is not None:
             reason = "people were asked about it anew a moment ago: the next question waits"
             return _answer(proposal, WriteStatus.WAITING, reason, row=latest, until=until)
         draft = draft_of(request, ruling)
         replaces = latest is not None and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
-        if not (asks or replaces or refused is not None):
+        if not (needs_approval or replaces or refused is not None):
             self._standing.note(draft)
             name, place = proposal.service.name, len(self._answers)
             self._plain[name] = _Plain(place=place, proposal=proposal, draft=draft, latest=latest)
@@ -290,13 +296,13 @@ class IntentBatch:
         if latest is not None and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED):
             latest = supersede(tx, latest, f"{proposal.desired} is wanted by now ({decision.id})")
         approval = None
-        if asks:
+        if needs_approval:
             waives = tuple(sorted(ruling.queued_by))
             approval = request_approval(tx, self._configuration, decision, ruling.reason, waives, ruling.approvers)
             if open_one is not None:
                 tx.approvals.replaced(open_one.seq, approval.seq)
             self._approvals[request.kind, request.target] = approval
-        waits = asks or refused is not None
+        waits = needs_approval or refused is not None
         row = tx.intents.put(
             self._intent(proposal, decision),
             state=IntentState.PROPOSED if waits else IntentState.INTENT_ACCEPTED,
@@ -307,7 +313,7 @@ class IntentBatch:
         return WriteResult(
             service=proposal.service.name,
             answer=WriteStatus.PROPOSED if waits else WriteStatus.ACCEPTED,
-            reason=ruling.reason if refused is None or asks else refused.reason,
+            reason=ruling.reason if refused is None or needs_approval else refused.reason,
             row=row,
             decision=decision,
             approval=approval,
@@ -315,7 +321,7 @@ class IntentBatch:
         )
 
     def _too_soon(self, proposal: ScaleProposal, latest: IntentRow | None) -> Micros | None:
-        """Until when no person is asked; a question that has left the bounds is replaced at once all the same."""
+        """Return when the approval rate limit ends, or None. An out-of-bounds pending request is exempt."""
         block = proposal.service.scaling
         assert block is not None
         open_one = latest is not None and latest.state is IntentState.PROPOSED

@@ -96,7 +96,7 @@ class EventResync:
 
 
 def _difference(event: FleetEvent, known: AlertState | None) -> FleetEvent | None:
-    """Return the event needed to bring the stored alert state up to date, or None."""
+    """Return the event to ingest, or None. An alert that is still firing is redelivered, which keeps it fresh."""
     if event.phase is Phase.RESOLVED:
         return event if known is not None and known.firing else None
     if known is None or not known.firing:

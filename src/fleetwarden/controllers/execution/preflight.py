@@ -1,9 +1,8 @@
-"""Commit 1: the last look, and the fence, in one transaction.
+"""Commit 1: the preflight checks and the fence, in one transaction.
 
-Everything that made an action right is asked again here, under the admission lock and the locked lease, against the
-freshest observation: state, expiry, declaration, need, horizon of the last call, policy, freeze, budgets, the grant.
-Either the record becomes `running`, or it ends here, or it waits; the side effect itself is begun elsewhere, after the
-commit.  A refusal never costs a budget slot, and says what it does to the approval behind it.
+Under the admission lock and the locked lease, it rechecks state, expiry, declaration, need, the last call's horizon,
+policy, freezes, budgets and the grant against the latest observation. The record then becomes `running`, is abandoned
+or waits. The side effect starts only after the commit. A refusal uses no budget and states its effect on the approval.
 """
 
 from __future__ import annotations
@@ -53,20 +52,20 @@ _NOTHING_BESIDE: Mapping[str, ObservedService] = {}
 class PreflightResult(StrEnum):
     RUNNING = "running"  # fenced: the call may begin now
     ENDED = "ended"  # abandoned; `reason` says why
-    WAITS = "waits"  # still prepared; asked again on a later pass
+    WAITS = "waits"  # still prepared; retried on a later pass
     GONE = "gone"  # no longer prepared: somebody else has it
 
 
 class CallPlan(Record):
-    """What the adapter declares about the call, in microseconds."""
+    """The actuator's declared properties for a call. Times are in microseconds."""
 
     gap_us: Micros
     deadline_us: Micros
     lateness_us: Micros | None
     final_if_acknowledged: bool
-    lease_us: Micros = 0  # the least that the executor's lease is extended by
-    refusal: str | None = None  # why the adapter can never carry it out
-    unready: str | None = None  # why nothing may be begun on its substrate now
+    lease_us: Micros = 0  # minimum extension of the executor's lease
+    refusal: str | None = None  # why the actuator can never execute it
+    unready: str | None = None  # why its substrate is blocked now
 
 
 class Preflight(Record):
@@ -88,13 +87,12 @@ def commit_one(
     limits: IntentLimits = _LIMITS,
     beside: Mapping[str, ObservedService] = _NOTHING_BESIDE,
 ) -> Preflight:
-    """Re-check one prepared record and fence it.  Raises Fenced if the lease is no longer ours.
+    """Recheck a prepared record and fence it. Raises Fenced if the lease is lost.
 
-    `service`, `observed` and `plan` belong together and are from right before this transaction, as is
-    `beside`: what the service depends on.  `configuration` is what holds now, read inside it, so that whatever was
-    declared before commit 1 counts.
+    `service`, `observed`, `plan` and `beside` (the observed dependencies) date from just before this transaction.
+    `configuration` is read inside it, so every change made before commit 1 applies.
     """
-    # Exclusive: a grant takes its budget slot right here, and two that run side by side must see each other's.
+    # Exclusive, because a grant takes its budget slot here and concurrent ones must see each other.
     tx.lock_admission(exclusive=True)
     if not _outlives_the_call(tx, fence, plan):
         # Not raised: the new token has to be committed, or a late heartbeat could revive the one that was given up.
@@ -105,25 +103,25 @@ def commit_one(
     approval = None if record.approval_seq is None else tx.approvals.get(record.approval_seq)
     if tx.now() > record.expires_at:
         return _end(tx, record, approval, "the authorisation lapsed before it was begun", void=False)
-    if (why := _declared_anew(record.request, service, configuration)) is not None:
-        return Preflight(fate=PreflightResult.WAITS, reason=why, record=record)
-    if (why := _never(record, approval, service, plan)) is not None:
-        return _end_for_good(tx, record, approval, why)
+    if (reason := _declared_anew(record.request, service, configuration)) is not None:
+        return Preflight(fate=PreflightResult.WAITS, reason=reason, record=record)
+    if (reason := _never(record, approval, service, plan)) is not None:
+        return _end_for_good(tx, record, approval, reason)
     assert service is not None
     fleet = configuration.fleet.services
-    why = _not_now(tx, record, observed, plan) or dependency_wait(tx, record.request, service, fleet, beside)
-    if why is not None:
-        return Preflight(fate=PreflightResult.WAITS, reason=why, record=record)
+    reason = _not_now(tx, record, observed, plan) or dependency_wait(tx, record.request, service, fleet, beside)
+    if reason is not None:
+        return Preflight(fate=PreflightResult.WAITS, reason=reason, record=record)
     if stands_for_intent(record.request):
         return _intent_again(tx, record, service, observed, plan, configuration, freeze_file, fence, limits)
     if (
         not record.request.is_manual
         and observed is not None
-        and (why := drift_reason(tx, service, observed)) is not None
+        and (reason := drift_reason(tx, service, observed)) is not None
     ):
-        return _end(tx, record, approval, why, void=False)
-    if (why := still_needed(record.request, service, observed)) is not None:
-        return _end(tx, record, approval, why, void=True)
+        return _end(tx, record, approval, reason, void=False)
+    if (reason := still_needed(record.request, service, observed)) is not None:
+        return _end(tx, record, approval, reason, void=True)
     request = record.request if observed is None else _with_evidence(record.request, observed)
     ruling = _policy_again(tx, record, request, approval, configuration, freeze_file)
     if not ruling.allows:
@@ -142,7 +140,7 @@ def _charge_implied(tx: Tx, record: OutboxRecord, ruling: Ruling) -> None:
 
 
 def _outlives_the_call(tx: Tx, fence: LeaseFence, plan: CallPlan) -> bool:
-    """Check the lease, and extend it where the call would outlast it; false if it had lapsed.  Raises Fenced."""
+    """Check the lease and extend it to cover the call. Return False if it had expired. Raises Fenced."""
     needed = 2 * plan.gap_us + plan.deadline_us  # one gap before the call, one for commit 2
     if tx.leases.check(fence) > tx.now() + needed:
         return True
@@ -171,7 +169,7 @@ def _intent_again(
     fence: LeaseFence,
     limits: IntentLimits,
 ) -> Preflight:
-    """A native scale goes if its intent is still the latest and accepted, and nothing that it rests on has moved."""
+    """Revalidate the intent behind a native scale: it must still be the latest, accepted and applicable."""
     row = tx.intents.by_action(record.seq)
     if row is None:
         return _end(tx, record, None, "no intent stands behind it", void=False)
@@ -200,7 +198,7 @@ def _intent_again(
 
 
 def _declared_anew(request: ActionRequest, service: Service | None, configuration: Configuration) -> str | None:
-    """Whether the look that this check rests on went by another declaration than holds now, or none can be read."""
+    """Return a reason if the declaration changed since the observation or is unreadable, else None."""
     if configuration.fleet.error:
         return f"the registry cannot be read: {configuration.fleet.error}"
     if configuration.fleet.services.get(request.target) != service:
@@ -211,7 +209,7 @@ def _declared_anew(request: ActionRequest, service: Service | None, configuratio
 def _never(
     record: OutboxRecord, approval: ActionApproval | None, service: Service | None, plan: CallPlan
 ) -> str | None:
-    """What will not become right by waiting."""
+    """Return the reason for a permanent refusal, or None."""
     if service is None:
         return f"{record.request.target} is no longer in the registry"
     if record.request.digest() != record.request_digest:
@@ -222,11 +220,11 @@ def _never(
 
 
 def _not_now(tx: Tx, record: OutboxRecord, observed: ObservedService | None, plan: CallPlan) -> str | None:
-    """What waiting may cure."""
+    """Return the reason for a temporary block, or None."""
     if plan.unready is not None:
         return plan.unready
-    if (why := undecidable(record.request, observed)) is not None:
-        return why
+    if (reason := undecidable(record.request, observed)) is not None:
+        return reason
     assert observed is not None
     request = _with_evidence(record.request, observed)
     return held_until(tx, request.target) or stale_reason(tx, request)
@@ -245,14 +243,14 @@ def _policy_again(
 
 
 def _tell(tx: Tx, record: OutboxRecord) -> None:
-    """The notice of a tier that acts and tells, written with the fence: what is never begun is never announced."""
+    """Write the `auto_notify` notice with the fence, so that only started actions are announced."""
     request = record.request
-    would = "would go ahead" if request.dry_run else "goes ahead"
+    verb = "would go ahead" if request.dry_run else "goes ahead"
     tx.journal.write(
         topic="notice",
         actor=request.asked_by,
         subject=request.target,
-        summary=f"{request.kind} {request.target} {would}: {request.reason}",
+        summary=f"{request.kind} {request.target} {verb}: {request.reason}",
         detail={"decision": show_id("D", record.decision_seq), "action": record.id},
     )
 
@@ -274,7 +272,7 @@ def _end(tx: Tx, record: OutboxRecord, approval: ActionApproval | None, why: str
 
 
 def end_approval(tx: Tx, approval: ActionApproval, to: ApprovalState, note: str) -> None:
-    """End a granted approval, with a line in the journal when it was not carried out."""
+    """End a granted approval, with a journal entry if it is voided."""
     tx.approvals.move(approval.seq, came_from=approval.status, to=to, note=note)
     if to is ApprovalState.VOIDED:
         tx.journal.write(
@@ -288,7 +286,7 @@ def end_approval(tx: Tx, approval: ActionApproval, to: ApprovalState, note: str)
 
 
 def _with_evidence(request: ActionRequest, observed: ObservedService) -> ActionRequest:
-    """The same request with the look that commit 1 rests on."""
+    """Return the request with commit 1's observation as its evidence."""
     kept = {name: value for name, value in request.evidence.facts.items() if name == "scaling"}
     evidence = type(request.evidence)(
         observed_at=observed.observed_at, reason=request.evidence.reason, facts={**facts(observed), **kept}

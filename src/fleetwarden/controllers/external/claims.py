@@ -1,8 +1,8 @@
-"""Outside actions in the store: taking an authorisation up, and writing how it ended, each exactly once.
+"""Claims and results of external actions, each recorded exactly once.
 
-A claim is the commit 1 of whoever acts: policy, freeze, budgets and the grant are asked again in its transaction, and
-its record stands before anything happens.  A claim that is never answered becomes an unknown outcome, which its
-claimant or another person ends; it is never taken up again.  Nothing is carried out here.
+A claim is the external actor's commit 1: its transaction rechecks policy, freezes, budgets and the grant, and writes
+the record before any side effect. An unreported claim becomes an unknown outcome, which the claimant or an operator
+settles. It can never be claimed again.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ _OPEN = frozenset({ExternalState.RUNNING, ExternalState.RECOVERY_PENDING})
 
 
 class ExternalAction(Record):
-    """One outside action, as it stands: the decision that was first given, what a person said, and its record."""
+    """An external action: its original decision, approval, outbox record and current stage."""
 
     decision: ActionDecision
     approval: ActionApproval | None
@@ -60,7 +60,7 @@ class ExternalAction(Record):
 
 
 def read_external(tx: Tx, decision_seq: int, limits: ExternalLimits) -> ExternalAction:
-    """The outside action of this decision.  Raises NotFound, also for a decision about something else."""
+    """Read a decision's external action. Raises NotFound if it is missing or not external."""
     decision = tx.decisions.get(decision_seq)
     if not executed_externally(decision.request):
         raise NotFound(f"{decision.id} is about no outside action", hint=f"decisions show {decision.id}")
@@ -75,7 +75,7 @@ def read_external(tx: Tx, decision_seq: int, limits: ExternalLimits) -> External
 
 
 class ClaimService:
-    """Claims and results.  `limits`: how long each may take."""
+    """Records claims and results, within the time `limits`."""
 
     def __init__(
         self, store: Store, configuration: ConfigurationSource, texts: ConfigSnapshots, *, limits: ExternalLimits
@@ -86,9 +86,9 @@ class ClaimService:
         self.limits = limits
 
     def show(self, decision_seq: int) -> ExternalAction:
-        """The action as it stands; `authorised` means that a claim would be taken now.
+        """Return the action's current state. `authorised` means that a claim would succeed now.
 
-        Raises NotFound, StoreUnavailable.
+        Raises NotFound or StoreUnavailable.
         """
         freeze_file = self._configuration.freeze_file()
 
@@ -96,22 +96,22 @@ class ClaimService:
             action = read_external(tx, decision_seq, self.limits)
             if action.stage.state is not ExternalState.AUTHORISED:
                 return action
-            why = _busy_with(tx, action.request)
-            if why is None:
+            reason = _busy_with(tx, action.request)
+            if reason is None:
                 ruling = self._ruling(tx, action, freeze_file)
-                why = None if ruling.verdict in _ALLOWED else ruling.reason
-            if why is None:
+                reason = None if ruling.verdict in _ALLOWED else ruling.reason
+            if reason is None:
                 return action
-            held = Stage(state=ExternalState.HELD, reason=why, until=action.stage.until)
-            return msgspec.structs.replace(action, stage=held)
+            blocked_stage = Stage(state=ExternalState.HELD, reason=reason, until=action.stage.until)
+            return msgspec.structs.replace(action, stage=blocked_stage)
 
         return self._store.read(run)
 
     def claim(self, decision_seq: int, *, by: str) -> ExternalAction:
-        """Take the authorisation up, right before acting.
+        """Claim the authorisation just before acting. On any error, nothing is claimed.
 
-        Raises NotFound; Conflict (code `not_authorised`: it waits, ended, or was claimed before; `target_busy`);
-        Refused (code `claim_refused`: policy says no by now).  Whatever is raised, nothing was claimed.
+        Raises NotFound, Conflict (`not_authorised` if pending, ended or already claimed; `target_busy`) or Refused
+        (`claim_refused` if policy now denies it).
         """
         freeze_file = self._configuration.freeze_file()
 
@@ -123,14 +123,14 @@ class ClaimService:
             return read_external(tx, decision_seq, self.limits)
 
         claimed = self._store.transact("claim", run)
-        if isinstance(claimed, FleetError):  # raised here, so that a grant that it made void stays so
+        if isinstance(claimed, FleetError):  # raised after the commit, so that a voided grant stays void
             raise claimed
         return claimed
 
     def take_up(self, tx: Tx, action: ExternalAction, *, by: str, freeze_file: str) -> OutboxRecord | FleetError:
-        """Fence the action in the caller's transaction, under the exclusive admission lock; or why not.
+        """Fence the action in the caller's transaction, under the exclusive admission lock, or return the error.
 
-        A grant that policy has overtaken for good is void from here on.
+        A grant that policy now permanently denies is voided.
         """
         if (refused := _not_authorised(action)) is not None:
             return refused
@@ -145,7 +145,7 @@ class ClaimService:
         return record
 
     def _ruling(self, tx: Tx, action: ExternalAction, freeze_file: str) -> Ruling:
-        """What policy says of it now; what a person was asked about is not asked again."""
+        """Re-evaluate policy, waiving the checks that were approved."""
         return evaluate_policy(
             tx,
             effective_configuration(tx, self._configuration.current()),
@@ -156,7 +156,7 @@ class ClaimService:
         )
 
     def _begin(self, tx: Tx, action: ExternalAction, ruling: Ruling | None, by: str) -> OutboxRecord:
-        """Prepared and running in one transaction: nobody else ever sees it between the two."""
+        """Prepare and start the record in one transaction, so that it is never visible as prepared."""
         decision = action.decision
         if action.approval is not None:
             decision = self._grant_decision(tx, action.approval, ruling, action.decision)
@@ -186,7 +186,7 @@ class ClaimService:
         self, tx: Tx, approval: ActionApproval, ruling: Ruling | None, first: ActionDecision
     ) -> ActionDecision:
         request = msgspec.structs.replace(approval.request, key=f"{approval.request.key}.{approval.seq}")
-        if ruling is None:  # told afterwards: what was first decided is all that there is
+        if ruling is None:  # reported without a claim: only the original decision exists
             base = DecisionDraft(
                 request=request,
                 verdict=Verdict.ALLOW,
@@ -196,25 +196,25 @@ class ClaimService:
                 rule_source=first.rule_source,
                 policy_digest=first.policy_digest,
             )
-            why = "carried out before it was claimed"
+            reason = "carried out before it was claimed"
         else:
             self._texts.keep(tx, self._configuration.current())
-            base, why = draft_of(request, ruling), ruling.reason
+            base, reason = draft_of(request, ruling), ruling.reason
         return tx.decisions.append(
             msgspec.structs.replace(
                 base,
                 code="grant",
-                reason=f"granted with {approval.id}: {why}",
+                reason=f"granted with {approval.id}: {reason}",
                 waives=approval.waives,
                 approval_seq=approval.seq,
             )
         )
 
     def report(self, decision_seq: int, *, by: str, outcome: Outcome) -> ExternalAction:
-        """Write how it ended, once; a grant is closed with it.
+        """Record the result, once, and close any grant.
 
-        What was not claimed before is claimed by this: it was done, so policy is not asked again.  Raises NotFound,
-        Conflict (code `already_reported`, `not_authorised`, `target_busy`), Refused (code `claimed_by_another`).
+        An unclaimed action is claimed implicitly, without a policy check, since it has already happened. Raises
+        NotFound, Conflict (`already_reported`, `not_authorised`, `target_busy`) or Refused (`claimed_by_another`).
         """
 
         def run(tx: Tx) -> ExternalAction:
@@ -255,7 +255,7 @@ class ClaimService:
     def sweep(self, fence: LeaseFence | None = None) -> int:
         """Mark claims without a result in time as unknown; returns how many.  Raises Fenced, StoreUnavailable."""
         running, now = self._store.read(lambda tx: (tx.outbox.in_state(OutboxState.RUNNING), tx.now()))
-        late = [one.seq for one in running if executed_externally(one.request) and _overdue(one, now)]
+        late = [record.seq for record in running if executed_externally(record.request) and _overdue(record, now)]
         return sum(self._store.transact("mark_late", lambda tx, seq=seq: _mark(tx, seq, fence)) for seq in late)  # type: ignore[misc]
 
 
@@ -266,8 +266,8 @@ def _mark(tx: Tx, seq: int, fence: LeaseFence | None) -> int:
     if record.state is not OutboxState.RUNNING or not _overdue(record, tx.now()):
         return 0
     holder = "" if record.fence is None else record.fence.holder
-    told = f"{holder} has not said until {rfc3339(record.horizon_at)} how it ended"
-    unknown = Outcome(ok=False, unknown_outcome=True, code="no_result", detail=told)
+    message = f"{holder} has not said until {rfc3339(record.horizon_at)} how it ended"
+    unknown = Outcome(ok=False, unknown_outcome=True, code="no_result", detail=message)
     end_record(tx, record, OutboxState.RECOVERY_PENDING, unknown, watch_window_s=0)
     return 1
 
@@ -277,7 +277,7 @@ def _overdue(record: OutboxRecord, now: int) -> bool:
 
 
 def _not_authorised(action: ExternalAction, *, reporting: bool = False) -> Conflict | None:
-    """Why it cannot be taken up in the state that it is in."""
+    """Return the error if the action's state does not allow a claim."""
     state, decision = action.stage.state, action.decision
     if state is ExternalState.AUTHORISED:
         return None
@@ -286,26 +286,26 @@ def _not_authorised(action: ExternalAction, *, reporting: bool = False) -> Confl
         return Conflict(ended, code="already_reported", hint="a new request needs a new key")
     if action.record is not None:
         holder = "" if action.record.fence is None else action.record.fence.holder
-        told = f"{decision.id} was claimed before, by {holder} ({action.record.id})"
-        return Conflict(told, code="not_authorised", hint="an authorisation is taken up once")
+        message = f"{decision.id} was claimed before, by {holder} ({action.record.id})"
+        return Conflict(message, code="not_authorised", hint="an authorisation is taken up once")
     return Conflict(f"{decision.id} is {state.value}: {action.stage.reason}", code="not_authorised")
 
 
 def _busy_with(tx: Tx, request: ActionRequest) -> str | None:
-    """Why nothing may begin on its target now: one at a time, whoever does it."""
+    """Return why the target is busy, or None. It has one action at a time, internal or external."""
     if (record := tx.outbox.open_of(request.target)) is not None:
         return f"{record.id} ({record.request.kind}) of {request.target} is {record.state.value}"
     return held_until(tx, request.target)
 
 
 def _busy(tx: Tx, request: ActionRequest) -> Conflict | None:
-    if (why := _busy_with(tx, request)) is None:
+    if (reason := _busy_with(tx, request)) is None:
         return None
-    return Conflict(f"nothing was claimed: {why}", code="target_busy", hint="try again later")
+    return Conflict(f"nothing was claimed: {reason}", code="target_busy", hint="try again later")
 
 
 def _tell(tx: Tx, record: OutboxRecord, by: str) -> None:
-    """The notice of a tier that acts and tells, written with the claim."""
+    """Write the `auto_notify` notice, in the claim's transaction."""
     request = record.request
     tx.journal.write(
         topic="notice",
@@ -317,14 +317,14 @@ def _tell(tx: Tx, record: OutboxRecord, by: str) -> None:
 
 
 def _refused(tx: Tx, action: ExternalAction, ruling: Ruling) -> Refused:
-    """Policy says no by now.  What waiting cannot cure makes a grant void, so that it can be asked for anew."""
-    lasting = ruling.verdict is Verdict.QUEUE_APPROVAL or ruling.permanent
+    """Build the refusal of a claim. If waiting cannot help, void the grant so that it can be requested again."""
+    permanent = ruling.verdict is Verdict.QUEUE_APPROVAL or ruling.permanent
     approval = action.approval
-    if lasting and approval is not None and approval.status is ApprovalState.GRANTED:
+    if permanent and approval is not None and approval.status is ApprovalState.GRANTED:
         end_approval(tx, approval, ApprovalState.VOIDED, f"not carried out: {ruling.reason}")
     named = show_id("D", action.decision.seq)
     return Refused(
         f"{named} cannot be claimed now: {ruling.reason}",
         code="claim_refused",
-        hint="ask again" if lasting else "claim it again later",
+        hint="ask again" if permanent else "claim it again later",
     )

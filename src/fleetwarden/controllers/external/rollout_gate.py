@@ -1,9 +1,8 @@
-"""A gate of somebody else's rollout: open or shut, asked again and again, and answered from the ledger.
+"""A polled gate for an external rollout, backed by the ledger.
 
-Whoever asks this way only waits for a yes: it claims nothing and never says how it ended.  So the first yes for a
-revision is claimed and closed by the answer itself; later questions about the same revision spend
-nothing more, but policy and freezes are asked every time.  An unchanged no is not written down again.  It never opens
-because something could not be read.
+The caller neither claims nor reports, so the first authorisation of a revision is claimed and closed by the response
+itself. Later polls use no more budget, but recheck policy and freezes. An unchanged denial is not recorded again. Read
+errors keep the gate closed.
 """
 
 from __future__ import annotations
@@ -33,13 +32,13 @@ from fleetwarden.ports.stores import Page, Store, Tx
 
 __all__ = ["REVISION", "GateAnswer", "RolloutGate"]
 
-REVISION = "checksum"  # the parameter that tells two revisions of one rollout apart
-LOOK_BACK = 100  # decisions about one kind and target; a gate writes few
+REVISION = "checksum"  # the parameter that identifies a revision
+LOOK_BACK = 100  # decisions searched per kind and target
 _YES = frozenset({Verdict.ALLOW, Verdict.ALLOW_NOTIFY})
 
 
 class GateAnswer(Record):
-    """Whether to go on, why, and the rows that say so.  `fresh`: the decision was written now."""
+    """A gate verdict with its reason and records. `fresh` means that the decision was just written."""
 
     go: bool
     reason: str
@@ -49,7 +48,7 @@ class GateAnswer(Record):
 
 
 class RolloutGate:
-    """`pass_us`: for how long a gate stays open for one revision; `rejected_us`: how long a person's no stands."""
+    """Evaluates gates. A revision stays open for `pass_us`, and a rejection applies for `rejected_us`."""
 
     def __init__(
         self,
@@ -69,7 +68,7 @@ class RolloutGate:
         self._rejected = rejected_us
 
     def ask(self, request: ActionRequest) -> GateAnswer:
-        """The answer for this very revision.  Raises StoreUnavailable; then the gate is shut."""
+        """Return the verdict for this revision. Raises StoreUnavailable, which counts as closed."""
         freeze_file = self._configuration.freeze_file()
         known = self._store.transact("gate", lambda tx: self._known(tx, request, freeze_file) or _key(tx, request))
         if isinstance(known, GateAnswer):
@@ -79,7 +78,7 @@ class RolloutGate:
         if admission.answer not in (
             AdmissionResult.QUEUED,
             AdmissionResult.DENIED,
-        ):  # used at once, so that nobody else takes it up
+        ):  # claim it now, so that nobody else can
             used = self._store.transact("gate", lambda tx: self._known(tx, request, freeze_file))
             if used is not None:
                 return used
@@ -90,7 +89,7 @@ class RolloutGate:
         )
 
     def _known(self, tx: Tx, request: ActionRequest, freeze_file: str) -> GateAnswer | None:
-        """What the last decision about this revision still says, or None: it has to be decided."""
+        """Derive the verdict from this revision's last decision, or return None if a new one is needed."""
         tx.lock_admission(exclusive=True)
         last = _last(tx, request)
         if last is None:
@@ -101,8 +100,8 @@ class RolloutGate:
             return self._allowed(tx, request, freeze_file, last) if last.verdict in _YES else None
         approval = tx.approvals.get(last.approval_seq)
         if approval.status is ApprovalState.PENDING and tx.now() < approval.expires_at:
-            told = f"{approval.id} waits for an answer: {approval.reason}"
-            return GateAnswer(go=False, reason=told, decision=last, approval=approval)
+            message = f"{approval.id} waits for an answer: {approval.reason}"
+            return GateAnswer(go=False, reason=message, decision=last, approval=approval)
         if approval.status is ApprovalState.GRANTED and tx.now() < approval.expires_at:
             return self._use(tx, last, request, freeze_file)
         if approval.status is ApprovalState.CLOSED and approval.ended_at is not None:
@@ -111,12 +110,12 @@ class RolloutGate:
         if approval.status is ApprovalState.REJECTED and approval.ended_at is not None:
             until = approval.ended_at + self._rejected
             if tx.now() < until:
-                told = f"{approval.id} was rejected ({approval.note}); asked again from {rfc3339(until)} on"
-                return GateAnswer(go=False, reason=told, decision=last, approval=approval)
+                message = f"{approval.id} was rejected ({approval.note}); asked again from {rfc3339(until)} on"
+                return GateAnswer(go=False, reason=message, decision=last, approval=approval)
         return _of_another(tx, request)
 
     def _allowed(self, tx: Tx, request: ActionRequest, freeze_file: str, last: ActionDecision) -> GateAnswer | None:
-        """What policy allowed without a person: used now, or before."""
+        """Handle a decision that needed no approval, using it now if it is still unused."""
         record = tx.outbox.by_key(last.request.key)
         if record is not None:
             return self._open_still(tx, request, freeze_file, last, record)
@@ -156,37 +155,37 @@ class RolloutGate:
         record: OutboxRecord | None,
         approval: ActionApproval | None = None,
     ) -> GateAnswer | None:
-        """A gate that was opened for this revision stays open, unless policy says otherwise by now."""
+        """Keep an opened gate open for this revision, unless policy has changed."""
         if record is not None and record.state in OPEN_RECORDS:
-            told = f"{record.id} was claimed elsewhere, and has not ended"
-            return GateAnswer(go=False, reason=told, decision=last, approval=approval)
+            message = f"{record.id} was claimed elsewhere, and has not ended"
+            return GateAnswer(go=False, reason=message, decision=last, approval=approval)
         if record is None or record.state is not OutboxState.SUCCEEDED or record.finished_at is None:
             return None  # it ended without having been used for this
         if tx.now() - record.finished_at >= self._pass or not request.params.get(REVISION):
-            return None  # a yes without a revision opened the gate once: the next question may be about another one
+            return None  # without a revision it opens only once, since the next poll may be for another
         if not _names_its_revision(request) or not _names_its_revision(last.request):
             return None
         now = self._ruling(tx, request, freeze_file, last, approval)
         if now.verdict in _YES:
-            told = f"open since {rfc3339(record.finished_at)} ({last.id})"
-            return GateAnswer(go=True, reason=told, decision=last, approval=approval)
+            message = f"open since {rfc3339(record.finished_at)} ({last.id})"
+            return GateAnswer(go=True, reason=message, decision=last, approval=approval)
         if now.verdict is Verdict.DENY and not now.permanent:
-            return GateAnswer(go=False, reason=now.reason, decision=last, approval=approval)  # what waiting may cure
+            return GateAnswer(go=False, reason=now.reason, decision=last, approval=approval)  # temporary
         return None
 
     def _use(self, tx: Tx, last: ActionDecision, request: ActionRequest, freeze_file: str) -> GateAnswer:
-        """What is authorised opens the gate, and is closed by that."""
+        """Open the gate, claiming and completing the authorised action."""
         action = read_external(tx, last.seq, self._desk.limits)
         by = request.requested_by
         taken = self._desk.take_up(tx, action, by=by, freeze_file=freeze_file)
         if isinstance(taken, FleetError):
             return GateAnswer(go=False, reason=taken.message, decision=action.decision, approval=action.approval)
-        how = "allowed" if action.approval is None else f"granted with {action.approval.id}"
-        told = f"the gate is open for this revision, {how}"
-        self._desk.end(tx, taken, Outcome(ok=True, detail=told), by=by)
+        basis = "allowed" if action.approval is None else f"granted with {action.approval.id}"
+        message = f"the gate is open for this revision, {basis}"
+        self._desk.end(tx, taken, Outcome(ok=True, detail=message), by=by)
         return GateAnswer(
             go=True,
-            reason=told,
+            reason=message,
             decision=tx.decisions.get(taken.decision_seq),
             approval=None if action.approval is None else tx.approvals.get(action.approval.seq),
             fresh=True,
@@ -199,26 +198,33 @@ def _names_its_revision(request: ActionRequest) -> bool:
 
 
 def _last(tx: Tx, request: ActionRequest) -> ActionDecision | None:
-    """The newest decision about exactly this revision; rollouts of one name in two places do not hide each other's."""
+    """Return the latest decision for this exact request, keeping same-named rollouts in other namespaces apart."""
     wanted = request.digest()
     found = tx.decisions.list(Page(kind=request.kind, target=request.target, limit=LOOK_BACK))
-    return next((one for one in found if one.request.source == Source.API and one.request_digest == wanted), None)
+    return next(
+        (decision for decision in found if decision.request.source == Source.API and decision.request_digest == wanted),
+        None,
+    )
 
 
 def _key(tx: Tx, request: ActionRequest) -> str:
-    """Names the question after the last one: asked twice at the same moment, it is decided once."""
+    """Derive an idempotency key from the last decision, so that concurrent polls are decided once."""
     last = _last(tx, request)
-    told = digest(["gate", request.requested_by, request.digest(), 0 if last is None else last.seq])
-    return f"gate.{told.removeprefix('sha256:')}"
+    key_digest = digest(["gate", request.requested_by, request.digest(), 0 if last is None else last.seq])
+    return f"gate.{key_digest.removeprefix('sha256:')}"
 
 
 def _of_another(tx: Tx, request: ActionRequest) -> GateAnswer | None:
-    """A person answers one question per kind and target: another rollout's is not pushed aside, only an older
-    revision's of this one."""
-    for one in tx.approvals.open_of(request.target, request.kind):
-        if _rollout(one.request) != _rollout(request) and tx.now() < one.expires_at:
-            told = f"{one.id} is about another rollout with the target {request.target}: name another target or kind"
-            return GateAnswer(go=False, reason=told, approval=one)
+    """Keep the gate closed while another rollout holds the one approval for this kind and target.
+
+    Only an older revision of the same rollout may be superseded.
+    """
+    for approval in tx.approvals.open_of(request.target, request.kind):
+        if _rollout(approval.request) != _rollout(request) and tx.now() < approval.expires_at:
+            message = (
+                f"{approval.id} is about another rollout with the target {request.target}: name another target or kind"
+            )
+            return GateAnswer(go=False, reason=message, approval=approval)
     return None
 
 

@@ -1,9 +1,8 @@
-"""Telling people about services that are down and stay down because their repair is held up.
+"""Notifies about services that stay down because their repair is blocked.
 
-Denied, waiting for an approval, frozen, refused, held back after failures: each is a right answer, and together with a
-service that is down it is news after some minutes.  It is told once, with the reason and the command that releases it,
-again every four hours, and once more when it is over.  What is told stands in the store, so that a restart or another
-leader neither repeats nor forgets it.  It reads where the reconciler left each service and decides nothing itself.
+A repair can be denied, pending approval, frozen, refused or in backoff. After a delay, one notice gives the reason and
+the command that unblocks it. It repeats every four hours, with a final notice when it ends. State is stored, so a
+restart or leader change neither repeats nor loses one. The input is the reconciler's status.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ _HELD_UP = frozenset(
 
 
 class _Due(msgspec.Struct, frozen=True):
-    """What one look found: rows to write, rows that are over, and what is to be told of either."""
+    """Changes from one check: rows to write, rows to notify and rows that have ended."""
 
     rows: tuple[BlockedRow, ...]
     told: tuple[BlockedRow, ...]
@@ -61,8 +60,11 @@ class _Due(msgspec.Struct, frozen=True):
 
 
 class BlockedRepairs:
-    """`standings`: where the last pass left each service; `seen`: what was last seen; `lease`: the reconciler's, None
-    while another plane holds it; `after`: how long a repair is held up before people are told."""
+    """Reports repairs that have been blocked for longer than `after`.
+
+    `standings` and `seen` return the last pass's statuses and observations. `lease` returns the reconciler's lease, or
+    None if another plane holds it.
+    """
 
     def __init__(
         self,
@@ -82,7 +84,7 @@ class BlockedRepairs:
         self._after = after
 
     def run(self) -> int:
-        """One look; returns how many notices it wrote.  Raises StoreUnavailable; Fenced once the lease is lost."""
+        """Check once and return the number of notices. Raises StoreUnavailable, or Fenced if the lease is lost."""
         fence = self._lease()
         configuration = self._configuration.current()
         if fence is None or configuration.fleet.error:
@@ -101,21 +103,21 @@ class BlockedRepairs:
         seen: Mapping[str, ObservedService],
     ) -> _Due:
         now, known = tx.now(), tx.blocked.all()
-        unknown = {one.request.target: one.id for one in tx.outbox.in_state(OutboxState.RECOVERY_PENDING)}
-        rows, told, over = list[BlockedRow](), list[BlockedRow](), list[BlockedRow]()
+        unknown = {record.request.target: record.id for record in tx.outbox.in_state(OutboxState.RECOVERY_PENDING)}
+        rows, to_notify, over = list[BlockedRow](), list[BlockedRow](), list[BlockedRow]()
         for name, service in services.items():
-            row, one, standing = known.get(name), seen.get(name), standings.get(name)
-            down = one is not None and one.status is ServiceStatus.DOWN
-            if not _ours(service) or (one is not None and one.status is ServiceStatus.UP):
+            row, observed, status = known.get(name), seen.get(name), standings.get(name)
+            down = observed is not None and observed.status is ServiceStatus.DOWN
+            if not _ours(service) or (observed is not None and observed.status is ServiceStatus.UP):
                 over += [] if row is None else [row]
-            elif down and standing is not None and _held_up(standing, name in unknown):
-                fresh = self._judged(row, name, standing, now)
+            elif down and status is not None and _held_up(status, name in unknown):
+                fresh = self._judged(row, name, status, now)
                 rows += [] if fresh == row else [fresh]
-                told += [fresh] if fresh.told_at == now else []
-            elif row is not None and row.told_at is None and down and standing is not None:
-                over.append(row)  # its repair goes ahead, and nobody was told
+                to_notify += [fresh] if fresh.told_at == now else []
+            elif row is not None and row.told_at is None and down and status is not None:
+                over.append(row)  # unblocked before any notification
         over += [row for name, row in known.items() if name not in services]
-        return _Due(rows=tuple(rows), told=tuple(told), over=tuple(over))
+        return _Due(rows=tuple(rows), told=tuple(to_notify), over=tuple(over))
 
     def _judged(self, row: BlockedRow | None, name: str, standing: ReconcileStatus, now: Micros) -> BlockedRow:
         if row is None:
@@ -129,7 +131,7 @@ class BlockedRepairs:
 
 
 def _ours(service: Service) -> bool:
-    """Whether somebody wants it repaired by us at all."""
+    """Whether the plane is responsible for repairing the service."""
     return service.desired is DesiredState.RUNNING and service.mode is not Mode.OBSERVE
 
 
@@ -143,10 +145,10 @@ def _write(
     tx.leases.check(fence)
     now = tx.now()
     for row in due.rows:
-        # the time of the look is the transaction's that read; what was told is dated by the one that writes
+        # date the notification by this transaction, not by the earlier read
         tx.blocked.put(row if row not in due.told else msgspec.structs.replace(row, told_at=now))
-    tx.blocked.forget([one.service for one in due.over])
-    ended = [one for one in due.over if one.told_at is not None]
+    tx.blocked.forget([entry.service for entry in due.over])
+    ended = [entry for entry in due.over if entry.told_at is not None]
     singly = due.told if len(due.told) <= SINGLY_MAX else ()
     commands = [_release(tx, row, standings[row.service], services[row.service].group) for row in singly]
     return _tell(tx, due.told, commands, now, services) + _close(tx, ended, now)
@@ -202,9 +204,9 @@ def _notice(
         detail={
             "incident": INCIDENT,
             "closed": closed,
-            "services": [one.service for one in rows],
-            "since": rfc3339(min(one.since for one in rows)),
-            "times": max(one.times for one in rows),
+            "services": [row.service for row in rows],
+            "since": rfc3339(min(row.since for row in rows)),
+            "times": max(row.times for row in rows),
             "code": rows[0].code if len(rows) == 1 else "several",
             "command": command,
         },
@@ -212,9 +214,9 @@ def _notice(
 
 
 def _release(tx: Tx, row: BlockedRow, standing: ReconcileStatus, group: str) -> str:
-    """The command that lets the repair go on, as exactly as can be said."""
+    """Return the most specific command that unblocks the repair."""
     name, code = row.service, row.code
-    waiting = [one for one in tx.approvals.open_of(name) if one.status is ApprovalState.PENDING]
+    waiting = [approval for approval in tx.approvals.open_of(name) if approval.status is ApprovalState.PENDING]
     if code in (AdmissionResult.QUEUED.value, AdmissionResult.WAITING.value) and waiting:
         return f"fleetwarden approvals grant {waiting[0].id}"
     if "FREEZE" in standing.reason:
@@ -238,20 +240,22 @@ def _release(tx: Tx, row: BlockedRow, standing: ReconcileStatus, group: str) -> 
 
 
 def _thaw(tx: Tx, service: str, group: str, kind: str) -> str:
-    """The command that ends the one freeze that holds it and no other; where several do, they are to be looked at."""
+    """Return the command that lifts only the blocking freeze, or that lists freezes if several block it."""
     active = tx.freezes.active()
-    holding = [one for one in active if covers(one.scope, one.value, kind=kind, target=service, group=group)]
-    restored = {one.freeze_seq for one in tx.epochs.holding()}
-    if any(one.seq in restored for one in holding):
+    blocking = [
+        freeze for freeze in active if covers(freeze.scope, freeze.value, kind=kind, target=service, group=group)
+    ]
+    restored = {epoch.freeze_seq for epoch in tx.epochs.holding()}
+    if any(freeze.seq in restored for freeze in blocking):
         return "fleetwarden db release --reason …"
-    if len(holding) > 1:
+    if len(blocking) > 1:
         return "fleetwarden freeze status"
-    scoped = [f" --{one.scope} {one.value}" for one in holding if one.value]
+    scoped = [f" --{freeze.scope} {freeze.value}" for freeze in blocking if freeze.value]
     return f"fleetwarden freeze off{''.join(scoped)}"
 
 
 def _names(rows: Sequence[BlockedRow]) -> str:
-    named = ", ".join(one.service for one in rows[:NAMED_MAX])
+    named = ", ".join(row.service for row in rows[:NAMED_MAX])
     return named + (f" and {len(rows) - NAMED_MAX} more" if len(rows) > NAMED_MAX else "")
 
 

@@ -1,8 +1,8 @@
 """Open and close the circuit breaker from observations of the fleet.
 
-What is open stands in the store, so that every plane's gate reads it and a plane that starts again keeps it; who was up
-and when it fell is this plane's own memory, so that a fleet that was down before is no storm.  It never decides a
-request: policy does, by what is open.  Opening pages once; closing says so.
+Breaker state is stored, so all planes share it and it survives restarts. Failure history is in memory, so a fleet that
+was already down at startup does not trip it. The policy engine enforces it. Opening pages once, and closing sends a
+notice.
 """
 
 from __future__ import annotations
@@ -40,12 +40,12 @@ _CALM = Storms()
 
 
 def read_storms(tx: Tx) -> Storms:
-    """What is open now.  Raises msgspec.ValidationError if what is stored cannot be read."""
+    """Read the breaker state. Raises ValidationError if it is corrupt."""
     return Storms.read(tx.facts.get(FACT))
 
 
 class CircuitBreaker:
-    """`limits`: from how many sick services on it is a storm.  Looks may come from several threads."""
+    """Updates the breakers, with `limits` as their thresholds. Thread-safe."""
 
     def __init__(self, store: Store, *, limits: StormLimits) -> None:
         self._store = store
@@ -54,24 +54,24 @@ class CircuitBreaker:
         self._lock = Lock()
 
     def run(self, fleet: Fleet, look: Observation, fence: LeaseFence) -> Storms:
-        """Take in a look at some or all of the fleet.  Raises Fenced, StoreUnavailable."""
+        """Apply a full or partial observation. Raises Fenced or StoreUnavailable."""
         services = fleet.services
         with self._lock:
             down = self._memory.newly_down(look.seen)
         changing = self._store.read(lambda tx: {name for name in down if _changing(tx, name, look.at)}) if down else ()
         with self._lock:
-            looked = [services[name] for name in look.seen if name in services and name not in changing]
-            well = self._memory.look(looked, look.seen, look.at)
+            observed = [services[name] for name in look.seen if name in services and name not in changing]
+            healthy = self._memory.look(observed, look.seen, look.at)
             self._memory.keep(services.keys())
-            fell = dict(self._memory.fell)
-        before, after = self._store.read(lambda tx: self._next(tx, services, fell, well))
+            failed_at = dict(self._memory.fell)
+        before, after = self._store.read(lambda tx: self._next(tx, services, failed_at, healthy))
         if after == before:
             return after
 
         def move(tx: Tx) -> Storms:
             tx.lock_admission(exclusive=True)
             tx.leases.check(fence)
-            now, then = self._next(tx, services, fell, well)
+            now, then = self._next(tx, services, failed_at, healthy)
             if then != now:
                 tx.facts.put(FACT, then.document())
                 _tell(tx, now, then)
@@ -82,7 +82,7 @@ class CircuitBreaker:
     def _next(
         self, tx: Tx, services: Mapping[str, Service], fell: Mapping[str, Micros], well: set[str]
     ) -> tuple[Storms, Storms]:
-        """What is stored, and what it is after this look."""
+        """Return the breaker state before and after this observation."""
         storms = known_storms(tx)
         found = _found(tx, services, fell, storms)
         return storms, step(storms, found, self._limits, tx.now(), recovered=well)
@@ -97,7 +97,7 @@ def _changing(tx: Tx, service: str, at: Micros) -> bool:
 
 
 def known_storms(tx: Tx) -> Storms:
-    """As `read_storms`, for people and for the next look; what cannot be read counts as calm there."""
+    """Like `read_storms`, but treats corrupt state as closed. For display and for the next update."""
     try:
         return read_storms(tx)
     except msgspec.ValidationError:
@@ -107,18 +107,18 @@ def known_storms(tx: Tx) -> Storms:
 def _found(
     tx: Tx, services: Mapping[str, Service], fell: Mapping[str, Micros], storms: Storms
 ) -> dict[str, UnhealthyCount]:
-    flying = {
-        one.request.target: one.request.kind
-        for one in tx.outbox.in_state(*OPEN_RECORDS)
-        if not one.request.dry_run and one.request.target in services
+    in_flight = {
+        record.request.target: record.request.kind
+        for record in tx.outbox.in_state(*OPEN_RECORDS)
+        if not record.request.dry_run and record.request.target in services
     }
-    return count_unhealthy(services, fell, flying, storms, tx.now())
+    return count_unhealthy(services, fell, in_flight, storms, tx.now())
 
 
 def cleared(tx: Tx, services: Mapping[str, Service], *, by: str, reason: str) -> Storms:
-    """Close every breaker, by a person; part of the caller's transaction.
+    """Close all breakers manually, in the caller's transaction.
 
-    Who is sick now is excused until it was up again.
+    Currently unhealthy services are excused until they recover.
     """
     tx.lock_admission(exclusive=True)
     storms = known_storms(tx)
@@ -136,26 +136,25 @@ def cleared(tx: Tx, services: Mapping[str, Service], *, by: str, reason: str) ->
 
 
 def severity_in(tx: Tx, severity: str, group: str) -> str:
-    """How loudly to say that a service of this group does not get well: in a storm a page went out already, so that
-    what would be another one is an error."""
+    """Downgrade critical to error while the group's breaker is open, since the storm has already paged."""
     return "error" if severity == "critical" and known_storms(tx).for_group(group) is not None else severity
 
 
 def describe_scope(scope: str) -> str:
-    """A breaker's scope as people say it."""
+    """Return a scope's display name."""
     return "the fleet" if scope == FLEET else scope.replace(":", " ", 1)
 
 
 def _tell(tx: Tx, before: Storms, after: Storms) -> None:
-    """One page for what opened, unless the whole fleet's breaker was open already; a line for what closed."""
-    opened = {scope: one for scope, one in after.open.items() if scope not in before.open}
+    """Page once for newly opened breakers, unless the fleet's was already open, and report closed ones."""
+    opened = {scope: breaker for scope, breaker in after.open.items() if scope not in before.open}
     if opened and FLEET not in before.open:
-        told = "; ".join(_words(scope, one) for scope, one in opened.items())
+        summary = "; ".join(_words(scope, breaker) for scope, breaker in opened.items())
         tx.journal.write(
             topic="notice",
             actor="storm breaker",
             severity="critical",
-            summary=f"storm: {told}. What controllers ask is denied until it is calm for 5 minutes, or: "
+            summary=f"storm: {summary}. What controllers ask is denied until it is calm for 5 minutes, or: "
             "fleetwarden storm clear --reason …",
             detail={"incident": INCIDENT, "storm": sorted(opened), **_group(opened)},
         )
@@ -170,7 +169,7 @@ def _tell(tx: Tx, before: Storms, after: Storms) -> None:
 
 
 def _group(scopes: Collection[str]) -> dict[str, JsonValue]:
-    """Whom it is routed to where it is about one group alone."""
+    """Return the routing group if the notice concerns exactly one."""
     only = next(iter(scopes)) if len(scopes) == 1 else FLEET
     return {} if only == FLEET else {"group": only.removeprefix(group_scope(""))}
 

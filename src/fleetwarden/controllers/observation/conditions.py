@@ -1,6 +1,6 @@
-"""The fleet's condition after a look: whether there is a storm, and how healthy each group is.
+"""Updates fleet conditions from an observation: circuit breakers, outages and group health.
 
-What a pass writes down before it proposes anything, for the gate to read.  It proposes and decides nothing.
+A pass records them before proposing anything, and the gate reads them.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ __all__ = ["Condition"]
 
 
 class Condition:
-    """`max_age_s`: how old a look may be and still say that a service is healthy."""
+    """Updates fleet conditions. A healthy observation is valid for `max_age_s`."""
 
     def __init__(self, store: Store, *, limits: StormLimits | None = None, max_age_s: float = 240.0) -> None:
         self._storms = CircuitBreaker(store, limits=limits or StormLimits())
@@ -26,7 +26,7 @@ class Condition:
         self._groups = GroupHealth(store, max_age_s=max_age_s)
 
     def run(self, fleet: Fleet, look: Observation, fence: LeaseFence) -> None:
-        """Take in a look at some or all of the fleet.  Raises Fenced, StoreUnavailable."""
+        """Apply a full or partial observation. Raises Fenced or StoreUnavailable."""
         if fleet.error:
             return
         self._storms.run(fleet, look, fence)

@@ -1,8 +1,8 @@
-"""What each step of a playbook does, once: look, ask policy, wait for an outcome, tell, put before a person.
+"""Idempotent playbook steps: confirm, decide, act, watch, notify, escalate and wait.
 
-A step answers with an outcome for the event's log, with a wait, or with the end of the playbook.  Whatever it writes
-carries the event's own keys, so that a step that is taken again after a crash finds what it did and does it no second
-time.  It never actuates: the executor does, from the record that the gate wrote.
+A step returns an outcome for the event's log, a wait, or the end of the playbook. Its writes are keyed by the event, so
+a retry after a crash finds them instead of repeating them. Steps never call an actuator; they go through the gate and
+executor.
 """
 
 from __future__ import annotations
@@ -34,20 +34,20 @@ from fleetwarden.ports.stores import Page, Store, Tx
 
 __all__ = ["PlaybookRun", "PlaybookSteps", "StepOutcome", "Wait"]
 
-LOOK_FOR_S = 60.0  # without an answer, before a service counts as not to be confirmed
+LOOK_FOR_S = 60.0  # timeout for confirming an unobserved service
 POLL_S = 5.0
 ACT_POLL_S = 1.0
 WATCH_POLL_S = 15.0
-REPLACED_MAX = 100  # watches that took each other's place: a chain of them ends
+REPLACED_MAX = 100  # limit on following a chain of replaced watches
 _AT_REST = frozenset({"as_declared", "follows_load", "scaled_to_zero", "count_not_ours"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StepOutcome:
-    """What a step came to: a word, whether that is well, and what to look up.
+    """A step's result, success flag and details.
 
-    `wait_s`: the next step comes after it.  `write`: what belongs into the transaction of the log's own line, so that
-    it is done exactly when the line is written; it returns more to look up.
+    `wait_s` delays the next step. `write` runs in the log entry's transaction, so that both commit together, and
+    returns further details.
     """
 
     word: str
@@ -58,14 +58,14 @@ class StepOutcome:
 
 
 class Wait(Record):
-    """It is too early: the step is taken again."""
+    """Retry the step after a delay."""
 
     seconds: float
     reason: str
 
 
 class PlaybookRun(Record):
-    """One event under one playbook.  `log`: what that playbook did so far; `waited_s`: how long this step waits."""
+    """An event's progress through a playbook. `log` holds its steps so far, and `waited_s` the current step's wait."""
 
     event: StoredEvent
     playbook: str
@@ -82,21 +82,22 @@ class PlaybookRun(Record):
         return f"playbook {self.playbook}"
 
     def key(self, what: str) -> str:
-        """Names this step of this event for ever, so that it is done once."""
+        """Return this step's idempotency key."""
         return f"playbook:{self.event.id}:{self.place}:{what}"
 
     def found(self, kind: StepKind, name: str) -> str:
-        """What the newest step of a kind wrote down under a name, or ""."""
-        for one in reversed(self.log):
-            if one.get("kind") == kind and isinstance(value := one.get(name), str):
+        """Return a field from the latest log entry of this step kind, or ""."""
+        for entry in reversed(self.log):
+            if entry.get("kind") == kind and isinstance(value := entry.get(name), str):
                 return value
         return ""
 
 
 class PlaybookSteps:
-    """`refusal`: why nothing here carries out a request, or None.  `acting`: substrates that really act.
+    """Runs steps.
 
-    `unready`: why nothing may be asked for a service now, because the plane is not healthy in what it rests on.
+    `refusal` returns why no actuator could execute a request, or None. `acting` lists the substrates with actuation
+    enabled. `unready` returns why dependency health blocks a service.
     """
 
     def __init__(
@@ -121,11 +122,11 @@ class PlaybookSteps:
         self._unready = unready
 
     def seen(self, service: str) -> ObservedService | None:
-        """What was last seen of it, for a playbook to read; a step looks for itself."""
+        """Return the cached observation, for Python playbooks. Steps make their own."""
         return self._sightings.last().get(service)
 
     def take(self, doing: PlaybookRun, step: PlaybookStep, still: Callable[[Tx], object]) -> StepOutcome | Wait | End:
-        """Do one step.  `still` raises Fenced where somebody else took it over.  Raises StoreUnavailable, Fenced."""
+        """Run one step. `still` raises Fenced if another worker took it over. Raises StoreUnavailable or Fenced."""
         match step.kind:
             case StepKind.CONFIRM:
                 return self._confirm(doing)
@@ -143,7 +144,7 @@ class PlaybookSteps:
                 return StepOutcome(word="waited", detail={"wait_s": step.wait_s}, wait_s=step.wait_s)
 
     def well(self, name: str) -> str | None:
-        """Why nothing is needed of that service by what is seen now, or None."""
+        """Observe the service and return why it needs no action, or None."""
         _, service, seen = self._now(name)
         need = None if service is None else converge(service, seen)
         return need.reason if isinstance(need, NoAction) and need.code in _AT_REST else None
@@ -155,7 +156,7 @@ class PlaybookSteps:
         return configuration, service, None if service is None else self._sightings.look_at(service)
 
     def _needs(self, doing: PlaybookRun) -> tuple[PlannedAction, Service, ObservedService] | StepOutcome | Wait | End:
-        """What the service needs by what is seen now; an end where nothing is to be done about it."""
+        """Observe the service and plan its repair, or return the step's result if there is none."""
         configuration, service, seen = self._now(doing.service)
         if service is None:
             if configuration.fleet.error or doing.service in configuration.fleet.rejected:
@@ -205,15 +206,15 @@ class PlaybookSteps:
         request = request_for(need, service, seen, key=key, source=Source.PLAYBOOK, by=doing.by, acting=self._acting)
         if (shared := self._store.read(lambda tx: _restart_of_outage(tx, doing, request))) is not None:
             return shared
-        if (why := self._refusal(request, service)) is not None:
-            return StepOutcome(word="refused", ok=False, detail={"reason": why})
+        if (refusal := self._refusal(request, service)) is not None:
+            return StepOutcome(word="refused", ok=False, detail={"reason": refusal})
         if (wait := self._held(request, service, seen)) is not None:
             return wait
-        [answer] = self._gate.admit([request], fence=None, still=still)
-        return _answered(answer)
+        [admission] = self._gate.admit([request], fence=None, still=still)
+        return _answered(admission)
 
     def _held(self, request: ActionRequest, service: Service, seen: ObservedService) -> Wait | End | None:
-        """What holds the reconciler holds a playbook: dependencies, failures in a row, a person's no, freezes."""
+        """Apply the reconciler's deferrals: dependencies, backoff, recent rejections and freezes."""
         files, file = self._configuration.current(), self._configuration.freeze_file()
         needed = dependencies_of(service, files.last_good_fleet.services)
         around = self._sightings.look(needed).seen if needed else {}
@@ -221,11 +222,11 @@ class PlaybookSteps:
         def read(tx: Tx) -> Wait | End | None:
             configuration = effective_configuration(tx, files)
             fleet = configuration.last_good_fleet.services
-            held = self._restraint.one(tx, request, fleet, {**around, request.target: seen})
-            if held is not None and held.code == REJECTED:
-                return End(status="left_alone", reason=held.reason)
-            if held is not None:
-                return Wait(seconds=POLL_S, reason=held.reason)
+            deferral = self._restraint.one(tx, request, fleet, {**around, request.target: seen})
+            if deferral is not None and deferral.code == REJECTED:
+                return End(status="left_alone", reason=deferral.reason)
+            if deferral is not None:
+                return Wait(seconds=POLL_S, reason=deferral.reason)
             ruling = evaluate_policy(tx, configuration, file, request)
             if ruling.verdict is Verdict.DENY and ruling.code in LASTING:
                 return Wait(seconds=2 * POLL_S, reason=ruling.reason)
@@ -259,19 +260,22 @@ class PlaybookSteps:
         return StepOutcome(word=status, ok=status == "success", detail={"action": action})
 
     def _notify(self, doing: PlaybookRun, step: PlaybookStep) -> StepOutcome:
-        """In a storm as an error: the page has gone out."""
-        told, event = doing.event.event, doing.event
+        """Write the step's notice. In a storm it is only an error, since the storm has already paged."""
+        fleet_event, event = doing.event.event, doing.event
         service = self._configuration.current().last_good_fleet.services.get(doing.service)
         group = "" if service is None else service.group
         text = step.text or "nothing is done about it by itself"
-        summary = f"{told.subject}: {told.summary or told.status} ({event.id}, {told.source}): {text}"
+        summary = (
+            f"{fleet_event.subject}: {fleet_event.summary or fleet_event.status} ({event.id}, "
+            f"{fleet_event.source}): {text}"
+        )
 
         def write(tx: Tx) -> Mapping[str, JsonValue]:
             tx.journal.write(
                 topic="notice",
                 actor=doing.by,
                 subject=doing.service,
-                severity=severity_in(tx, told.severity.value, group),
+                severity=severity_in(tx, fleet_event.severity.value, group),
                 summary=summary,
                 detail={"event": event.id, "playbook": doing.playbook},
             )
@@ -313,18 +317,18 @@ class PlaybookSteps:
 
 
 def _why(doing: PlaybookRun) -> str:
-    """What failed, for the person who is asked."""
-    failed = next((one for one in reversed(doing.log) if one.get("ok") is False), None)
+    """Describe the failure for the approver."""
+    failed = next((entry for entry in reversed(doing.log) if entry.get("ok") is False), None)
     if failed is None:
         return f"the playbook {doing.playbook} asks for it"
-    told = str(failed.get("reason") or "")
+    reason = str(failed.get("reason") or "")
     return f"{failed.get('kind')} came to {str(failed.get('outcome')).replace('_', ' ')}" + (
-        f" ({told})" if told else ""
+        f" ({reason})" if reason else ""
     )
 
 
 def _decided(tx: Tx, key: str) -> StepOutcome | None:
-    """What was decided under this key before a crash, if it was."""
+    """Recover a decision already made under this key, if any."""
     decision = tx.decisions.by_key(key)
     if decision is None:
         return None
@@ -371,9 +375,9 @@ def _answered(answer: Admission) -> StepOutcome | Wait:
 
 
 def _watched(tx: Tx, action: int) -> str | None:
-    """What the watch over an action came to, or the one that took its place; None while it lasts.
+    """Return the result of the action's watch or its replacement, or None while it runs.
 
-    Without a watch nobody saw what became of it.
+    An action without a watch counts as unobserved.
     """
     watch = tx.watches.of_action(action)
     for _ in range(REPLACED_MAX):

@@ -1,8 +1,7 @@
 """Defer proposals that are in backoff, were just rejected, or wait for a dependency.
 
-Between what the fleet needs and what is proposed.  It only takes away and says why; it never proposes, and a request
-that it holds leaves no decision and costs no budget.  Everything is read anew on each pass, from the look that the pass
-rests on and from the ledger, so that nothing stays held for longer than its reason lasts.
+A deferred request records no decision and uses no budget. Deferrals are recomputed on each pass from its observation
+and the ledger, so none outlasts its cause.
 """
 
 from __future__ import annotations
@@ -28,9 +27,9 @@ ROLLBACK_FIRST: Micros = 30 * SECOND  # the longest that a rollback which is not
 
 
 class Deferral(Record):
-    """Why a request is not made now.  `code`: waits_for | rejected | backing_off.
+    """Why a request is deferred. `code` is waits_for, rejected or backing_off.
 
-    `until`: when it is made again at the latest, where that is a matter of time.
+    `until` is the latest time of the next attempt, for time-based deferrals.
     """
 
     code: str
@@ -53,24 +52,24 @@ class ProposalFilter:
         fleet: Mapping[str, Service],
         seen: Mapping[str, ObservedService],
     ) -> tuple[list[ActionRequest], dict[str, Deferral]]:
-        """The requests that may be made, in their order, and why the others may not.  Raises StoreUnavailable."""
+        """Return the requests that may proceed, in order, and the others' deferrals. Raises StoreUnavailable."""
         if not requests:
             return [], {}
         known = self._store.read(lambda tx: self._read(tx, requests))
         kept: list[ActionRequest] = []
-        held: dict[str, Deferral] = {}
+        deferrals: dict[str, Deferral] = {}
         for request in requests:
-            why = self._why(request, fleet, seen, known)
-            if why is None:
+            deferral = self._why(request, fleet, seen, known)
+            if deferral is None:
                 kept.append(request)
             else:
-                held[request.target] = why
-        return kept, held
+                deferrals[request.target] = deferral
+        return kept, deferrals
 
     def one(
         self, tx: Tx, request: ActionRequest, fleet: Mapping[str, Service], seen: Mapping[str, ObservedService]
     ) -> Deferral | None:
-        """The same of one request, for people who ask."""
+        """Return one request's deferral, or None."""
         return self._why(request, fleet, seen, self._read(tx, [request]))
 
     def _read(self, tx: Tx, requests: Sequence[ActionRequest]) -> _Known:
@@ -86,7 +85,7 @@ class ProposalFilter:
             streaks=streaks,
             watched_repairs=_watched_repairs(tx, down),
             rollbacks={name: until for name in down if (until := _rollback_expected_until(tx, name)) > now},
-            rejected={one.digest: one for one in refused},
+            rejected={approval.digest: approval for approval in refused},
         )
 
     def _why(
@@ -106,7 +105,7 @@ class ProposalFilter:
         return self._rejected(request, known) or self._failing(request, known)
 
     def _rejected(self, request: ActionRequest, known: _Known) -> Deferral | None:
-        """A person said no: the same is not asked of people again at once."""
+        """Defer a request that an approver recently rejected."""
         refused = known.rejected.get(request.digest())
         if refused is None or refused.ended_at is None:
             return None
@@ -145,7 +144,7 @@ class ProposalFilter:
 
 
 class _Known(Record):
-    """What the ledger says of the targets of one pass."""
+    """Ledger data for the targets of one pass."""
 
     now: Micros
     repaired: Mapping[str, OutboxRecord]

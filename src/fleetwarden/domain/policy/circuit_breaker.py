@@ -32,9 +32,9 @@ __all__ = [
     "step",
 ]
 
-RECENT: Micros = 600 * SECOND  # how long a service that went down counts as sick
-CALM: Micros = 300 * SECOND  # how long it has to be calmer before the breaker closes by itself
-GROUP_MIN = 3  # members from which a group has a breaker of its own
+RECENT: Micros = 600 * SECOND  # how long a failed service counts as unhealthy
+CALM: Micros = 300 * SECOND  # time below the threshold before the breaker closes
+GROUP_MIN = 3  # minimum group size for a separate breaker
 FLEET = ""
 IN_FLIGHT = frozenset({Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK})  # a failure stops counting while these run
 NAMES_KEPT = 20
@@ -48,7 +48,7 @@ class StormLimits(Record):
     percent: float = 30.0
 
     def threshold(self, total: int) -> int:
-        """How many sick services of `total` open the breaker: a share is rounded up, so that 30 % of 11 are 4."""
+        """Return how many unhealthy services open the breaker. Shares round up: 30% of 11 is 4."""
         share = -int(-(total * self.percent) // 100)
         return max(self.least, share)
 
@@ -65,36 +65,36 @@ class Breaker(Record):
 
 
 class Storms(Record):
-    """What is open, by scope ("" for the fleet, `group:NAME`).  `cleared_at`: what fell before does not count."""
+    """Open breakers by scope ("" for the fleet, or `group:NAME`). Failures before `cleared_at` do not count."""
 
     open: Mapping[str, Breaker] = {}
     cleared_at: Micros | None = None
-    excused: tuple[str, ...] = ()  # sick when a person closed it: they count again once they were up
+    excused: tuple[str, ...] = ()  # unhealthy at the last manual clear; ignored until they recover
 
     def for_group(self, group: str) -> Breaker | None:
         """The breaker that covers a service of this group, the fleet's first."""
         return self.open.get(FLEET) or (self.open.get(group_scope(group)) if group else None)
 
     def document(self) -> dict[str, JsonValue]:
-        """As it is stored."""
+        """Serialise for the store."""
         stored: dict[str, JsonValue] = msgspec.to_builtins(self)
         return stored
 
     @classmethod
     def read(cls, stored: JsonValue) -> Storms:
-        """From what is stored; nothing stored is a calm fleet.  Raises msgspec.ValidationError."""
+        """Deserialise; None means that no breaker is open. Raises ValidationError."""
         return cls() if stored is None else msgspec.convert(stored, cls)
 
 
 class UnhealthyCount(Record):
-    """Who is sick in one scope, of how many."""
+    """The unhealthy services in a scope, and its size."""
 
     names: tuple[str, ...]
     total: int
 
 
 class BreakerHistory:
-    """What one plane has seen since it began: who was up, and when who of them fell.  Not thread-safe."""
+    """In-memory record of which services were up and when they failed. Not thread-safe."""
 
     def __init__(self) -> None:
         self._up: set[str] = set()
@@ -106,8 +106,8 @@ class BreakerHistory:
         return [name for name in failing if name in self._up and name not in self.fell]
 
     def look(self, services: Iterable[Service], seen: Mapping[str, ObservedService], at: Micros) -> set[str]:
-        """Take in a look; returns who of these was up.  A service that nobody saw keeps what is known of it."""
-        well: set[str] = set()
+        """Apply an observation and return the services that are up. Unobserved services are unchanged."""
+        healthy: set[str] = set()
         for service in services:
             name, observed = service.name, seen.get(service.name)
             if service.desired is DesiredState.STOPPED:
@@ -116,14 +116,14 @@ class BreakerHistory:
             elif observed is None:
                 continue
             elif observed.status in _WELL:
-                well.add(name)
+                healthy.add(name)
                 self._up.add(name)
                 self.fell.pop(name, None)
             elif observed.presence is Presence.STARTED and name in self._up:
                 self.fell.setdefault(name, at)
-            else:  # stopped on purpose, by us or by somebody: no failure
+            else:  # deliberately stopped, which is not a failure
                 self.fell.pop(name, None)
-        return well
+        return healthy
 
     def keep(self, names: Collection[str]) -> None:
         """Forget services that are not declared any more."""
@@ -144,19 +144,22 @@ def count_unhealthy(
     storms: Storms,
     now: Micros,
 ) -> dict[str, UnhealthyCount]:
-    """Who is sick, in the fleet and in each group of three or more.  `in_flight`: open actions by target."""
+    """Count unhealthy services in the fleet and each group of three or more.
+
+    `in_flight` maps targets to open actions.
+    """
     excused = frozenset(storms.excused)
     cleared = storms.cleared_at if storms.cleared_at is not None else -1
-    ill = {name for name, at in fell.items() if now - at <= RECENT and at > cleared and name in services}
-    ill -= {name for name, kind in in_flight.items() if kind in IN_FLIGHT}
-    ill -= excused
+    unhealthy = {name for name, at in fell.items() if now - at <= RECENT and at > cleared and name in services}
+    unhealthy -= {name for name, kind in in_flight.items() if kind in IN_FLIGHT}
+    unhealthy -= excused
     members: dict[str, int] = {FLEET: len(services)}
     for service in services.values():
         if service.group:
             scope = group_scope(service.group)
             members[scope] = members.get(scope, 0) + 1
     names: dict[str, list[str]] = {}
-    for name in sorted(ill):
+    for name in sorted(unhealthy):
         names.setdefault(FLEET, []).append(name)
         if services[name].group:
             names.setdefault(group_scope(services[name].group), []).append(name)
@@ -175,14 +178,16 @@ def step(
     *,
     recovered: Collection[str] = (),
 ) -> Storms:
-    """What is open after this look.  `recovered`: who was seen up, and so is excused no longer."""
+    """Open and close breakers for these counts. Services in `recovered` are no longer excused."""
     still: dict[str, Breaker] = {}
-    for scope, one in found.items():
-        threshold, known = limits.threshold(one.total), storms.open.get(scope)
-        names = one.names[:NAMES_KEPT]
-        if len(one.names) >= threshold:
+    for scope, count in found.items():
+        threshold, known = limits.threshold(count.total), storms.open.get(scope)
+        names = count.names[:NAMES_KEPT]
+        if len(count.names) >= threshold:
             since = now if known is None else known.since
-            still[scope] = Breaker(since=since, sick=len(one.names), total=one.total, threshold=threshold, names=names)
+            still[scope] = Breaker(
+                since=since, sick=len(count.names), total=count.total, threshold=threshold, names=names
+            )
         elif known is not None:
             calm = now if known.calm_since is None else known.calm_since
             if now - calm < CALM:
@@ -192,7 +197,7 @@ def step(
 
 
 def after_clear(storms: Storms, found: Mapping[str, UnhealthyCount], now: Micros) -> Storms:
-    """A person closes it: who is sick now counts again only after having been up."""
-    ill = {name for one in found.values() for name in one.names}
-    ill |= {name for one in storms.open.values() for name in one.names}
-    return Storms(open={}, cleared_at=now, excused=tuple(sorted({*storms.excused, *ill})))
+    """Close all breakers manually, excusing currently unhealthy services until they recover."""
+    unhealthy = {name for count in found.values() for name in count.names}
+    unhealthy |= {name for breaker in storms.open.values() for name in breaker.names}
+    return Storms(open={}, cleared_at=now, excused=tuple(sorted({*storms.excused, *unhealthy})))

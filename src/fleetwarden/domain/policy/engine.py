@@ -1,10 +1,9 @@
-"""The one place that says yes or no to a governed action.
+"""The policy engine, which gives the verdict on every action.
 
-`decide` is a pure function of the policy, the stored overrides, the request, the ledger's budgets, what is frozen and
-the time.  It walks a fixed list of checks: structure, freeze, tier, rate, storm, min_healthy, blast, window.  The first
-that denies ends it; otherwise the first that asks for a person queues it, and every other that asks is noted, so that
-one grant can answer exactly those.  It fails closed: whatever goes wrong inside is a denial, never an exception and
-never an allowance.  It must never write, never look at anything that it was not given, and never guess a limit.
+`decide` is a pure function of the policy, overrides, request, budgets, freezes and time. Its checks run in a fixed
+order: structure, freeze, tier, rate, storm, min_healthy, blast, window. The first denial ends evaluation. Otherwise the
+request is queued if any check requires approval, and all such checks are recorded so that a grant waives exactly those.
+It fails closed: an internal error is a denial, never an exception. It never guesses a limit.
 """
 
 from __future__ import annotations
@@ -40,14 +39,14 @@ __all__ = [
 AUTO, AUTO_NOTIFY, APPROVAL_REQUIRED, FORBIDDEN = Tier
 ALLOW, ALLOW_NOTIFY, QUEUE_APPROVAL, DENY = Verdict
 BUILT_IN = "built in"
-DEFAULTS = "defaults"  # what a decision says where no rule matched
+DEFAULTS = "defaults"  # rule name recorded when no rule matched
 
 
 class Situation(Record, gc=False):
-    """What holds outside policy and ledger right now, said in sentences that name owner and reason; empty = nothing.
+    """Runtime conditions outside the policy and ledger, as messages. Empty means that the condition is absent.
 
-    `freeze_file` is the path of a FREEZE file that exists.  `storm` denies; `min_healthy` asks for a person, and
-    so does `irreversible`, which says why what is asked for cannot be undone.
+    `freeze_file` is the path of an existing FREEZE file. `storm` denies, while `min_healthy` and `irreversible` require
+    approval.
     """
 
     freezes: tuple[str, ...] = ()
@@ -58,10 +57,10 @@ class Situation(Record, gc=False):
 
 
 class Ruling(Record, gc=False):
-    """What policy says, why, by which rule and on which numbers.
+    """A policy verdict with its reason, rule and figures.
 
-    `code` is the check that decided, or `ok`.  `queued_by` are all checks that asked for a person: what a grant waives.
-    `notify` says that people are to be told of the action when it is taken.
+    `code` is the deciding check, or `ok`. `queued_by` lists the checks that require approval, which a grant waives.
+    `notify` requests a notification when the action runs.
     """
 
     verdict: Verdict
@@ -98,23 +97,22 @@ def decide(
     exclude_decision: int | None = None,
     targets_at_most: Callable[[ActionRequest, Micros], int] | None = None,
 ) -> Ruling:
-    """Decide one request.  Never raises.
+    """Decide one request. Never raises.
 
-    `waives` names the checks that a person's grant has answered; only a check that asks for a person can be answered.
-    `exclude_decision` is the decision whose own budget use a re-check must not count.
-    `targets_at_most` bounds the request's wave since a time, for a caller that keeps no numbers: a blast radius that
-    even the bound stays within is not counted, and has no numbers in the ruling.  The verdict is the same.
+    `waives` names the checks covered by a grant; a denial cannot be waived. `exclude_decision` excludes a rechecked
+    decision's own budget use. `targets_at_most` gives a cheap upper bound on recent targets, for callers that need no
+    figures: if the bound is within a blast radius, that limit is neither counted nor reported. The verdict is the same.
     """
     try:
         walk = _Walk(policy, overrides, request, ledger, situation, now, exclude_decision, targets_at_most)
         return _decide(walk, waives)
-    except Exception as error:  # noqa: BLE001 - fails closed: whatever goes wrong in here is a denial that says so
-        said = f"{type(error).__name__}: {error}"
-        return refuse(policy, "error", f"denied, because deciding failed: {said}; see the log, then ask again")
+    except Exception as error:  # noqa: BLE001 - fail closed: any error becomes a denial
+        message = f"{type(error).__name__}: {error}"
+        return refuse(policy, "error", f"denied, because deciding failed: {message}; see the log, then ask again")
 
 
 def refuse(policy: Policy, code: str, reason: str, *, rule: str = "internal error") -> Ruling:
-    """A denial for a reason that lies outside the checks, such as overrides that cannot be read; `rule` names it."""
+    """Build a denial for a cause outside the checks, such as unreadable overrides. `rule` labels it."""
     return Ruling(
         verdict=DENY,
         code=code,
@@ -126,7 +124,7 @@ def refuse(policy: Policy, code: str, reason: str, *, rule: str = "internal erro
 
 
 class _Bound:
-    """One rule (None: the defaults) that binds a request, with its limits filled up from the defaults."""
+    """A rule (None for the defaults) that applies to a request, with missing limits taken from the defaults."""
 
     __slots__ = (
         "approvers",
@@ -150,7 +148,7 @@ class _Bound:
             self.rate, self.blast, self.window = None, None, None
         self.rate_where = self.blast_where = self.window_where = self.where
         self.approvers = None if rule is None else rule.approvers
-        if observing:  # what changes nothing has only the limits that its own rule gives it
+        if observing:  # read-only kinds do not inherit default limits
             return
         if self.rate is None:
             self.rate, self.rate_where = defaults.rate_limit, defaults.source_of("rate_limit")
@@ -161,7 +159,7 @@ class _Bound:
 
 
 class _Answer(NamedTuple):
-    """What one check says: it denies, or it asks for a person."""
+    """A check's objection: either a denial or a requirement for approval."""
 
     denies: bool
     reason: str
@@ -170,7 +168,7 @@ class _Answer(NamedTuple):
 
 
 class _Walk:
-    """One walk down the list of checks.  Each check is a method that answers, or returns None to let pass."""
+    """State of one evaluation. Each check method returns an objection, or None to pass."""
 
     __slots__ = (
         "bounds",
@@ -203,7 +201,7 @@ class _Walk:
         self.situation, self.now, self.exclude = situation, now, exclude
         self.targets_at_most = targets_at_most
         self.numbers: dict[str, JsonValue] = {}
-        # Set by the checks of structure and tier; only those that come after them look.
+        # Set by the structure and tier checks, and read only by later ones.
         self.observing: bool
         self.bounds: tuple[_Bound, ...]
         self.decider: _Bound
@@ -226,15 +224,15 @@ class _Walk:
         return _Answer(True, f"denied, {'; '.join(frozen)}; ask again once that is lifted", "freeze", "freeze")
 
     def check_tier(self) -> _Answer | None:
-        """Find what binds the request and take the strictest tier of it."""
+        """Find the applicable rules and take the strictest tier."""
         self._bind()
-        said, where = self.decider.words, self.decider.where
+        rule_text, where = self.decider.words, self.decider.where
         if self.tier is FORBIDDEN:
             reason = f"denied by {where}: {self._asked()} is forbidden; only another rule allows it"
-            return _Answer(True, reason, said, where)
+            return _Answer(True, reason, rule_text, where)
         if self.tier is APPROVAL_REQUIRED:
-            by = f"no rule matches, and by the {where}" if said == DEFAULTS else f"by {where}"
-            return _Answer(False, f"{by} a person is asked first: approve or reject it", said, where)
+            by = f"no rule matches, and by the {where}" if rule_text == DEFAULTS else f"by {where}"
+            return _Answer(False, f"{by} a person is asked first: approve or reject it", rule_text, where)
         if validation.is_irreversible(self.request) or self.situation.irreversible:
             self.tier = APPROVAL_REQUIRED
             marked = f" ({self.situation.irreversible})" if self.situation.irreversible else ""
@@ -251,21 +249,25 @@ class _Walk:
         winner = _Bound(rule, defaults, observing=observing)
         self.bounds, self.decider = (winner,), winner
         if self.policy.finals or self.overrides:
-            finals = [one for one in self.policy.finals.matching(self.request) if one is not rule]
-            finals += [one for one in self.overrides if one.final and one is not rule and one.matches(self.request)]
+            finals = [final for final in self.policy.finals.matching(self.request) if final is not rule]
+            finals += [
+                override
+                for override in self.overrides
+                if override.final and override is not rule and override.matches(self.request)
+            ]
             if finals:
                 self.bounds += tuple(_Bound(final, defaults, observing=observing) for final in finals)
-                self.decider = max(self.bounds, key=lambda bound: STRICTNESS[bound.tier])  # of equals the first
-                self.numbers["final"] = [f"{one.where}: {one.words}" for one in finals]
+                self.decider = max(self.bounds, key=lambda bound: STRICTNESS[bound.tier])  # first wins a tie
+                self.numbers["final"] = [f"{final.where}: {final.words}" for final in finals]
         self.tier = self.decider.tier
 
     def check_rate(self) -> _Answer | None:
         use: RateUse | None = None
         bound = self.decider
-        for one in self.bounds:
-            found = self._rate_use(one.rate) if one.rate is not None else None
+        for candidate in self.bounds:
+            found = self._rate_use(candidate.rate) if candidate.rate is not None else None
             if found is not None and (use is None or found.tightness < use.tightness):
-                use, bound = found, one
+                use, bound = found, candidate
         if use is None:
             return None
         self.numbers["rate"] = use.numbers(bound.rate_where)
@@ -307,10 +309,10 @@ class _Walk:
     def check_blast(self) -> _Answer | None:
         use: BlastUse | None = None
         bound = self.decider
-        for one in self.bounds:
-            found = self._blast_use(one.blast) if one.blast is not None else None
+        for candidate in self.bounds:
+            found = self._blast_use(candidate.blast) if candidate.blast is not None else None
             if found is not None and (use is None or found.tightness < use.tightness):
-                use, bound = found, one
+                use, bound = found, candidate
         if use is None:
             return None
         self.numbers["blast"] = use.numbers(bound.blast_where)
@@ -334,12 +336,12 @@ class _Walk:
 
     def check_window(self) -> _Answer | None:
         if self.tier is APPROVAL_REQUIRED:
-            return None  # a person decides, at any hour
+            return None  # approved actions ignore windows
         window: MaintenanceWindow | None = None
         bound, is_open = self.decider, True
-        for one in self.bounds:
-            if one.window is not None and is_open:  # the first closed one is named, else the last open one
-                window, bound, is_open = one.window, one, one.window.is_open(self.now)
+        for candidate in self.bounds:
+            if candidate.window is not None and is_open:  # the first closed one is named, else the last open one
+                window, bound, is_open = candidate.window, candidate, candidate.window.is_open(self.now)
         if window is None:
             return None
         opens = None if is_open else window.opens_at(self.now)
@@ -359,14 +361,14 @@ class _Walk:
         return _Answer(False, reason, bound.words, bound.where)
 
     def allowed(self, waived: Sequence[str]) -> _Answer:
-        """What is said where nothing denied and nothing unanswered asked."""
+        """Build the result when every check passed or was waived."""
         decider = self.decider
         by = f"the {decider.where}" if decider.words == DEFAULTS else f"{decider.where}: {decider.words}"
         reason = f"allowed, a person's grant answers {', '.join(waived)}" if waived else f"allowed by {by}"
         return _Answer(False, reason, decider.words, decider.where)
 
 
-# The order is the contract: the first that denies ends the walk, else the first that asks queues the request.
+# Order matters: the first denial ends evaluation; otherwise the first check that requires approval queues the request.
 _CHECKS: tuple[tuple[str, Callable[[_Walk], _Answer | None]], ...] = (
     ("structure", _Walk.check_structure),
     ("freeze", _Walk.check_freeze),
@@ -380,24 +382,33 @@ _CHECKS: tuple[tuple[str, Callable[[_Walk], _Answer | None]], ...] = (
 
 
 def _decide(walk: _Walk, waives: frozenset[str]) -> Ruling:
-    asks: list[tuple[str, _Answer]] = []
+    needs_approval: list[tuple[str, _Answer]] = []
     waived: list[str] = []
     for code, check in _CHECKS:
-        answer = check(walk)
-        if answer is None:
+        objection = check(walk)
+        if objection is None:
             continue
-        if answer.denies:
-            return _ruling(walk, DENY, code, answer)
+        if objection.denies:
+            return _ruling(walk, DENY, code, objection)
         if code in waives:
             waived.append(code)
         else:
-            asks.append((code, answer))
-    if asks:
-        code, answer = asks[0]
-        who = combined(walk.decider.approvers, [one.approvers for one in walk.bounds if one is not walk.decider])
-        if who is not None:
-            walk.numbers["approvers"] = plain(who)
-        return _ruling(walk, QUEUE_APPROVAL, code, answer, queued_by=tuple(code for code, _ in asks), approvers=who)
+            needs_approval.append((code, objection))
+    if needs_approval:
+        code, objection = needs_approval[0]
+        approvers = combined(
+            walk.decider.approvers, [bound.approvers for bound in walk.bounds if bound is not walk.decider]
+        )
+        if approvers is not None:
+            walk.numbers["approvers"] = plain(approvers)
+        return _ruling(
+            walk,
+            QUEUE_APPROVAL,
+            code,
+            objection,
+            queued_by=tuple(code for code, _ in needs_approval),
+            approvers=approvers,
+        )
     notify = walk.tier is AUTO_NOTIFY
     verdict = ALLOW_NOTIFY if notify else ALLOW
     return _ruling(walk, verdict, "ok", walk.allowed(waived), notify=notify)

@@ -1,9 +1,8 @@
-"""Whether a request is well formed at all, before any rule is asked.
+"""Structural validation of requests, before any rule is evaluated.
 
-A malformed request must never reach a rule, an approval or an actuator: a count that is text, a missing count that
-somebody might read as one, a target that is a pattern, parameters too long to be stored whole.  Each known kind has a
-closed table of typed parameters, and each of our own controllers a closed list of kinds that it may ask for.  An
-outside requester may ask for kinds of its own, whose parameters are its own affair, but bounded.
+A malformed request (a textual or missing count, a glob as target, oversized parameters) must never reach a rule,
+approval or actuator. Each built-in kind has a fixed set of typed parameters, and each controller a fixed set of kinds.
+External requesters may use custom kinds, with free-form parameters of limited size.
 """
 
 from __future__ import annotations
@@ -32,11 +31,11 @@ MAX_REPLICAS = 100_000
 MAX_REPLICA_INDEX = MAX_REPLICAS - 1
 MAX_TEXT = 512  # characters of one text parameter
 MAX_TARGET = 256  # characters
-OWN_KIND = re.compile(r"[A-Za-z][A-Za-z0-9_.:/-]{0,63}")  # names of an outside requester's own kinds
-PLAIN_TARGET = re.compile(r"[A-Za-z0-9._/-]{1,256}")  # what nearly every target is: nothing else to look at
+OWN_KIND = re.compile(r"[A-Za-z][A-Za-z0-9_.:/-]{0,63}")  # custom kind names
+PLAIN_TARGET = re.compile(r"[A-Za-z0-9._/-]{1,256}")  # fast path for typical targets
 _GLOB_CHARS = frozenset("*?[]")
 
-_SCALE, _DEPLOY = Kind.SCALE, Kind.DEPLOY  # looked up once: members of an enum are slow to reach
+_SCALE, _DEPLOY = Kind.SCALE, Kind.DEPLOY  # cached, since enum member access is slow
 _TypeCheck = Callable[[JsonValue], str | None]
 
 
@@ -112,7 +111,7 @@ def _params_problem(request: ActionRequest) -> str | None:
 
 
 def _as_given(value: object) -> object:
-    """Records do not check their own types: here nothing is believed about them."""
+    """Erase a value's static type, since records are not type-checked at run time."""
     return value
 
 
@@ -135,7 +134,7 @@ def _missing_param(request: ActionRequest) -> str | None:
 
 def _whole(low: int, high: int) -> _TypeCheck:
     def problem(value: JsonValue) -> str | None:
-        if type(value) is int and low <= value <= high:  # bool is an int to Python, never to us
+        if type(value) is int and low <= value <= high:  # exact type check, to reject bool
             return None
         return f"is {_shown(value)}: a whole number from {low} to {high}"
 
@@ -179,9 +178,9 @@ def _shown(value: JsonValue) -> str:
 
 
 _COUNT = _whole(0, MAX_REPLICAS)
-# The kinds that no later action undoes.  None of the product's own is one; a deploy can be marked so by its version.
+# Irreversible kinds. No built-in kind is, but a deploy can be marked irreversible through its version.
 IRREVERSIBLE_KINDS: frozenset[str] = frozenset()
-# What each kind's actuator reads; a kind that is absent has free parameters.
+# Parameters per kind. Unlisted kinds have free-form parameters.
 _PARAMS: Mapping[str, Mapping[str, _TypeCheck]] = {
     Kind.RESTART: {"replica": _replica, "definition": _text},
     Kind.SCALE: {
@@ -197,7 +196,7 @@ _PARAMS: Mapping[str, Mapping[str, _TypeCheck]] = {
     Kind.DEPLOY: {"version": _text, "image": _text, "irreversible": _flag},
     Kind.ROLLBACK: {"version": _text},
 }
-# The kinds that each source may ask for; None: any.
+# The kinds that each source may request; None means any.
 _MAY_ASK: Mapping[str, frozenset[str] | None] = {
     Source.RECONCILER: frozenset({Kind.RESTART, Kind.SCALE, Kind.STOP, Kind.START, Kind.DEPLOY}),
     Source.AUTOSCALER: frozenset({Kind.SCALE}),

@@ -1,9 +1,8 @@
-"""Rows of failures, counted where the ledger is.
+"""Consecutive failures, computed in one query over the targets' recent executions and watches.
 
-One statement for all targets of a pass.  It reads the executions of those targets within the span, with their watches,
-and nothing else.  A repair whose watch failed is a failure, of the moment when that was seen.  A success ends the row
-of its own request, and every row of other kinds on its target: a start that worked says that the restarts before it are
-over, a restart of one replica says nothing about another.  A restart that is watched has worked once its watch says so.
+A repair whose watch failed counts as a failure at the time the watch failed, and a watched restart succeeds only once
+its watch does. A success resets the streak of the same request and of all other kinds on that target: a successful
+start clears earlier restart failures, but restarting one replica does not clear another's.
 """
 
 from __future__ import annotations
@@ -27,19 +26,21 @@ def _is(column: sa.ColumnElement[str], value: str) -> sa.ColumnElement[bool]:
 
 def _rows() -> Statement:
     target = each_of("targets")
-    bad, asked = schema.executions.alias("bad"), schema.outbox.alias("asked")
+    bad, record = schema.executions.alias("bad"), schema.outbox.alias("asked")
     good, done = schema.executions.alias("good"), schema.outbox.alias("done")
     seen, shown = schema.deploy_watches.alias("seen"), schema.deploy_watches.alias("shown")
     pending: sa.ColumnElement[str] = sa.literal_column("'recovery_pending'")
-    fell = sa.and_(_is(bad.c.state, "executed"), _is(bad.c.kind, "restart_service"), _is(seen.c.status, "failed"))
-    bad_at = sa.case((fell, seen.c.ended_at), else_=bad.c.at)
+    watch_failed = sa.and_(
+        _is(bad.c.state, "executed"), _is(bad.c.kind, "restart_service"), _is(seen.c.status, "failed")
+    )
+    bad_at = sa.case((watch_failed, seen.c.ended_at), else_=bad.c.at)
     restarted = _is(good.c.kind, "restart_service")
     good_at = sa.case((restarted, sa.func.coalesce(shown.c.ended_at, good.c.at)), else_=good.c.at)
     worked = sa.or_(
         shown.c.seq.is_(None),
         sa.not_(restarted),
         _is(shown.c.status, "success"),
-        _is(shown.c.status, "unobserved"),  # nobody saw it fall
+        _is(shown.c.status, "unobserved"),  # no failure was observed
     )
     since_then = (
         sa.exists()
@@ -50,7 +51,7 @@ def _rows() -> Statement:
             worked,
             good_at > bad_at,
             done.c.seq == good.c.action_seq,
-            sa.or_(good.c.kind != bad.c.kind, done.c.request_digest == asked.c.request_digest),
+            sa.or_(good.c.kind != bad.c.kind, done.c.request_digest == record.c.request_digest),
         )
         .select_from(good.outerjoin(shown, shown.c.action_seq == good.c.action_seq), done)
     )
@@ -58,25 +59,25 @@ def _rows() -> Statement:
         sa.select(
             bad.c.target,
             bad.c.kind,
-            asked.c.request_digest,
+            record.c.request_digest,
             sa.func.count(),
             sa.func.min(bad_at),
             sa.func.max(bad.c.at),
         )
         .select_from(
             target.join(bad, bad.c.target == target.c.value)
-            .join(asked, asked.c.seq == bad.c.action_seq)
+            .join(record, record.c.seq == bad.c.action_seq)
             .outerjoin(seen, seen.c.action_seq == bad.c.action_seq)
         )
         .where(
             bad.c.state != pending,
-            sa.or_(_is(bad.c.state, "failed"), fell),
+            sa.or_(_is(bad.c.state, "failed"), watch_failed),
             bad.c.dry_run == sa.literal_column("0"),
             bad.c.at > param("since"),
             sa.not_(since_then),
         )
-        .group_by(bad.c.target, bad.c.kind, asked.c.request_digest)
-        .order_by(bad.c.target, bad.c.kind, asked.c.request_digest)
+        .group_by(bad.c.target, bad.c.kind, record.c.request_digest)
+        .order_by(bad.c.target, bad.c.kind, record.c.request_digest)
     )
 
 
