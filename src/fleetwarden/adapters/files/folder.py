@@ -31,14 +31,14 @@ from fleetwarden.ports.system import Clock
 __all__ = ["FREEZE", "ConfigurationFolder"]
 
 REGISTRY, OVERRIDE, POLICY, FREEZE = "fleet.yml", "desired-state.yml", "policy.yml", "FREEZE"
-BESIDES = ("notify.yml", "signals.yml")  # read by readers of their own
-SETTLE_S = 0.2  # a change has to stand still for this long before it is taken
+BESIDES = ("notify.yml", "signals.yml")  # loaded separately
+SETTLE_S = 0.2  # debounce: how long a change must be stable
 SETTLE_TRIES_MAX = 10
 MISSING_GRACE_S = 60.0
 
 
 class _Seen(msgspec.Struct, frozen=True):
-    """One look at all files."""
+    """One read of all files."""
 
     registry: Document
     override: Document
@@ -51,12 +51,11 @@ class _Seen(msgspec.Struct, frozen=True):
 
 
 class ConfigurationFolder:
-    """A `ConfigurationSource` over files.
+    """A `ConfigurationSource` over files, read on construction and by `refresh`.
 
-    `registry`: the registry's path.  `override` and `policy`: paths that somebody chose, which have to be there; left
-    out, `desired-state.yml` and `policy.yml` of the folder are read if they are there.  `folder`: the configuration
-    folder (left out: where the registry stands), from which processes' relative paths start.  `freeze_folders`: where a
-    FREEZE file freezes.  The files are read once here; later only by `refresh`.
+    Explicit `override` and `policy` paths must exist; by default, the folder's `desired-state.yml` and `policy.yml` are
+    read if present. `folder` is the base for relative process paths and defaults to the folder of `registry`.
+    `freeze_folders` are checked for a FREEZE file.
     """
 
     def __init__(
@@ -117,14 +116,11 @@ class ConfigurationFolder:
             return self._current is not before
 
     def freeze_file(self) -> str:
-        """The path of a FREEZE file that exists now, or "".
-
-        A folder that cannot be looked into counts as frozen, and so does one that was there and is gone.
-        """
+        """Return the path of an existing FREEZE file, or "". An unreadable or vanished folder counts as frozen."""
         for folder in self._freeze_folders:
             path = folder / FREEZE
             try:
-                os.lstat(path)  # a link that leads nowhere was put there by somebody, too
+                os.lstat(path)  # a dangling symlink counts too
             except FileNotFoundError:
                 if folder.is_dir():
                     self._folders_seen.add(folder)
@@ -190,9 +186,9 @@ class ConfigurationFolder:
         )
 
     def _settled(self) -> _Seen | None:
-        """A look that differs from the last one and stood still, or None if nothing is new.
+        """Return the changed files once they are stable, or None if nothing changed.
 
-        A file that never stands still cannot be had; what follows from that is the same as for any unreadable file.
+        A file that keeps changing is treated as unreadable.
         """
         before = last = self._look()
         for _ in range(SETTLE_TRIES_MAX):
@@ -233,7 +229,7 @@ class ConfigurationFolder:
     def _read_fleet(self, seen: _Seen) -> Fleet:
         """The fleet of both layers.  If either file is invalid as a whole, the last good fleet or an error state."""
         layered = seen.override.exists or self._override_chosen
-        parts = [one.fingerprint for one in ((seen.registry, seen.override) if layered else (seen.registry,))]
+        parts = [file.fingerprint for file in ((seen.registry, seen.override) if layered else (seen.registry,))]
         text_digest = parts[0] if len(parts) == 1 else digest(parts)
         trees: list[Node] = []
         problems: list[Problem] = []
@@ -252,17 +248,17 @@ class ConfigurationFolder:
         elif not fleet.error:
             self._good_fleet = fleet
             read = (seen.registry, seen.override) if layered else (seen.registry,)
-            self._registry_texts = tuple(_source_text("registry", one) for one in read)
+            self._registry_texts = tuple(_source_text("registry", file) for file in read)
         return msgspec.structs.replace(fleet, warnings=(*fleet.warnings, *seen.warnings))
 
     def _read_policy(self, document: Document) -> tuple[Policy, tuple[Problem, ...]]:
-        """The policy that is in force now, and why it is not the file's."""
+        """Return the active policy, and the file's problems if it was rejected."""
         if not document.exists and not self._policy_chosen and self._good_policy is None:
             return SHIPPED, ()
         in_force = self._good_policy or SHIPPED
         if not document.exists:
-            what = "the policy last read from it" if self._good_policy else "the shipped default"
-            return in_force, (Problem(document.name, 0, f"does not exist: {what} is in force"),)
+            fallback = "the policy last read from it" if self._good_policy else "the shipped default"
+            return in_force, (Problem(document.name, 0, f"does not exist: {fallback} is in force"),)
         try:
             self._good_policy = read_policy(document.tree(), text_digest=document.fingerprint)
         except Misconfigured as error:
@@ -275,7 +271,7 @@ class ConfigurationFolder:
         try:
             names = sorted(path.name for path in self._folder.iterdir())
         except OSError:
-            return ()  # whatever was to be read from it says so itself
+            return ()  # reading the files reports this
         known = (REGISTRY, OVERRIDE, POLICY)
         used = {path.name for path in (self._registry, self._override, self._policy) if path.parent == self._folder}
         found = []
@@ -291,7 +287,7 @@ class ConfigurationFolder:
         return tuple(found)
 
     def _name(self, path: Path) -> str:
-        """How findings call a file: short inside the folder, whole elsewhere."""
+        """Return a file's name for findings: relative inside the folder, absolute elsewhere."""
         path = path.absolute()
         return str(path.relative_to(self._folder)) if path.is_relative_to(self._folder) else str(path)
 
@@ -303,7 +299,7 @@ def _source_text(kind: str, document: Document) -> SourceText:
 
 
 def _if_still(before: Document, now: Document) -> Document:
-    """The document as it is now, unless it was another a moment ago."""
+    """Return `now`, marked unreadable if it differs from `before`."""
     if before.fingerprint == now.fingerprint:
         return now
     return now.failed(f"does not stand still for {SETTLE_S} s: something keeps writing it")

@@ -1,13 +1,9 @@
-"""YAML text as a tree of values that know their line, or one refusal that says where and why.
+"""Parses YAML (and therefore JSON) into a tree with line numbers.
 
-PyYAML's composer turns a bare `off` into False and a bare `1.10` into 1.1 before anybody can object, and takes seconds
-for a large registry.  So only its event stream is used here (libyaml's, where it is compiled in): the tree is built
-from the events in one flat loop, and scalars follow YAML 1.2's core schema, in which `off`, `on`, `yes` and `no` are
-text.  A file is somebody's mistake until it has been read whole: size, depth and the expansion of aliases are bounded,
-tags are refused, and nothing of a broken file is ever handed out.  What may stand where is the domain's affair; doubled
-keys are kept, so that the rules can name both.
-
-JSON is YAML, and is read by the same code.
+PyYAML's composer irreversibly turns `off` into False and `1.10` into 1.1, and takes seconds on a large registry. This
+module uses only its event stream (from libyaml if available) and builds the tree iteratively. Scalars follow the YAML
+1.2 core schema, where `off`, `on`, `yes` and `no` are strings. Size, depth and alias expansion are limited, tags are
+rejected, and no partial tree is returned. Duplicate keys are kept so that the domain layer can report both.
 """
 
 from __future__ import annotations
@@ -37,8 +33,8 @@ from fleetwarden.domain.parsing.nodes import Node
 __all__ = ["ALIASED_NODES_MAX", "DEPTH_MAX", "FILE_BYTES_MAX", "decode", "parse", "resolve"]
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
-DEPTH_MAX = 64  # mappings and lists inside each other, aliases followed
-ALIASED_NODES_MAX = 1_000_000  # values that aliases add to what is written
+DEPTH_MAX = 64  # nesting depth, with aliases expanded
+ALIASED_NODES_MAX = 1_000_000  # nodes added by alias expansion
 DIGITS_MAX = 400  # longer whole numbers stay text: no field has room for one, and Python takes quadratic time for it
 
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
@@ -55,7 +51,7 @@ _WORDS: dict[str, JsonValue] = {
     **dict.fromkeys(("false", "False", "FALSE"), False),
     **dict.fromkeys((".nan", ".NaN", ".NAN"), float("nan")),
 }
-# What libyaml's scanner says, and what the person who wrote the file should look at.
+# libyaml error fragments and their user-facing replacements.
 _PLAIN_WORDS = (
     (
         "cannot start any token",
@@ -101,10 +97,9 @@ def decode(data: bytes, file: str) -> str:
 
 
 def parse(text: str, file: str) -> Node:
-    """The tree of one YAML document.  A file with nothing in it is an empty mapping.
+    """Parse one YAML document. An empty file gives an empty mapping.
 
-    `file` is the name that findings show.  Raises Misconfigured with the file, the line and a plain reason; never
-    anything else, and never returns half a tree.
+    `file` is the name used in findings. The only exception raised is Misconfigured, with file, line and reason.
     """
     if len(text) > FILE_BYTES_MAX:
         _refuse(file, 0, f"{len(text):,} characters, the limit is {FILE_BYTES_MAX:,}")
@@ -167,7 +162,7 @@ class _Builder:
         self.open: list[_Open] = []
         self.root: Node | None = None
         self.documents = 0
-        self.size = 0  # nodes, aliases counted with all they stand for
+        self.size = 0  # nodes, with aliases expanded
         self.aliased = 0
         self.anchors: dict[str, tuple[Node, int, int]] = {}  # node, size, height
 
@@ -185,7 +180,7 @@ class _Builder:
         scalar = self._scalar
         event = next_event()
         while (kind := type(event)) is not StreamEndEvent:
-            if kind is ScalarEvent:  # three of four: no look-up for these
+            if kind is ScalarEvent:  # fast path: three of four events
                 scalar(event)
             else:
                 handlers[kind](event)
@@ -266,7 +261,7 @@ class _Builder:
         line = event.start_mark.line + 1
         name = event.anchor
         if name not in self.anchors:
-            own = any(one.anchor == name for one in self.open)
+            own = any(parent.anchor == name for parent in self.open)
             _refuse(self.file, line, f"*{name} stands inside itself" if own else f"*{name}: no &{name} stands above it")
         node, size, height = self.anchors[name]
         self.size += size
@@ -278,10 +273,10 @@ class _Builder:
         self._put(node, height)
 
     def _merged(self, pairs: tuple[tuple[Node, Node], ...], merges: set[int]) -> tuple[tuple[Node, Node], ...]:
-        """A mapping's own entries, then what `<<` brings and they do not name; the first mapping merged wins."""
+        """Apply `<<` merge keys. Explicit entries win, then the first merged mapping."""
         own = [pair for place, pair in enumerate(pairs) if place not in merges]
         named = {key.value for key, _ in own}
-        brought: list[tuple[Node, Node]] = []
+        merged: list[tuple[Node, Node]] = []
         for place in sorted(merges):
             key, value = pairs[place]
             for source in value.items() if value.is_list else (value,):
@@ -289,8 +284,8 @@ class _Builder:
                     _refuse(self.file, key.line, f"<< merges a mapping or a list of mappings, not {source.shape}")
                 fresh = [pair for pair in source.pairs() if pair[0].value not in named]
                 named.update(name.value for name, _ in fresh)
-                brought += fresh
-        return (*own, *brought)
+                merged += fresh
+        return (*own, *merged)
 
     def _document(self, event: Any) -> None:
         self.documents += 1
@@ -311,14 +306,14 @@ def _refuse(file: str, line: int, reason: str) -> NoReturn:
 
 
 def _problem(error: yaml.YAMLError, file: str, text: str) -> Problem:
-    """What libyaml says, in words for the person who wrote the file, at the line to look at."""
-    said = str(getattr(error, "problem", None) or getattr(error, "reason", None) or error)
-    plain = next((plain for part, plain in _PLAIN_WORDS if part in said), said)
-    mark, begun = getattr(error, "problem_mark", None), getattr(error, "context_mark", None)
-    if begun is not None and ("is not closed" in plain or "closing quote" in plain):
-        mark = begun  # it is missed far behind the place where it was opened
+    """Convert a libyaml error to a user-facing problem at the most useful line."""
+    message = str(getattr(error, "problem", None) or getattr(error, "reason", None) or error)
+    plain = next((plain for part, plain in _PLAIN_WORDS if part in message), message)
+    mark, context_mark = getattr(error, "problem_mark", None), getattr(error, "context_mark", None)
+    if context_mark is not None and ("is not closed" in plain or "closing quote" in plain):
+        mark = context_mark  # report where it was opened, not where the error was detected
     last = text.rstrip().count("\n") + 1
-    line = 0 if mark is None else min(mark.line + 1, last)  # the end of the file is its last line with something in it
-    if begun is not None and begun.line + 1 < line:
-        plain += f" (begun in line {begun.line + 1})"
+    line = 0 if mark is None else min(mark.line + 1, last)  # report EOF at the last non-empty line
+    if context_mark is not None and context_mark.line + 1 < line:
+        plain += f" (begun in line {context_mark.line + 1})"
     return Problem(file, line, plain)

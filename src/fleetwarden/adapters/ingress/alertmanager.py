@@ -1,7 +1,7 @@
-"""Prometheus' Alertmanager, webhook version 4 (0.2x to 0.34), and what has its shape: one event for each alert.
+"""Parser for Alertmanager webhooks (version 4, releases 0.2x to 0.34) and compatible formats.
 
-Only an alert's own labels count, never those of its group.  A firing alert may carry an end, which is when it would
-end by itself: it has not ended.  Older releases give no fingerprint; then the labels are it.
+Each alert becomes one event, using its own labels and not the group's. An end time on a firing alert is only its
+expiry. Older releases send no fingerprint, so one is derived from the labels.
 """
 
 from __future__ import annotations
@@ -40,7 +40,9 @@ def read(body: Mapping[str, Any], source: str = SOURCE) -> list[FleetEvent]:
     """One event for each alert that is an object."""
     left_out = body.get("truncatedAlerts")
     truncated = left_out if isinstance(left_out, int) and not isinstance(left_out, bool) and left_out > 0 else 0
-    return [event_of(one, body, source, truncated=min(truncated, 2**31)) for one in body["alerts"] if is_mapping(one)]
+    return [
+        event_of(alert, body, source, truncated=min(truncated, 2**31)) for alert in body["alerts"] if is_mapping(alert)
+    ]
 
 
 def event_of(alert: Mapping[str, Any], body: Mapping[str, Any], source: str, *, truncated: int = 0) -> FleetEvent:

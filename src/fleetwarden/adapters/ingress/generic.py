@@ -1,7 +1,7 @@
-"""Any JSON object: read by a mapping that the source declares, else by the names that such bodies usually have.
+"""Parser for arbitrary JSON objects, using the source's field mapping or else common field names.
 
-A mapping names, for each part of an event, where it stands: keys joined by dots (`data.host.name`, `items.0.id`).
-What a body does not say is not made up: its severity is info, its status unknown, and then it is a note.
+A mapping gives a dotted path (`data.host.name`, `items.0.id`) per event field. A missing severity defaults to info. A
+missing status is unknown, which makes the event a note.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ _CLASS_OF_STATUS = frozenset({"down", "offline", "unreachable", "unhealthy"})
 def read(
     body: Mapping[str, Any], *, source: str = SOURCE, mapping: Mapping[str, str] | None = None
 ) -> list[FleetEvent]:
-    """The one event of a body."""
+    """Parse a body into one event."""
 
     def of(field: str) -> Any:
         if mapping and field in mapping:
@@ -78,8 +78,10 @@ def read(
         Severity.INFO,
     )
     starts_at, ends_at = reported_time(of("starts_at")), reported_time(of("ends_at"))
-    told = names_alert(of("labels"), labels)
-    parts = ("generic", source, subject, told) if phase is not Phase.NOTE else ("note", source, without_secrets(body))
+    identity = names_alert(of("labels"), labels)
+    parts = (
+        ("generic", source, subject, identity) if phase is not Phase.NOTE else ("note", source, without_secrets(body))
+    )
     return [
         FleetEvent(
             source=source,
@@ -100,7 +102,7 @@ def read(
 
 
 def _at(body: Any, path: str) -> Any:
-    """What stands at a path; None where it leads nowhere."""
+    """Return the value at a dotted path, or None."""
     for key in path.split("."):
         if isinstance(body, Mapping):
             body = body.get(key)

@@ -35,7 +35,7 @@ _ENCODE = msgspec.json.Encoder().encode
 
 
 class UnreadableEvents(Misconfigured):
-    """The body is nothing that events can be read from."""
+    """The body cannot be parsed into events."""
 
     code = "malformed"
 
@@ -95,7 +95,7 @@ def _named(source: str | None) -> str:
 
 
 def _decoded(body: bytes) -> Mapping[str, Any]:
-    body = body.removeprefix(codecs.BOM_UTF8)  # some senders write one before everything
+    body = body.removeprefix(codecs.BOM_UTF8)  # some senders add a BOM
     if not body.strip():
         raise UnreadableEvents("the body is empty", hint="send one JSON object")
     if _too_deep(body):
@@ -121,7 +121,7 @@ def _too_deep(body: bytes) -> bool:
 
 
 def _depth(body: bytes) -> int:
-    """The deepest nesting, texts left out."""
+    """Return the maximum nesting depth, ignoring strings."""
     depth = deepest = 0
     inside = escaped = False
     for code in body:
@@ -151,7 +151,7 @@ def _shape(value: Any) -> str:
 
 
 def _form_field(body: bytes, content_type: str) -> bytes:
-    """The field `data` of a form, which is how Uptime Kuma sends JSON by its other setting."""
+    """Extract the `data` field, which holds the JSON in Uptime Kuma's form-data mode."""
     try:
         head = f"Content-Type: {content_type}\r\nMIME-Version: 1.0\r\n\r\n".encode("ascii")
         message = email.parser.BytesParser(policy=email.policy.HTTP).parsebytes(head + body)
@@ -184,5 +184,5 @@ def _read(body: Mapping[str, Any], name: str, mapping: Mapping[str, str] | None)
 def _alerts(body: Mapping[str, Any], name: str) -> list[FleetEvent]:
     if grafana.is_unified(body):
         return grafana.read_unified(body)
-    named = name == portainer.SOURCE  # the shape is another product's: here its address says who sent it
+    named = name == portainer.SOURCE  # same format as Alertmanager, so go by the source name
     return portainer.read(body) if named or portainer.is_portainer(body) else alertmanager.read(body)

@@ -1,7 +1,7 @@
-"""Asking Alertmanager (API v2) and Uptime Kuma (/metrics) for what stands now.
+"""Polls Alertmanager (API v2) and Uptime Kuma (/metrics) for current alerts.
 
-Their answers are read by the same code as their notifications.  Bounded in time and size; redirects are not followed,
-so that a credential goes to nobody else.  What is no answer is an error and never an empty one.
+Responses go through the webhook parsers and are limited in time and size. Redirects are not followed, so credentials
+cannot leak. An invalid response is an error, never an empty result.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ _ALERTS = msgspec.json.Decoder(list[dict[str, Any]])
 
 
 class PolledSources:
-    """Implements `ports.alert_sources.AlertSources`.  `folder`: where files of secrets lie."""
+    """Implements `ports.alert_sources.AlertSources`. `folder` is the base for secret files."""
 
     def __init__(self, document: Callable[[], EventsDocument], folder: Path) -> None:
         self._document = document
         self._folder = folder
 
     def known(self) -> Sequence[EventSource]:
-        return [one for one in self._document().sources.values() if one.poll is not None]
+        return [source for source in self._document().sources.values() if source.poll is not None]
 
     def ask(self, source: EventSource) -> Standing:
         assert source.poll is not None
@@ -46,7 +46,7 @@ class PolledSources:
             found = _alerts(body, source.poll.receiver) if source.kind == "alertmanager" else _monitors(body)
         except (msgspec.MsgspecError, ValueError, TypeError, ArithmeticError, RecursionError) as error:
             raise Retryable(f"{source.name} answers something else than its alerts") from error
-        named = tuple(msgspec.structs.replace(one, origin=source.name) for one in found.events)
+        named = tuple(msgspec.structs.replace(event, origin=source.name) for event in found.events)
         instance = self._started(source, source.poll) if source.kind == "alertmanager" else ""
         return msgspec.structs.replace(found, events=named, instance=instance)
 
@@ -61,12 +61,12 @@ class PolledSources:
             headers = self._headers(poll)
             with (
                 httpx2.Client(timeout=TIMEOUT_S, trust_env=False, follow_redirects=False) as client,
-                client.stream("GET", poll.url.rstrip("/") + path, headers=headers) as answer,
+                client.stream("GET", poll.url.rstrip("/") + path, headers=headers) as response,
             ):
-                if answer.status_code != 200:
-                    raise Retryable(f"{source.name} answers with status {answer.status_code}")
+                if response.status_code != 200:
+                    raise Retryable(f"{source.name} answers with status {response.status_code}")
                 body = bytearray()
-                for part in answer.iter_bytes():
+                for part in response.iter_bytes():
                     body += part
                     if len(body) > ANSWER_BYTES_MAX:
                         raise Retryable(f"{source.name} answers with more than {ANSWER_BYTES_MAX:,} bytes")
@@ -109,7 +109,7 @@ def _alerts(body: bytes, receiver: str) -> Standing:
 
 
 def _monitors(body: bytes) -> Standing:
-    """Of several series of one monitor, which remain when its tags are changed, one that says up counts."""
+    """Parse Uptime Kuma metrics. Changing a monitor's tags leaves stale series, so one that reports up wins."""
     events: dict[str, FleetEvent] = {}
     seen = False
     for family in text_string_to_metric_families(body.decode()):
@@ -121,8 +121,8 @@ def _monitors(body: bytes) -> Standing:
             known = events.get(event.alert)
             if known is None or known.phase is not Phase.RESOLVED:
                 events[event.alert] = event
-    present = {one.alert for one in events.values() if one.phase is not Phase.RESOLVED}
+    present = {item.alert for item in events.values() if item.phase is not Phase.RESOLVED}
     if not seen and b"monitor_" not in body:
         raise ValueError("no monitors")
-    said = tuple(one for one in events.values() if one.phase is not Phase.NOTE)
-    return Standing(present=frozenset(present), events=said)
+    conclusive = tuple(item for item in events.values() if item.phase is not Phase.NOTE)
+    return Standing(present=frozenset(present), events=conclusive)

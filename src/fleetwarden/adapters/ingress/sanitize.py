@@ -1,7 +1,6 @@
-"""Values of a sender's body on their way into an event: text, bounded, one line, secrets taken out.
+"""Sanitises webhook values into bounded, single-line text without secrets.
 
-Nothing that a sender wrote is trusted to have the type that its documentation gives.  What cannot be text is left out
-or shown as JSON; nothing here raises because of a value.
+Documented types are not trusted. Non-text values are dropped or rendered as JSON, and no value causes an exception.
 """
 
 from __future__ import annotations
@@ -59,14 +58,14 @@ SUBJECTS: Final = (
 FIRST_KEPT: Final = frozenset({*SUBJECTS, *DEFAULT_LABELS, CLASS_LABEL, "severity", "priority", "level"})
 SHORT: Final = 128
 _KNOWN_MAX = 8192
-_NO_SECRET: set[str] = set()  # short texts that scrubbing left as they are: labels come again and again
+_NO_SECRET: set[str] = set()  # cache of short texts that need no redaction, since labels repeat
 _NAMES: dict[str, bool] = {}
 _ZERO_YEAR = 2
-_LATEST: Final[Micros] = 10**17  # in the year 5138: what lies after it is no time that anybody meant, nor one to show
+_LATEST: Final[Micros] = 10**17  # the year 5138; later times are treated as invalid
 
 
 def clean(value: Any, longest: int = VALUE_MAX) -> str:
-    """A value as one text without secrets and control characters, at most `longest` characters and a sign of more."""
+    """Convert a value to text without secrets or control characters, truncated to `longest` plus a marker."""
     if value is None:
         return ""
     text: str = value if isinstance(value, str) else json_text(without_secrets(value))
@@ -88,7 +87,7 @@ def json_text(value: Any) -> str:
 
 
 def one_line(value: Any) -> str:
-    """The first line of a text that says something."""
+    """Return the first non-blank line."""
     if not isinstance(value, str):
         return ""
     for line in value.splitlines():
@@ -98,7 +97,7 @@ def one_line(value: Any) -> str:
 
 
 def first_text(*values: Any) -> str:
-    """The first of these that is a text with something in it, cleaned."""
+    """Return the first non-blank string, sanitised."""
     for value in values:
         if isinstance(value, str) and value.strip():
             return clean(value.strip())
@@ -108,12 +107,12 @@ def first_text(*values: Any) -> str:
 
 
 def labels_of(given: Any) -> dict[str, str]:
-    """A mapping of names to values as labels; what is named like a secret keeps its name only."""
+    """Sanitise a mapping into labels, masking the values of secret-like names."""
     if not is_mapping(given):
         return {}
     found: dict[str, str] = {}
     pairs = list(given.items())
-    if len(pairs) > LABELS_MAX:  # what says which service is meant, and how bad it is, comes first
+    if len(pairs) > LABELS_MAX:  # prefer labels that give the service and severity
         pairs.sort(key=lambda pair: pair[0] not in FIRST_KEPT)
     for name, value in pairs:
         if len(found) >= LABELS_MAX:
@@ -130,15 +129,15 @@ def labels_of(given: Any) -> dict[str, str]:
 
 
 def names_alert(given: Any, labels: Mapping[str, str]) -> Any:
-    """What tells an alert apart by its labels: the whole of them where `labels` is cut, with secrets masked."""
+    """Return the labels to fingerprint: the full redacted originals if `labels` was truncated."""
     if not is_mapping(given):
         return labels
-    cut = len(given) > LABELS_MAX or any(isinstance(one, str) and len(one) > VALUE_MAX for one in given.values())
+    cut = len(given) > LABELS_MAX or any(isinstance(item, str) and len(item) > VALUE_MAX for item in given.values())
     return (without_secrets(given), labels) if cut else labels
 
 
 def is_mapping(value: Any) -> TypeGuard[Mapping[str, Any]]:
-    """Whether it has fields.  What a body is decoded into is asked for first: the general question is dear."""
+    """Whether the value is a mapping. Checks for dict first, since the ABC check is slow."""
     return type(value) is dict or isinstance(value, Mapping)
 
 
@@ -157,11 +156,11 @@ def without_secrets(value: Any, depth: int = 0) -> Any:
         return "…"
     if isinstance(value, Mapping):
         return {
-            str(key): MASK if _named(str(key)) and one not in (None, "") else without_secrets(one, depth + 1)
-            for key, one in value.items()
+            str(key): MASK if _named(str(key)) and item not in (None, "") else without_secrets(item, depth + 1)
+            for key, item in value.items()
         }
     if isinstance(value, list):
-        return [without_secrets(one, depth + 1) for one in value]
+        return [without_secrets(item, depth + 1) for item in value]
     return value
 
 
@@ -169,14 +168,14 @@ def fingerprint(given: Any, *parts: Any) -> str:
     """The sender's own fingerprint or, where it gives none that can be kept, one made of these parts."""
     if isinstance(given, str) and 0 < len(given) <= FINGERPRINT_MAX and given.isascii() and given.isprintable():
         return given
-    made = parts if not isinstance(given, str) or not given else (*parts, given)
-    return hashlib.sha256(msgspec.json.encode(made, order="sorted")).hexdigest()[:32]
+    inputs = parts if not isinstance(given, str) or not given else (*parts, given)
+    return hashlib.sha256(msgspec.json.encode(inputs, order="sorted")).hexdigest()[:32]
 
 
 def reported_time(value: Any) -> Micros | None:
-    """A time as a sender writes it: RFC 3339, the same without a zone (UTC), or seconds or milliseconds since 1970.
+    """Parse RFC 3339 (UTC if it has no zone), or seconds or milliseconds since the epoch.
 
-    None for what is no time, for the year 1 (which is Go's way to say that there is none), and beyond what can be kept.
+    Returns None for invalid and out-of-range times, and for year 1, which is Go's zero time.
     """
     if isinstance(value, bool) or value is None:
         return None

@@ -1,8 +1,8 @@
-"""Prometheus: instant queries, one for each definition, value and age of a sample in the same answer.
+"""Prometheus signal source: one instant query per definition, returning both value and age.
 
-An instant query is dated by its evaluation, which says nothing about the scrape.  So each query asks for two things at
-once: what is declared, and `timestamp()` of the series that it comes from; the oldest of these dates the sample.  What
-is empty, not a number, too much, or came with a warning is no data.  Nothing but what was declared is asked.
+An instant query is dated by its evaluation, not by the scrape. Each query therefore also selects `timestamp()` of the
+underlying series, and the oldest dates the sample. Empty, NaN and oversized results, and those with warnings, count as
+no data. Only declared queries are run.
 """
 
 from __future__ import annotations
@@ -32,17 +32,17 @@ from fleetwarden.domain.signals.parser import SourceSpec
 __all__ = ["BATCH_S", "QUERIES_MAX", "PrometheusSource", "expression", "read_all"]
 
 log = structlog.get_logger(__name__)
-QUERIES_MAX = 64  # unique queries of one batch; the rest takes its turn
+QUERIES_MAX = 64  # distinct queries per batch; the rest are rotated
 BATCH_S = 10.0
 QUERY_S = 5.0
 SERIES_MAX = 100
 VECTOR_SERIES_MAX = 50_000
 ANSWER_BYTES_MAX = 64 * 1024 * 1024
-TIME_MAX_S = 1e11  # no scrape is dated later; what is, is no time
-MARK = "fleetwarden_part"  # the label that tells a value from a time in the same answer
+TIME_MAX_S = 1e11  # later scrape times are invalid
+MARK = "fleetwarden_part"  # label that distinguishes values from timestamps in a result
 _STRING = r""""(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|`[^`]*`"""
 _MATCHERS = rf"""\{{(?:{_STRING}|[^}}"'`])*\}}"""
-_TOKEN = re.compile(  # a selector, or something in which a name is no selector
+_TOKEN = re.compile(  # matches selectors, and constructs whose names are not selectors
     rf"{_STRING}|#.*|{_MATCHERS}|\b(?:by|without|on|ignoring|group_left|group_right)\s*\([^)]*\)"
     rf"|(?P<metric>[\w:]+)(?:\s*{_MATCHERS})?(?P<modifier>\s*(?:[\[@(]|offset\b))?"
 )
@@ -70,7 +70,7 @@ _ANSWER = msgspec.json.Decoder(_Answer)
 
 
 class _Begun:
-    """What one source was asked: its questions, those under way, and the answers that are known already."""
+    """One source's pending batch: its queries, their futures and the readings known so far."""
 
     def __init__(self, wanted: Mapping[str, tuple[Definition, list[Pair]]]) -> None:
         self.wanted = wanted
@@ -81,19 +81,21 @@ class _Begun:
 def read_all(
     asked: Sequence[tuple[PrometheusSource, Mapping[Pair, Definition]]], *, within_s: float = BATCH_S
 ) -> list[tuple[dict[Pair, Reading], str]]:
-    """The answers of several sources, as `PrometheusSource.read` gives them, within `within_s` seconds (at most
-    BATCH_S) for all of them.
+    """Read several sources concurrently, within `within_s` seconds (at most BATCH_S) in total.
 
-    All are asked before any is waited for: one that hangs takes no time away from the others.
+    Results are as from `PrometheusSource.read`. All queries start before any wait, so a hung source does not delay
+    others.
     """
     until = time.monotonic() + min(within_s, BATCH_S)
-    begun = [source.begin(pairs) for source, pairs in asked]
-    return [source.collect(one, until) for (source, _), one in zip(asked, begun, strict=True)]
+    batches = [source.begin(pairs) for source, pairs in asked]
+    return [source.collect(batch, until) for (source, _), batch in zip(asked, batches, strict=True)]
 
 
 def expression(definition: Definition, *, counted: bool = False) -> str:
-    """The one query that asks for a definition's value and for the age of what it is made of; `counted`: and for how
-    many series that is, which an aggregate does not show."""
+    """Build one query for a definition's value and scrape time.
+
+    `counted` adds the series count, which aggregation hides.
+    """
     selector = definition.age_of or definition.query
     by = f" by ({definition.by})" if definition.by else ""
     times = f"min{by} (timestamp({selector}))"
@@ -136,8 +138,10 @@ def _stale(series: _Series, definition: Definition) -> bool:
 
 
 class PrometheusSource:
-    """One server.  `folder`: where its files of secrets lie.  `among`: how many servers share the process's calls in
-    flight and the queries of a batch, at least 1; one that hangs keeps its own share and no more."""
+    """One Prometheus server. `folder` is the base for its secret files.
+
+    Concurrency and per-batch query limits are divided `among` this many servers, so a hung one uses only its own share.
+    """
 
     def __init__(self, spec: SourceSpec, folder: Path, *, among: int = 1) -> None:
         self.name = spec.name
@@ -151,40 +155,40 @@ class PrometheusSource:
         self._client_of: tuple[Any, ...] = ()
 
     def read(self, pairs: Mapping[Pair, Definition]) -> tuple[dict[Pair, Reading], str]:
-        """Answer for these pairs within BATCH_S seconds, and say why the source as a whole failed ("": it did not)."""
+        """Read these pairs within BATCH_S seconds. Also return the source-level error, or ""."""
         return read_all([(self, pairs)])[0]
 
     def begin(self, pairs: Mapping[Pair, Definition]) -> _Begun:
-        """Ask, without waiting for an answer."""
+        """Start the queries without waiting."""
         wanted: dict[str, tuple[Definition, list[Pair]]] = {}
         for pair, definition in pairs.items():
             wanted.setdefault(definition.name, (definition, []))[1].append(pair)
-        begun = _Begun(wanted)
+        batch = _Begun(wanted)
         names = sorted(wanted, key=lambda name: (min(pair.service for pair in wanted[name][1]), name))
         chosen = self._rotated(names)
         for name in names:
             if name not in chosen:
                 reason = f"{len(names)} queries are more than the {self._queries} of one batch: its turn comes"
                 none = {pair: _none(pair, SampleFault.NOT_ASKED, reason, self.name) for pair in wanted[name][1]}
-                begun.answers |= none
+                batch.answers |= none
         calls = self._askers.ask([self._asking(wanted[name][0]) for name in chosen])
-        begun.futures = dict(zip(chosen, calls, strict=True))
-        return begun
+        batch.futures = dict(zip(chosen, calls, strict=True))
+        return batch
 
     def collect(self, begun: _Begun, until: float) -> tuple[dict[Pair, Reading], str]:
-        """The answers that are there by `until` (monotonic seconds); see read."""
+        """Collect the results available by the monotonic time `until`; see `read`."""
         wait(begun.futures.values(), timeout=max(0.0, until - time.monotonic()))
-        answers, faults = dict(begun.answers), []
+        readings, faults = dict(begun.answers), []
         for name, future in begun.futures.items():
-            definition, asked = begun.wanted[name]
-            found, fault = self._judge(definition, asked, future)
-            answers |= found
+            definition, pairs = begun.wanted[name]
+            found, fault = self._judge(definition, pairs, future)
+            readings |= found
             faults.append(fault)
         failed = [fault for fault in faults if fault]
-        return answers, failed[0] if failed and len(failed) == len(faults) else ""
+        return readings, failed[0] if failed and len(failed) == len(faults) else ""
 
     def close(self) -> None:
-        """Let threads and connections go.  A call that hangs is left to its daemon thread."""
+        """Close threads and connections. A hung call is left to its daemon thread."""
         self._askers.close()
         with self._lock:
             client, self._client = self._client, None
@@ -192,10 +196,10 @@ class PrometheusSource:
             client.close()
 
     def _rotated(self, names: Sequence[str]) -> list[str]:
-        """At most as many as this source's share of a batch, each in its turn.
+        """Select this batch's queries round-robin, up to the source's share.
 
-        They come in the order of services, and batches overlap, so that all signals of one service meet in some batch:
-        one that is not asked for keeps its service from shrinking.
+        They are ordered by service and batches overlap, so all of a service's signals eventually share a batch. An
+        unqueried signal would block scaling down.
         """
         if len(names) <= self._queries:
             return list(names)
@@ -208,20 +212,20 @@ class PrometheusSource:
         counted = definition.aggregation is Aggregation.PER_REPLICA or not definition.series_vary
 
         def ask() -> _Answer:
-            answer = self._ask(expression(definition, counted=counted))
-            stale = {series.metric.get(definition.by) for series in answer.data.result if _stale(series, definition)}
+            response = self._ask(expression(definition, counted=counted))
+            stale = {series.metric.get(definition.by) for series in response.data.result if _stale(series, definition)}
             if not stale or (live := _live_expression(definition)) is None:
-                return answer
+                return response
             retry = self._ask(live)
             stale &= {
                 series.metric.get(definition.by) for series in retry.data.result if series.metric.get(MARK) == "at"
             }
             if not (retry.warnings or retry.partial):
-                answer.data.result = [
-                    *(series for series in answer.data.result if series.metric.get(definition.by) not in stale),
+                response.data.result = [
+                    *(series for series in response.data.result if series.metric.get(definition.by) not in stale),
                     *(series for series in retry.data.result if series.metric.get(definition.by) in stale),
                 ]
-            return answer
+            return response
 
         return ask
 
@@ -254,18 +258,18 @@ class PrometheusSource:
 
     def _decoded(self, status: int, body: bytes) -> _Answer:
         try:
-            answer = _ANSWER.decode(body)
+            response = _ANSWER.decode(body)
         except msgspec.MsgspecError as error:
             raise Retryable(f"{self.name} answered {status} with something else than a query's result") from error
-        if status != 200 or answer.status != "success":
-            told = answer.error or "no result"
-            raise Retryable(f"{self.name} answered {status}: {told}"[:300])
-        return answer
+        if status != 200 or response.status != "success":
+            message = response.error or "no result"
+            raise Retryable(f"{self.name} answered {status}: {message}"[:300])
+        return response
 
     def _session(self) -> httpx2.Client:
         """The shared client, which is thread-safe; made anew when a file of its certificates has changed."""
-        files = tuple(self._path(one) for one in (self._spec.ca_file, self._spec.cert_file, self._spec.key_file))
-        state = tuple(None if one is None else (one, one.stat().st_mtime_ns) for one in files)
+        files = tuple(self._path(name) for name in (self._spec.ca_file, self._spec.cert_file, self._spec.key_file))
+        state = tuple(None if path is None else (path, path.stat().st_mtime_ns) for path in files)
         with self._lock:
             if self._client is None or state != self._client_of:
                 ca, cert, key = files
@@ -303,26 +307,26 @@ class PrometheusSource:
         if not future.done():
             future.cancel()
             reason = f"{self.name} has not answered within {BATCH_S:g} s"
-            return {one: _none(one, SampleFault.TIMED_OUT, reason, self.name) for one in pairs}, reason
+            return {pair: _none(pair, SampleFault.TIMED_OUT, reason, self.name) for pair in pairs}, reason
         error = future.exception()
         if error is not None:
             timed_out = isinstance(error, Retryable) and error.code == "timed_out"
             fault = SampleFault.TIMED_OUT if timed_out else SampleFault.SOURCE_FAILED
-            return {one: _none(one, fault, str(error), self.name) for one in pairs}, str(error)
+            return {pair: _none(pair, fault, str(error), self.name) for pair in pairs}, str(error)
         found = _readings(definition, pairs, future.result(), self.name)
         return found, _unusable(found.values())
 
 
 def _unusable(readings: Iterable[Reading]) -> str:
-    """Why an answer as a whole is none: a warning, or too many series; "" if it is one."""
-    for one in readings:
-        if isinstance(one, NoSample) and one.fault in (SampleFault.WARNINGS, SampleFault.TOO_MANY_SERIES):
-            return f"{one.source}: {one.reason}"
+    """Return why the whole result is unusable (a warning or too many series), or ""."""
+    for reading in readings:
+        if isinstance(reading, NoSample) and reading.fault in (SampleFault.WARNINGS, SampleFault.TOO_MANY_SERIES):
+            return f"{reading.source}: {reading.reason}"
     return ""
 
 
 def _oldest(one: float, other: float) -> float:
-    """The older of two times in seconds; not a number if either is none."""
+    """Return the earlier of two times in seconds, or NaN if either is invalid."""
     fit = abs(one) <= TIME_MAX_S and abs(other) <= TIME_MAX_S
     return min(one, other) if fit else math.nan
 
@@ -330,19 +334,19 @@ def _oldest(one: float, other: float) -> float:
 def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Answer, source: str) -> dict[Pair, Reading]:
     series = answer.data.result
     # A warning may mean a partial response.  Some versions list advice on the query there too, which does not.
-    warning = next((one for one in answer.warnings if not one.startswith("PromQL info")), None)
+    warning = next((text for text in answer.warnings if not text.startswith("PromQL info")), None)
     if answer.partial:
         warning = "isPartial is set"
     if warning is not None:
-        told = f"{'the answer may be partial' if series else 'nothing but warnings'}: {warning}"[:200]
-        return {one: _none(one, SampleFault.WARNINGS, told, source) for one in pairs}
+        message = f"{'the answer may be partial' if series else 'nothing but warnings'}: {warning}"[:200]
+        return {pair: _none(pair, SampleFault.WARNINGS, message, source) for pair in pairs}
     if not series:
-        return {one: _none(one, SampleFault.MISSING, "the query has no result", source) for one in pairs}
-    most = VECTOR_SERIES_MAX if definition.by else SERIES_MAX
-    valued = sum(one.metric.get(MARK) not in ("at", "count") for one in series)
-    if valued > most:
-        told = f"{valued} series, {most} are allowed"
-        return {one: _none(one, SampleFault.TOO_MANY_SERIES, told, source) for one in pairs}
+        return {pair: _none(pair, SampleFault.MISSING, "the query has no result", source) for pair in pairs}
+    limit = VECTOR_SERIES_MAX if definition.by else SERIES_MAX
+    valued = sum(entry.metric.get(MARK) not in ("at", "count") for entry in series)
+    if valued > limit:
+        message = f"{valued} series, {limit} are allowed"
+        return {pair: _none(pair, SampleFault.TOO_MANY_SERIES, message, source) for pair in pairs}
     if (
         len({frozenset(entry.metric.items()) for entry in series if entry.metric.get(MARK) not in ("at", "count")})
         < valued
@@ -352,20 +356,20 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Answer, so
     times: dict[str, float] = {}
     versions: dict[str, set[str]] = {}
     counts: dict[str, int] = {}
-    for one in series:
-        key = one.metric.get(definition.by, "") if definition.by else ""
+    for entry in series:
+        key = entry.metric.get(definition.by, "") if definition.by else ""
         try:
-            number = float(one.value[1])
+            number = float(entry.value[1])
         except ValueError:
             number = math.nan
-        if one.metric.get(MARK) == "count":
+        if entry.metric.get(MARK) == "count":
             counts[key] = int(number) if 0 <= number <= VECTOR_SERIES_MAX else 0
-        elif one.metric.get(MARK) == "at":
+        elif entry.metric.get(MARK) == "at":
             times[key] = _oldest(number, times.get(key, number))
         else:
             values.setdefault(key, []).append(number)
-            if "version" in one.metric:
-                versions.setdefault(key, set()).add(one.metric["version"])
+            if "version" in entry.metric:
+                versions.setdefault(key, set()).add(entry.metric["version"])
     return {
         pair: _reading(definition, pair, key, values, times, versions, counts, source)
         for pair in pairs
@@ -385,13 +389,13 @@ def _reading(
 ) -> Reading:
     found = values.get(key)
     if not found:
-        told = f"the answer has no series with {definition.by}={key}" if definition.by else "the query has no result"
-        return _none(pair, SampleFault.MISSING, told, source)
+        message = f"the answer has no series with {definition.by}={key}" if definition.by else "the query has no result"
+        return _none(pair, SampleFault.MISSING, message, source)
     if key not in times or math.isnan(times[key]):
         return _none(pair, SampleFault.STALE, "nothing says when what it is made of was scraped", source)
     mean = definition.aggregation is Aggregation.PER_REPLICA
     value = sum(found) / len(found) if mean else sum(found)
-    if (lowest := min(found)) < 0:  # it must not hide in a sum, and lower it
+    if (lowest := min(found)) < 0:  # a negative value must not lower a sum unnoticed
         value = lowest
     known = versions.get(key, set())
     return Sample(
@@ -403,7 +407,7 @@ def _reading(
         unit=definition.unit,
         scope=definition.scope,
         observed_at=int(times[key] * SECOND),
-        version="+".join(sorted(known)[:4]),  # of several it is none of them, so that it shrinks nothing
+        version="+".join(sorted(known)[:4]),  # a mix matches no version, which blocks scaling down
         series=counts.get(key, len(found)),
     )
 

@@ -1,7 +1,7 @@
-"""Substrates of one plane: what it can see and what it may change, built from the settings.
+"""Builds a plane's observers and actuators from the settings.
 
-A substrate that was chosen and cannot work on this machine falls back to a dry run, loudly: the reason is shown by
-`status` for as long as the plane runs, and nothing claims that anything was done.
+A selected substrate that cannot work on this machine falls back to a dry run, and `status` shows the reason for as long
+as the plane runs.
 """
 
 from __future__ import annotations
@@ -74,6 +74,6 @@ class Substrates:
 
 
 def evidence_of(parts: Iterable[object], clock: Clock | None) -> dict[str, EvidenceSource]:
-    """Those of the parts that can give evidence, by substrate.  `clock`: each is bounded in time by it."""
-    found = [one for one in parts if isinstance(one, EvidenceSource)]
-    return {one.substrate: one if clock is None else DeadlineEvidence(clock, one) for one in found}
+    """Return the parts that are evidence sources, by substrate, wrapped in a timeout if `clock` is given."""
+    found = [part for part in parts if isinstance(part, EvidenceSource)]
+    return {source.substrate: source if clock is None else DeadlineEvidence(clock, source) for source in found}

@@ -155,9 +155,9 @@ class FleetViews:
     def _service(self, service: Service, rows: _Rows) -> serializers.Item:
         seen = self.seen(service.name, rows.now)
         decision, execution = rows.decisions.get(service.name), rows.executions.get(service.name)
-        standing = self._standing(service, seen)
+        reconcile_status = self._standing(service, seen)
         opened, approvals = rows.open.get(service.name), rows.waiting.get(service.name, [])
-        waiting = _foremost(approvals, standing)
+        waiting = _foremost(approvals, reconcile_status)
         status = ServiceStatus.UNKNOWN if seen is None else seen.status
         item: serializers.Item = {
             "id": service.name,
@@ -184,9 +184,11 @@ class FleetViews:
             "last_counts": _counts(decision, execution),
             "open_action": None if opened is None else serializers.record(opened),
             "approval": None if waiting is None else serializers.approval(waiting),
-            "reason": _reason(standing, self.facts.reconciler_on),
-            "reason_code": "reconciler_off" if standing is None else standing.code,
-            "retry_at": None if standing is None or standing.until is None else rfc3339(standing.until),
+            "reason": _reason(reconcile_status, self.facts.reconciler_on),
+            "reason_code": "reconciler_off" if reconcile_status is None else reconcile_status.code,
+            "retry_at": None
+            if reconcile_status is None or reconcile_status.until is None
+            else rfc3339(reconcile_status.until),
             "depends_on": list(service.depends_on),
             "overrides": rows.overrides.get(service.name),
             "foreign": rows.foreign.get(service.name, []),

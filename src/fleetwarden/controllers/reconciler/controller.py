@@ -1,9 +1,9 @@
-"""The reconciler: one pass over the whole fleet, from evidence to proposals.
+"""The reconciler: a level-triggered pass over the fleet, from observations to proposals.
 
-Each pass reads everything again: files, the fleet, open records, approvals.  It acts only on healthy evidence; an
-unreadable authority is a not-ready report, never an empty fleet, and a blind observer holds its own services only.  It
-proposes, drains grants and ends what expired; it never actuates, and a pending approval costs it neither budget nor a
-row.  A targeted pass does the same for a few services, beside whatever the whole pass is doing.
+Each pass re-reads the files, the fleet, open records and approvals, and acts only on healthy evidence. An unreadable
+authority gives a not-ready report, never an empty fleet, and a failed observer blocks only its own services. A pass
+proposes, enqueues grants and handles expiry, but never calls an actuator. A pending approval uses no further budget or
+rows. A targeted pass covers a few services and can run alongside a full one.
 """
 
 from __future__ import annotations
@@ -60,19 +60,21 @@ INTENT_CODES = {
 
 
 class ReconcileStatus(Record, gc=False):
-    """Where one service stood at the end of the last pass: a code, a sentence, and what was asked for it."""
+    """A service's status after the last pass: a code, a reason and any proposed action."""
 
     code: str
     reason: str
     kind: str = ""
     at: Micros = 0
-    until: Micros | None = None  # when it is asked for again, where that is a matter of time
+    until: Micros | None = None  # when a time-based deferral ends
 
 
 class ReconcileReport(Record):
-    """One pass.  `status`: ok | partial (some services could not be acted upon) | not_ready (none could); with the
-    evidence unless ok.  Lists hold ids or `service: reason` lines.  `targets`: the services of a targeted pass, empty
-    for the whole fleet.  `held`: needs that wait for a dependency or after a row of failures.
+    """The report of one pass.
+
+    `status` is ok, partial (some services were blocked) or not_ready (all were), with health evidence unless ok. Lists
+    hold ids or `service: reason` lines. `targets` is empty for a full pass. `held` counts actions deferred by a
+    dependency or backoff.
     """
 
     at: Micros
@@ -93,24 +95,30 @@ class ReconcileReport(Record):
 
     @property
     def quiet(self) -> bool:
-        """Whether nothing happened that somebody may want to read later."""
+        """Whether the pass has nothing worth recording."""
         return not (self.prepared or self.queued or self.denied or self.drained or self.expired)
 
 
 class Plan(Record):
-    """What a pass would do at `at`.  Of the answers, only what was asked and what it came to is real."""
+    """A preview of a pass at `at`.
+
+    The records in `answers` were rolled back; only requests and results are meaningful.
+    """
 
     at: Micros
     paused: bool
     error: str  # why the registry cannot be read, or ""
     standings: Mapping[str, ReconcileStatus]
     answers: tuple[Admission, ...]
-    granted: tuple[ActionApproval, ...]  # what people said yes to and is not carried out yet
+    granted: tuple[ActionApproval, ...]  # approved and not yet executed
 
 
 class Reconciler:
-    """Runs passes.  `acting`: substrates that may act; elsewhere decisions are dry runs.  `refusal`: why no actuator
-    here serves a kind on a service, or None."""
+    """Runs reconcile passes.
+
+    `acting` lists the substrates with actuation enabled; the others get dry runs. `refusal` returns why no actuator
+    supports a request, or None.
+    """
 
     def __init__(
         self,
@@ -145,7 +153,7 @@ class Reconciler:
         self._intents = intents or IntentDispatcher(store, configuration, gate)
         self._converging = IntentVerifier(store)
         self._condition = condition or Condition(store)
-        self._after = ""  # fairness: the next pass begins behind the last service that was served
+        self._after = ""  # round-robin cursor: the last service handled
         self._status = ""
         self._fence: LeaseFence | None = None  # of the pass that runs
         self._lock = Lock()
@@ -155,7 +163,7 @@ class Reconciler:
         self.last: ReconcileReport | None = None
 
     def standings(self) -> Mapping[str, ReconcileStatus]:
-        """Where each service stood at the end of the last pass, for people to read."""
+        """Return each service's status after the last pass."""
         with self._lock:
             return dict(self._standings)
 
@@ -175,51 +183,52 @@ class Reconciler:
         files = self._configuration.current()
         configuration = self._store.read(lambda tx: effective_configuration(tx, files))
         services = [] if configuration.fleet.error else list(configuration.fleet.services.values())
-        look = self._sightings.look(services)
-        self._condition.run(configuration.fleet, look, fence)
-        self._supervision.configured(look.at, configuration)
-        self._supervision.looked(look, self._sightings.asked(services))
+        observation = self._sightings.look(services)
+        self._condition.run(configuration.fleet, observation, fence)
+        self._supervision.configured(observation.at, configuration)
+        self._supervision.looked(observation, self._sightings.asked(services))
         envelopes = self._supervision.envelopes()
         unready = _unready(services, envelopes)
         if self.paused or _none_ready(services, unready, envelopes):
-            return self._not_ready(look.at, envelopes, expired, configuration)
-        if self._foreign.run(files, look.seen, fence):
+            return self._not_ready(observation.at, envelopes, expired, configuration)
+        if self._foreign.run(files, observation.seen, fence):
             configuration = self._store.read(lambda tx: effective_configuration(tx, files))
             services = list(configuration.fleet.services.values())
-        known = {one.name: one.substrate for one in services}
-        self._converging.run(look.seen, fence)
+        known = {service.name: service.substrate for service in services}
+        self._converging.run(observation.seen, fence)
         drained = self._desk.drain(self._actions_max, fence, lambda target: unready.get(known.get(target, "")))
-        done = self._propose(services, look, unready, fence, most=self._actions_max - drained)
-        self._desk.review(configuration, look, fence)
+        done = self._propose(services, observation, unready, fence, most=self._actions_max - drained)
+        self._desk.review(configuration, observation, fence)
         with self._lock:
             self._standings = done.standings
-        report = self._report(look.at, services, done, drained, expired, configuration, unready, envelopes)
+        report = self._report(observation.at, services, done, drained, expired, configuration, unready, envelopes)
         return self._keep(report)
 
     def drain(self, fence: LeaseFence) -> int:
-        """Make grants into work and nothing else, for a plane that reconciles nothing: what a person has said yes to is
-        carried out there as well.  Returns how many were new.  Raises Fenced, StoreUnavailable.
+        """Only enqueue grants, for a plane with the reconciler off.
+
+        Returns how many were new. Raises Fenced or StoreUnavailable.
         """
         services = list(self._configuration.current().last_good_fleet.services.values())
         unready = _unready(services, self._supervision.envelopes())
-        known = {one.name: one.substrate for one in services}
+        known = {service.name: service.substrate for service in services}
         return self._desk.drain(self._actions_max, fence, lambda target: unready.get(known.get(target, "")))
 
     def plan(self) -> Plan:
-        """What a whole pass would do now: the same code, every transaction taken back.  Raises StoreUnavailable.
+        """Preview a full pass, with every transaction rolled back. Raises StoreUnavailable.
 
-        The services are looked at; nothing else happens, and health is as the last pass left it.
+        Services are observed, but health is as of the last pass.
         """
         files = self._configuration.current()
         services = [] if files.fleet.error else list(files.fleet.services.values())
-        look = self._sightings.look(services)
-        configuration = preview_transaction(self._store, lambda tx: self._foreign.foreseen(tx, files, look.seen))
+        observation = self._sightings.look(services)
+        configuration = preview_transaction(self._store, lambda tx: self._foreign.foreseen(tx, files, observation.seen))
         services = [] if files.fleet.error else list(configuration.fleet.services.values())
         granted = self._store.read(lambda tx: tx.approvals.in_state(ApprovalState.GRANTED))
-        most = max(0, self._actions_max - len(granted))
-        done = self._propose(services, look, _unready(services, self._supervision.envelopes()), None, most=most)
+        limit = max(0, self._actions_max - len(granted))
+        done = self._propose(services, observation, _unready(services, self._supervision.envelopes()), None, most=limit)
         return Plan(
-            at=look.at,
+            at=observation.at,
             paused=self.paused,
             error=files.fleet.error,
             standings=done.standings,
@@ -228,11 +237,10 @@ class Reconciler:
         )
 
     def run_for(self, names: Collection[str], fence: LeaseFence) -> ReconcileReport | None:
-        """A targeted pass: only these services are converged; their dependencies are looked at, too.
+        """Reconcile only these services, also observing their dependencies.
 
-        Nothing is ended and no grant is drained; the whole pass does that, and may run at the same time: whoever comes
-        second at the gate finds the target busy, or its own evidence stale.  None if there is nothing to be done with
-        them now.  Raises Fenced, StoreUnavailable.
+        Expiry and grants are left to the full pass. If both run at once, the second to reach the gate finds the target
+        busy or its evidence stale. Returns None if there is nothing to do. Raises Fenced or StoreUnavailable.
         """
         files = self._configuration.current()
         configuration = self._store.read(lambda tx: effective_configuration(tx, files))
@@ -240,20 +248,22 @@ class Reconciler:
         chosen = [fleet[name] for name in sorted(names) if name in fleet]
         if self.paused or not chosen:
             return None
-        needed = {name for one in chosen for name in one.depends_on if name in fleet} - {one.name for one in chosen}
-        look = self._sightings.look([*chosen, *(fleet[name] for name in sorted(needed))])
-        self._supervision.looked(look, self._sightings.asked(chosen), whole=False)
+        needed = {name for service in chosen for name in service.depends_on if name in fleet} - {
+            service.name for service in chosen
+        }
+        observation = self._sightings.look([*chosen, *(fleet[name] for name in sorted(needed))])
+        self._supervision.looked(observation, self._sightings.asked(chosen), whole=False)
         envelopes = self._supervision.envelopes()
         unready = _unready(chosen, envelopes)
-        self._condition.run(configuration.fleet, look, fence)
-        if self._foreign.run(files, look.seen, fence):
+        self._condition.run(configuration.fleet, observation, fence)
+        if self._foreign.run(files, observation.seen, fence):
             configuration = self._store.read(lambda tx: effective_configuration(tx, files))
-            chosen = [configuration.fleet.services[one.name] for one in chosen]
-        done = self._propose(chosen, look, unready, fence, most=self._actions_max)
+            chosen = [configuration.fleet.services[service.name] for service in chosen]
+        done = self._propose(chosen, observation, unready, fence, most=self._actions_max)
         with self._lock:
             self._standings = {**self._standings, **done.standings}
-        report = self._report(look.at, chosen, done, 0, 0, configuration, unready, envelopes)
-        report = msgspec.structs.replace(report, targets=tuple(one.name for one in chosen))
+        report = self._report(observation.at, chosen, done, 0, 0, configuration, unready, envelopes)
+        report = msgspec.structs.replace(report, targets=tuple(service.name for service in chosen))
         if not report.quiet:
             self._append(report, fence)
         return report
@@ -267,57 +277,63 @@ class Reconciler:
         *,
         most: int,
     ) -> _Done:
-        """What these services need, asked for as far as it may be, and where each of them stands then.
+        """Plan and propose actions for these services, and return their statuses.
 
-        Without a fence it is only rehearsed: nothing is written, and nobody's turn moves on.
+        Without a fence this is a preview: nothing is written and the round-robin cursor does not move.
         """
         needs, standings = self._needs(services, look, unready)
         configuration = self._configuration.current()
-        fleet = {**configuration.fleet.services, **{one.name: one for one in services}}
-        asked, held = self._restraint.sift(needs, fleet, look.seen)
-        for name, why in held.items():
+        fleet = {**configuration.fleet.services, **{service.name: service for service in services}}
+        requests, deferrals = self._restraint.sift(needs, fleet, look.seen)
+        for name, deferral in deferrals.items():
             standings[name] = ReconcileStatus(
-                code=why.code, reason=why.reason, kind=why.kind, at=look.at, until=why.until
+                code=deferral.code, reason=deferral.reason, kind=deferral.kind, at=look.at, until=deferral.until
             )
-        asked += self._around(needs, held, fleet, look)
+        requests += self._around(needs, deferrals, fleet, look)
         if fence is None:
-            answers = self._gate.rehearse(asked, most=most)
+            admissions = self._gate.rehearse(requests, most=most)
         else:
             with self._lock:
-                self._retry_at |= {name: deferral.until for name, deferral in held.items() if deferral.until}
-            answers = self._gate.admit(asked, fence=fence, most=most)
-        told: set[str] = set()
-        for one in answers:
-            name = one.request.target
-            if one.answer is AdmissionResult.BUSY and name in told:
+                self._retry_at |= {name: deferral.until for name, deferral in deferrals.items() if deferral.until}
+            admissions = self._gate.admit(requests, fence=fence, most=most)
+        handled: set[str] = set()
+        for admission in admissions:
+            name = admission.request.target
+            if admission.answer is AdmissionResult.BUSY and name in handled:
                 continue  # the second request of a service whose first one goes ahead
-            told.add(name)
+            handled.add(name)
             standings[name] = ReconcileStatus(
-                code=one.answer.value, reason=one.reason, kind=one.request.kind, at=look.at
+                code=admission.answer.value, reason=admission.reason, kind=admission.request.kind, at=look.at
             )
-            if fence is not None and one.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED):
+            if fence is not None and admission.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED):
                 self._after = name
-        done = sum(one.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED) for one in answers)
-        ready = {one.name: one for one in services if one.substrate not in unready and one.mode is not Mode.OBSERVE}
+        done = sum(admission.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED) for admission in admissions)
+        ready = {
+            service.name: service
+            for service in services
+            if service.substrate not in unready and service.mode is not Mode.OBSERVE
+        }
         scaled = self._intents.run(ready, look.seen, fence, most=max(0, most - done))
-        for each in scaled:
-            if each.service not in told:
-                standings[each.service] = ReconcileStatus(
-                    code=INTENT_CODES.get(each.fate, each.fate),
-                    reason=f"{each.row.id} ({each.row.intent.desired_replicas} replicas): {each.reason}",
+        for dispatched in scaled:
+            if dispatched.service not in handled:
+                standings[dispatched.service] = ReconcileStatus(
+                    code=INTENT_CODES.get(dispatched.fate, dispatched.fate),
+                    reason=(
+                        f"{dispatched.row.id} ({dispatched.row.intent.desired_replicas} replicas): {dispatched.reason}"
+                    ),
                     kind=Kind.SCALE,
                     at=look.at,
-                    until=each.until,
+                    until=dispatched.until,
                 )
-        return _Done(standings, answers, len(held), scaled)
+        return _Done(standings, admissions, len(deferrals), scaled)
 
     def _needs(
         self, services: Sequence[Service], look: Observation, unready: Mapping[str, str]
     ) -> tuple[list[ActionRequest], dict[str, ReconcileStatus]]:
-        """What each service needs, in fair order, and why the others need nothing."""
+        """Return the needed requests in round-robin order, and the status of services that need none."""
         needs: list[ActionRequest] = []
         standings: dict[str, ReconcileStatus] = {}
-        ordered = sorted(services, key=lambda one: (one.name <= self._after, one.name))
+        ordered = sorted(services, key=lambda entry: (entry.name <= self._after, entry.name))
         for service in ordered:
             if (blind := unready.get(service.substrate)) is not None:
                 standings[service.name] = ReconcileStatus(code="not_ready", reason=blind, at=look.at)
@@ -329,8 +345,8 @@ class Reconciler:
                 continue
             assert observed is not None
             request = self._request(now, service, observed)
-            if (why := self._refusal(request, service)) is not None:
-                standings[service.name] = ReconcileStatus(code="refused", reason=why, kind=now.kind, at=look.at)
+            if (refusal := self._refusal(request, service)) is not None:
+                standings[service.name] = ReconcileStatus(code="refused", reason=refusal, kind=now.kind, at=look.at)
                 if now.kind is Kind.SCALE:  # a substrate that cannot scale can still repair
                     needs += self._beside(now, service, observed)
                 continue
@@ -348,11 +364,11 @@ class Reconciler:
         fleet: Mapping[str, Service],
         look: Observation,
     ) -> list[ActionRequest]:
-        """Where one instance is left alone after a row of failures: the next one of its service that may be tried."""
+        """For each instance in backoff, propose the next repairable instance of the same service."""
         stuck = [
-            one
-            for one in needs
-            if one.target in held and held[one.target].code == BACKING_OFF and one.target in look.seen
+            need
+            for need in needs
+            if need.target in held and held[need.target].code == BACKING_OFF and need.target in look.seen
         ]
         others = [
             self._request(need, fleet[one.target], look.seen[one.target])
@@ -365,7 +381,7 @@ class Reconciler:
         return list(first.values())
 
     def _beside(self, need: PlannedAction, service: Service, observed: ObservedService) -> list[ActionRequest]:
-        """A second request for where the first one may not be met; see `planner.beside`."""
+        """Build a fallback request in case the first is not admitted; see `planner.beside`."""
         other = beside(need, service, observed)
         if other is None:
             return []
@@ -386,11 +402,13 @@ class Reconciler:
     def _not_ready(
         self, at: Micros, envelopes: HealthSnapshot, expired: int, configuration: Configuration
     ) -> ReconcileReport:
-        why = "this plane is stopping" if self.paused else ""
+        reason = "this plane is stopping" if self.paused else ""
         with self._lock:
             self._standings = {
-                name: ReconcileStatus(code="not_ready", reason=why or trouble(envelopes.of(one.substrate)), at=at)
-                for name, one in configuration.last_good_fleet.services.items()
+                name: ReconcileStatus(
+                    code="not_ready", reason=reason or trouble(envelopes.of(service.substrate)), at=at
+                )
+                for name, service in configuration.last_good_fleet.services.items()
             }
         report = ReconcileReport(
             at=at,
@@ -413,7 +431,7 @@ class Reconciler:
         envelopes: HealthSnapshot,
     ) -> ReconcileReport:
         def of(*wanted: AdmissionResult) -> list[Admission]:
-            return [one for one in done.answers if one.answer in wanted]
+            return [admission for admission in done.answers if admission.answer in wanted]
 
         return ReconcileReport(
             at=at,
@@ -423,13 +441,15 @@ class Reconciler:
             prepared=tuple(
                 record.id
                 for record in (
-                    *(one.record for one in of(AdmissionResult.PREPARED)),
-                    *(one.record for one in done.scaled),
+                    *(admission.record for admission in of(AdmissionResult.PREPARED)),
+                    *(dispatched.record for dispatched in done.scaled),
                 )
                 if record is not None
             ),
-            queued=tuple(one.approval.id for one in of(AdmissionResult.QUEUED) if one.approval is not None),
-            denied=tuple(f"{one.request.target}: {one.reason}" for one in of(AdmissionResult.DENIED)),
+            queued=tuple(
+                admission.approval.id for admission in of(AdmissionResult.QUEUED) if admission.approval is not None
+            ),
+            denied=tuple(f"{admission.request.target}: {admission.reason}" for admission in of(AdmissionResult.DENIED)),
             waiting=len(
                 of(AdmissionResult.WAITING, AdmissionResult.BUSY, AdmissionResult.STALE, AdmissionResult.REPEATED)
             ),
@@ -442,7 +462,7 @@ class Reconciler:
         )
 
     def _keep(self, report: ReconcileReport) -> ReconcileReport:
-        """Store a report that says something new; a quiet pass writes nothing."""
+        """Store the report, unless it is quiet and the status is unchanged."""
         self.last = report
         if report.quiet and report.status == self._status:
             return report
@@ -461,7 +481,7 @@ class Reconciler:
 
 
 class _Done(NamedTuple):
-    """What a pass came to: where each service stands, the gate's answers, and how many needs were held."""
+    """A pass's results: service statuses, admissions and the number of deferred actions."""
 
     standings: dict[str, ReconcileStatus]
     answers: Sequence[Admission]
@@ -470,20 +490,20 @@ class _Done(NamedTuple):
 
 
 def _unready(services: Sequence[Service], envelopes: HealthSnapshot) -> dict[str, str]:
-    """The substrates on which nothing may be done now, and why."""
-    told = {one: trouble(envelopes.of(one)) for one in {service.substrate for service in services}}
-    return {substrate: why for substrate, why in told.items() if why}
+    """Return the blocked substrates with their reasons."""
+    reasons = {substrate: trouble(envelopes.of(substrate)) for substrate in {service.substrate for service in services}}
+    return {substrate: reason for substrate, reason in reasons.items() if reason}
 
 
 def _none_ready(services: Sequence[Service], unready: Mapping[str, str], envelopes: HealthSnapshot) -> bool:
     if not services:
         return bool(trouble(envelopes.whole))
-    return all(one.substrate in unready for one in services)
+    return all(service.substrate in unready for service in services)
 
 
 def _problems(configuration: Configuration) -> tuple[str, ...]:
-    told = [configuration.fleet.error] if configuration.fleet.error else []
-    return tuple([*told, *map(str, configuration.fleet.problems), *map(str, configuration.policy_problems)][:20])
+    errors = [configuration.fleet.error] if configuration.fleet.error else []
+    return tuple([*errors, *map(str, configuration.fleet.problems), *map(str, configuration.policy_problems)][:20])
 
 
 def request_for(
@@ -496,9 +516,9 @@ def request_for(
     by: str,
     acting: frozenset[str],
 ) -> ActionRequest:
-    """The request for a need, bound to the service as asked for and to what was seen.
+    """Build the request for a planned action, bound to the desired state and observation.
 
-    A person's own wish is asked for in that person's name, so that nobody approves what they asked for themselves.
+    An action caused by an override is attributed to its author, which prevents self-approval.
     """
     return ActionRequest(
         kind=need.kind,

@@ -18,11 +18,11 @@ from fleetwarden.ports.system import Clock
 __all__ = ["CADENCE", "ReconcileTrigger"]
 
 CADENCE = "push"
-NAMES_MAX = 1_000  # beyond this the whole fleet is looked at instead
+NAMES_MAX = 1_000  # above this, run a full pass instead
 
 
 class ReconcileTrigger:
-    """`lease`: the reconciler's lease if this plane holds or gets it, else None; a targeted pass runs under it."""
+    """Runs targeted passes. `lease` acquires the reconciler's lease, or returns None if another plane holds it."""
 
     def __init__(
         self, clock: Clock, reconciler: Reconciler, wakes: Wakeups, lease: Callable[[], LeaseFence | None]
@@ -43,14 +43,14 @@ class ReconcileTrigger:
     told = ended  # an alert is handled like an exit
 
     def waiting(self) -> frozenset[str]:
-        """Names that no pass has taken yet."""
+        """Return the queued service names."""
         with self._lock:
             return frozenset(self._names)
 
     def run(self) -> int:
-        """One targeted pass over everything that was told since the last one; returns how many services it looked at.
+        """Run a targeted pass over the queued and due services, and return their number.
 
-        What it raises (Fenced, StoreUnavailable) leaves the names for the next try.
+        On Fenced or StoreUnavailable, they stay queued.
         """
         due = self._reconciler.take_due(self._clock.now())
         with self._lock:

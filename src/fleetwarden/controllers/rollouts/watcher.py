@@ -1,8 +1,8 @@
-"""Watches, carried on step by step: look, judge, wait for the next look, until the recorded deadline.
+"""Runs deploy watches: probe, evaluate and reschedule until the stored deadline.
 
-A step is a row of work, so that ten thousand watches cost rows and no threads, and whoever comes after a crash goes on
-in the original window: a deadline that has passed meanwhile is judged by one look.  All steps that are due share one
-look at the fleet and one transaction.  What a failure proposes is a step of its own; nothing is ever done here.
+Each step is a work item, so watches need no threads and resume in their original window after a crash. If the deadline
+passed meanwhile, one probe decides. Due steps share one observation and one transaction. A failure's follow-up is a
+separate step.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ __all__ = ["BATCH_MAX", "CADENCE", "WORK_KIND", "DeployWatches", "WatchDefaults"
 
 log = structlog.get_logger(__name__)
 CADENCE = "deploy_watch"
-BATCH_MAX = 1_000  # steps of one look and one transaction
+BATCH_MAX = 1_000  # steps per observation and transaction
 ROUNDS_MAX = 20  # batches of one pass: the next pass goes on
 _AS_DECLARED = WatchBlock()
 SEVERAL = ", "  # between the versions of a mixture
@@ -57,7 +57,7 @@ Values = Mapping[str, Mapping[str, Reading]]
 
 
 class WatchDefaults(Record):
-    """What holds where a service's block says nothing, in seconds."""
+    """Defaults for a service's `watch:` block, in seconds."""
 
     window_s: float = 300.0
     poll_s: float = 15.0
@@ -65,7 +65,7 @@ class WatchDefaults(Record):
 
 
 class DeployWatches:
-    """`follow_up`: what is done once about a failed watch, as a step.  `lease_s`: longer than any batch may take."""
+    """Runs watches. `follow_up` handles a failed one, and `lease_s` must exceed the longest batch."""
 
     def __init__(
         self,
@@ -100,10 +100,10 @@ class DeployWatches:
             )
             if not items:
                 break
-            lost = [one for one in items if one.attempts > one.max_attempts]
-            for one in lost:  # their earlier holders died with them: they must not take us down for ever
-                self._put_off(one, "whoever carried it out never came back")
-            self._batch([one for one in items if one not in lost] if lost else items, fence)
+            lost = [item for item in items if item.attempts > item.max_attempts]
+            for item in lost:  # poison items: earlier holders crashed on them
+                self._put_off(item, "whoever carried it out never came back")
+            self._batch([item for item in items if item not in lost] if lost else items, fence)
             done += len(items)
             if len(items) < BATCH_MAX:
                 break
@@ -115,8 +115,8 @@ class DeployWatches:
         try:
             follow = self._step(items, fence)
         except StoreUnavailable:
-            raise  # their leases lapse, and they are claimed again
-        except Exception as error:  # one that cannot be done must not keep the others from their turn
+            raise  # they are reclaimed when their leases expire
+        except Exception as error:  # one failing item must not block the others
             if len(items) > 1:
                 log.warning("a batch of watches is done one by one", error=str(error))
                 for item in items:
@@ -130,7 +130,7 @@ class DeployWatches:
             self._follow(item, watch, fence)
 
     def _step(self, items: Sequence[WorkItem], fence: LeaseFence) -> list[tuple[WorkItem, DeployWatch]]:
-        """One look and one transaction for all of these; returns those whose failure is to be followed up."""
+        """Step these watches with one observation and transaction. Return the failures that need a follow-up."""
         known = {seq for item in items if (seq := _watch_seq(item)) is not None}
         watches, fleet = self._store.read(
             lambda tx: (
@@ -138,8 +138,10 @@ class DeployWatches:
                 effective_configuration(tx, self._configuration.current()).last_good_fleet,
             )
         )
-        running = [one for one in watches.values() if one.status is WatchStatus.RUNNING]
-        services = [fleet.services[name] for name in sorted({one.service for one in running} & fleet.services.keys())]
+        running = [watch for watch in watches.values() if watch.status is WatchStatus.RUNNING]
+        services = [
+            fleet.services[name] for name in sorted({watch.service for watch in running} & fleet.services.keys())
+        ]
         taken = self._sightings.look(services) if services else None
         seen: Mapping[str, ObservedService] = {} if taken is None else taken.seen
         values = self._values(services, None if taken is None else taken.at)
@@ -153,24 +155,24 @@ class DeployWatches:
         return self._store.transact("watch_steps", run)
 
     def _values(self, services: Sequence[Service], at: Micros | None) -> Values:
-        """The signals that blocks check, asked for once.  A source that fails leaves its checks unjudged."""
+        """Read all checked signals in one call. If a source fails, its checks are skipped."""
         pairs = [
-            Pair(service=one.name, signal=check.signal)
-            for one in services
-            for check in (one.watch.checks if one.watch is not None else ())
+            Pair(service=service.name, signal=check.signal)
+            for service in services
+            for check in (service.watch.checks if service.watch is not None else ())
         ]
         found: dict[str, dict[str, Reading]] = defaultdict(dict)
         if not pairs or self._signals is None or at is None:
             return found
         try:
-            answers = self._signals.signal_values(pairs, at)
+            readings = self._signals.signal_values(pairs, at)
         except FleetError as error:
             log.warning("the signals of watches cannot be read", error=str(error))
             return found
-        except Exception:  # a provider may be anybody's code, and must not end the pass
+        except Exception:  # a third-party provider must not end the pass
             log.exception("signal provider failed", provider=self._signals.name)
             return found
-        for pair, reading in answers.items():
+        for pair, reading in readings.items():
             found[pair.service][pair.signal] = reading
         return found
 
@@ -185,7 +187,7 @@ class DeployWatches:
 
         def run(tx: Tx) -> None:
             left_to = step.action if isinstance(step, FollowUpResult) else 0
-            if left_to and had_no_effect(tx.outbox.get(left_to)):  # before this could be written down
+            if left_to and had_no_effect(tx.outbox.get(left_to)):  # it ended before this commit
                 tx.work.again(item.seq, item.token, not_before=tx.now(), error=step.note, count=False)
             elif step.after_s is None:
                 tx.watches.followed(watch.seq, step.note)
@@ -199,7 +201,7 @@ class DeployWatches:
         self._store.transact("watch_followed", run)
 
     def _put_off(self, item: WorkItem, error: str) -> None:
-        """A failed step is tried again later; one that is given up ends its watch honestly."""
+        """Retry a failed step later. If it is dead-lettered, end its watch too."""
 
         def run(tx: Tx) -> None:
             if retry_later(tx, item, error):
@@ -240,12 +242,12 @@ class _Batch:
                 follow.append((item, ended))
         for (usable, healthy), seqs in self._same.items():
             self._tx.watches.tally(Tally(seqs=tuple(seqs), usable=usable, healthy=healthy))
-        for due, held in self._next.items():
-            self._tx.work.again_each(held, not_before=due)
+        for due, tokens in self._next.items():
+            self._tx.work.again_each(tokens, not_before=due)
         return follow
 
     def _one(self, item: WorkItem, watch: DeployWatch) -> DeployWatch | None:
-        """One step of a running watch; returns it if it failed and something is to follow."""
+        """Step a running watch. Return it if it failed and needs a follow-up."""
         service = self._fleet.services.get(watch.service)
         now = self._now
         adopted = watch if watch.poll else self._adopted(watch, service)
@@ -292,7 +294,7 @@ class _Batch:
         self._tx.work.complete(item.seq, item.token, {"status": status, "note": note, "service": item.target})
 
     def _adopted(self, watch: DeployWatch, service: Service | None) -> DeployWatch:
-        """The watch under its service's own terms: only the first step asks for them, so that they stay recorded."""
+        """Apply the service's watch settings. This happens only on the first step, which pins them."""
         block = _AS_DECLARED if service is None or service.watch is None else service.watch
         terms = self._terms
         window = watch.deadline - watch.settled
@@ -312,7 +314,7 @@ class _Batch:
 
 
 def _of_version(watch: DeployWatch, service: Service | None, version: str) -> DeployWatch:
-    """The watch of what was first seen to run, where the action did not say what it starts."""
+    """Adopt the first observed version, for an action that did not specify one."""
     made_from = "" if service is None else versions.definition(service, version)
     return msgspec.structs.replace(watch, version=version, definition=made_from)
 
@@ -323,7 +325,7 @@ def _watch_seq(item: WorkItem) -> int | None:
 
 
 def _same(one: Probe, other: Probe) -> bool:
-    """Whether two looks say the same, but for their time."""
+    """Whether two probes are equal apart from their time."""
     return (one.sight, one.ready, one.total, one.version, one.detail) == (
         other.sight,
         other.ready,

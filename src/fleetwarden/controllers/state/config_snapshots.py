@@ -1,8 +1,7 @@
-"""The texts that decisions rest on: kept in the transaction of the first decision under them.
+"""Stores configuration snapshots no later than the first decision made under them.
 
-A decision names its policy by digest; the text behind the digest is written no later than the decision, so that a rule
-can always be read as it was.  That a text came into force is a line of the journal, and so under seal.  Nothing is
-written while the same texts are in force.
+A decision cites its policy by digest, so its rule can always be read as it was. Each activation is journalled and
+therefore sealed. Unchanged configuration writes nothing.
 """
 
 from __future__ import annotations
@@ -20,24 +19,24 @@ LAST_GOOD_POLICY = "last_good_policy"
 
 
 class ConfigSnapshots:
-    """Remembers which texts this plane has kept.  Safe to call from several threads."""
+    """Tracks which texts this plane has stored. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = Lock()
         self._kept: frozenset[tuple[str, str, str]] = frozenset()
 
     def keep(self, tx: Tx, configuration: Configuration) -> None:
-        """Keep what is in force and was not before.  Part of the caller's transaction."""
-        in_force = {(one.kind, one.name, one.digest): one for one in configuration.texts}
-        fresh = [one for key, one in in_force.items() if key not in self._kept]
-        for one in fresh:
-            _write(tx, one)
+        """Store newly active texts, in the caller's transaction."""
+        in_force = {(text.kind, text.name, text.digest): text for text in configuration.texts}
+        fresh = [text for key, text in in_force.items() if key not in self._kept]
+        for text in fresh:
+            _write(tx, text)
         if fresh:
             remember_policy(tx, configuration)
             tx.after_commit(lambda: self._remember(frozenset(in_force)))
 
     def _remember(self, kept: frozenset[tuple[str, str, str]]) -> None:
-        """Only what is in force now: a text that comes back is told again."""
+        """Remember only the active texts, so that reverting to an earlier one is journalled again."""
         with self._lock:
             self._kept = kept
 

@@ -1,8 +1,7 @@
-"""Telling people that an action fails again and again.
+"""Notifies when an action keeps failing.
 
-Part of the transaction that writes the failure, so that the notice is written exactly when the row in the ledger
-becomes long enough: never twice for one row, never lost, whichever plane wrote the last failure.  It holds nothing
-back by itself; that is read from the same ledger when the action is next wanted.
+The notice is written in the transaction of the failure that reaches the threshold, so each streak gets exactly one, on
+any plane. Backoff is computed separately from the same ledger.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ __all__ = ["escalate"]
 
 
 def escalate(tx: Tx, record: OutboxRecord, outcome: Outcome) -> bool:
-    """Write the notice if this failure, in the ledger already, is the one that counts; returns whether it was."""
+    """Write the notice if this recorded failure reaches the threshold, and return whether it did."""
     request = record.request
     row = streak_of(request, tx.executions.failing([request.target], tx.now() - SPAN))
     if row is None or row.count != ESCALATE_AT:

@@ -34,7 +34,7 @@ PAGE = 500
 
 
 def note_version(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome) -> None:
-    """Write down which version an action chose, if it chose one and anything came of it.  Part of commit 2."""
+    """Record the version that a fully or partly applied action selected, if any. Part of commit 2."""
     request = record.request
     done = to is OutboxState.SUCCEEDED
     if request.dry_run or outcome.dry_run or not (done or (to is OutboxState.FAILED and outcome.code == "partial")):
@@ -42,8 +42,8 @@ def note_version(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome
     version = _chosen(request.kind, request.params, outcome)
     if not version:
         return
-    told = [str(one.get("version", "")) for one in request.evidence.facts.get("instances", ())]
-    before = list(dict.fromkeys(one for one in told if one))
+    versions = [str(instance.get("version", "")) for instance in request.evidence.facts.get("instances", ())]
+    before = list(dict.fromkeys(name for name in versions if name))
     tx.versions.append(
         service=request.target,
         version=version,
@@ -62,7 +62,7 @@ def _chosen(kind: str, params: Mapping[str, JsonValue], outcome: Outcome) -> str
 
 def rolled_back(tx: Tx, services: Sequence[str] | None = None) -> Mapping[str, RanVersion]:
     """The newest row of each service that was last rolled back, by service."""
-    return {name: one for name, one in tx.versions.latest(services).items() if one.kind == Kind.ROLLBACK}
+    return {name: row for name, row in tx.versions.latest(services).items() if row.kind == Kind.ROLLBACK}
 
 
 def redeploy_refusal(row: RanVersion, version: str) -> str:
@@ -84,9 +84,9 @@ def rollouts_under_way(tx: Tx) -> Mapping[str, str]:
     """By service, a description of the deploy or rollback whose action is still open."""
     states = (OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
     return {
-        one.request.target: f"{one.id} ({one.request.kind}) is under way"
-        for one in tx.outbox.in_state(*states)
-        if one.request.kind in ROLLOUTS
+        record.request.target: f"{record.id} ({record.request.kind}) is under way"
+        for record in tx.outbox.in_state(*states)
+        if record.request.kind in ROLLOUTS
     }
 
 
@@ -99,8 +99,8 @@ def rollouts_watched(tx: Tx) -> Mapping[str, str]:
             page = tx.work.list(Page(kind=WATCH, state=state.value, before=before, limit=PAGE))
             for item in page:
                 if item.payload.get("kind") in ROLLOUTS or item.payload.get("rollout"):
-                    told = f"the watch of {_watched(item)} still runs"
-                    found.setdefault(item.target, told)
+                    reason = f"the watch of {_watched(item)} still runs"
+                    found.setdefault(item.target, reason)
             if len(page) < PAGE:
                 break
             before = page[-1].seq
@@ -120,12 +120,12 @@ class KnownVersions(TypedDict):
 
 
 def known_versions(tx: Tx, service: str) -> KnownVersions:
-    """The newest 200 verdicts and 200 roll-outs of this service, and what stands in quarantine."""
+    """Read the service's latest 200 watch verdicts and 200 rollouts, and its active quarantines."""
     complete: dict[str, bool] = {}
     for ran in tx.versions.of_service(service, HISTORY_MAX):
         complete.setdefault(ran.version, ran.complete)
     return {
         "verdicts": tx.watches.of_versions(service, VERDICTS_MAX),
-        "quarantined": frozenset(one.version for one in tx.quarantines.standing() if one.service == service),
+        "quarantined": frozenset(row.version for row in tx.quarantines.standing() if row.service == service),
         "complete": complete,
     }

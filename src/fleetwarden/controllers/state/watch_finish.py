@@ -1,7 +1,6 @@
-"""The end of a watch and everything that belongs to it, in one transaction.
+"""Ends a watch, writing its verdict, proof or quarantine, failure streak and notice in one transaction.
 
-Verdict, proof or quarantine, the row of failures and the notice are written together.  What a failure proposes is a
-step of its own that follows, so that it is done once whatever dies in between.  Nothing is proposed here.
+A failure's follow-up is a separate work step, so that it runs once even after a crash.
 """
 
 from __future__ import annotations
@@ -24,8 +23,10 @@ PENDING = "pending"
 
 
 class FollowUpResult(Step, frozen=True, kw_only=True):
-    """What a failed watch led to.  `told`: what people hear of it, written with the step's own end and so only once.
-    `action`: the record that it was left to; 0: none."""
+    """The result of a failed watch's follow-up.
+
+    `told` is its notice, written once with the step's completion. `action` is the resulting outbox record, or 0.
+    """
 
     severity: str = ""
     told: str = ""
@@ -33,7 +34,7 @@ class FollowUpResult(Step, frozen=True, kw_only=True):
 
 
 def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
-    """End a running watch.  `watch` is as it is now, looks included.  Raises Conflict if it has ended."""
+    """End a running watch, given with its latest probes. Raises Conflict if it has already ended."""
     failed = verdict.status is WatchStatus.FAILED
     follows = failed and watch.on_fail is not OnFail.ESCALATE
     ended = msgspec.structs.replace(
@@ -46,8 +47,8 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
     )
     tx.watches.change(ended)
     if failed:
-        held = quarantine(tx, ended, verdict.reason)
-        aside = "" if held is None else f"; version {held.version} is in quarantine ({held.id})"
+        quarantined = quarantine(tx, ended, verdict.reason)
+        aside = "" if quarantined is None else f"; version {quarantined.version} is in quarantine ({quarantined.id})"
         notify_watch(
             tx, ended, "error" if follows else "critical", f"{describe_watch(ended)} failed: {verdict.reason}{aside}"
         )
@@ -68,7 +69,7 @@ def describe_watch(watch: DeployWatch) -> str:
 
 
 def notify_watch(tx: Tx, watch: DeployWatch, severity: str, summary: str) -> None:
-    """A notice with the watch as its evidence; in a storm it is no page of its own."""
+    """Write a notice that cites the watch. During a storm it does not page."""
     action = {} if watch.action_seq is None else {"action": show_id("X", watch.action_seq)}
     group = "" if watch.action_seq is None else tx.outbox.get(watch.action_seq).request.group
     tx.journal.write(

@@ -1,9 +1,8 @@
 """Exponential backoff and escalation for a request that keeps failing.
 
-A streak is what the ledger says: executions of one request (kind, target, identity and parameters, as its digest names
-them) that ended as failed, with no success since.  Another declaration is another request, so that a repaired one is
-tried at once.  Nothing is remembered beside the ledger: a plane that starts again counts the same.  A person's own
-request is never held back here.
+A streak is the consecutive failed executions of one request digest (kind, target, identity, parameters). A changed
+declaration is a new request, so a fix is tried immediately. Streaks come only from the ledger and so survive restarts.
+Manual requests are exempt.
 """
 
 from __future__ import annotations
@@ -27,11 +26,11 @@ __all__ = [
     "streak_of",
 ]
 
-ESCALATE_AT = 3  # failures in a row
+ESCALATE_AT = 3  # consecutive failures
 PAUSE_FIRST_S = 10.0
 PAUSE_MAX_S = 300.0
-SPAN: Micros = 7 * 86_400 * SECOND  # how far back a row of failures is counted
-_DOUBLINGS_MAX = 32  # bounds the power, far beyond where the cap holds
+SPAN: Micros = 7 * 86_400 * SECOND  # lookback for failure streaks
+_DOUBLINGS_MAX = 32  # limits the exponent, well beyond the delay cap
 
 
 class Streak(Record):
@@ -56,13 +55,13 @@ def next_try_at(streak: Streak, interval_s: float) -> Micros:
 
 
 def streak_of(request: ActionRequest, streaks: Iterable[Streak]) -> Streak | None:
-    """The row that this request would lengthen."""
+    """Return this request's failure streak, if any."""
     digest = request.digest()
-    return next((one for one in streaks if one.target == request.target and one.digest == digest), None)
+    return next((streak for streak in streaks if streak.target == request.target and streak.digest == digest), None)
 
 
 def held_reason(streak: Streak, interval_s: float) -> str:
-    """Why it is left alone, until when, and what ends that sooner."""
+    """Describe the backoff, when it ends and how to end it sooner."""
     at = next_try_at(streak, interval_s)
     times = "once" if streak.count == 1 else f"{streak.count} times in a row"
     return (
@@ -72,9 +71,9 @@ def held_reason(streak: Streak, interval_s: float) -> str:
 
 
 def escalation(streak: Streak, detail: str) -> str:
-    """What people are told, once, when a row becomes long enough."""
-    why = f" (last: {detail})" if detail else ""
+    """Return the notice text for a streak that reached the threshold."""
+    suffix = f" (last: {detail})" if detail else ""
     return (
-        f"{streak.kind} {streak.target} failed {streak.count} times in a row{why}:"
+        f"{streak.kind} {streak.target} failed {streak.count} times in a row{suffix}:"
         f" retrying with exponential backoff, at most {PAUSE_MAX_S / 60:.0f} minutes apart"
     )

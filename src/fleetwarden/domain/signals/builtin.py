@@ -1,7 +1,7 @@
-"""The signals that come with the product: the plane's own queue, and processor use where there is a Prometheus.
+"""Built-in signals: the plane's work queue, and resource usage.
 
-The queue answers for the one service that a deployment names and for no other, with the same binding from the local
-gauges and from a Prometheus.  What a file declares under the same name counts instead.
+Queue signals apply only to the one service that the deployment names, whether read from local gauges or Prometheus. A
+definition with the same name in the file takes precedence.
 """
 
 from __future__ import annotations
@@ -63,12 +63,12 @@ def _definition(name: str, unit: str, service: str) -> Definition:
 
 
 def with_shipped(document: SignalsDocument, service: str) -> SignalsDocument:
-    """The document with the shipped definitions, asked of its first source if it has one.  `service`: may be ""."""
-    shipped = shipped_signals(service) if service else {}
+    """Add the built-in definitions, using the document's first source if it has one. `service` may be ""."""
+    built_in = shipped_signals(service) if service else {}
     if (source := next(iter(document.sources), None)) is not None:
-        shipped = {name: _scraped(one, source) for name, one in shipped.items()}
-        shipped[_CPU.name] = msgspec.structs.replace(_CPU, source=source)
-    return msgspec.structs.replace(document, definitions={**shipped, **document.definitions})
+        built_in = {name: _scraped(gauge, source) for name, gauge in built_in.items()}
+        built_in[_CPU.name] = msgspec.structs.replace(_CPU, source=source)
+    return msgspec.structs.replace(document, definitions={**built_in, **document.definitions})
 
 
 def _scraped(gauge: Definition, source: str) -> Definition:

@@ -1,7 +1,7 @@
-"""The columns of target tracking: compiled blocks, what a tick saw, and its verdicts.
+"""Columnar data for target tracking: compiled blocks, tick inputs and verdicts.
 
-A row is a service, a pair is one of its signals.  Tables are compiled once for each change of the configuration; a tick
-fills `Seen` and reads `Verdicts`.  Nothing here decides.
+A row is a service, and a pair is one of its signals. Tables are compiled once per configuration change. Each tick fills
+`Seen` and reads `Verdicts`.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ __all__ = [
     "within_edges",
 ]
 
-SNAP: Final = 0.999_999e-9  # just below one in the tenth significant digit, which is a difference that was measured
+SNAP: Final = 0.999_999e-9  # rounding tolerance: just under one in the tenth significant digit
 BIG: Final = 2**31 - 1
 _UNITS: Final[list[int]] = [10**power for power in range(10)]
 _DECADES: Final = np.array(_UNITS, np.float64)
@@ -42,14 +42,14 @@ Bools = NDArray[np.bool_]
 
 
 class Reason(IntEnum):
-    """Why a row's count moves, or does not.  Small integers: a column of them is one byte a service."""
+    """Why a service scales or does not. Values fit in one byte per row."""
 
     SCALE_UP = 0
     SCALE_DOWN = 1
     AT_TARGET = 2
     DEADBAND = 3
-    STABILIZING = 4  # a direction needs more samples in a row
-    WINDOW = 5  # the stabilization window holds it
+    STABILIZING = 4  # needs more consecutive samples
+    WINDOW = 5  # blocked by the stabilization window
     SKIP_METRICS = 6  # no usable sample
     SKIP_UNOBSERVED = 7
     SKIP_UNKNOWN = 8
@@ -60,29 +60,28 @@ class Reason(IntEnum):
     SKIP_ROLLOUT = 13
     SKIP_INVALID = 14  # its block is invalid: the count is held
     NOT_ASKED = 15  # its signal was rotated out of this batch
-    NOT_PLACED = 16  # replicas that were asked for earlier are not there yet
+    NOT_PLACED = 16  # previously requested replicas are still missing
     WARMING = 17
-    BLOCKED_DOWN = 18  # one of several signals is missing, and what is missing never shrinks anything
-    INACTIVE = 19  # rests at zero, and the demand is not above its activation threshold
+    BLOCKED_DOWN = 18  # a missing signal blocks scaling down
+    INACTIVE = 19  # at zero, with demand not above the activation threshold
     SKIP_COST = 20
     RATE_LIMIT = 21  # `behavior` allows no more change in this period
     SKIP_COOLDOWN = 22
     SKIP_UNKNOWN_COOLDOWN = 23
-    EXTERNAL = 24  # evaluated for people to see; another controller writes the count
-    PREVENTED = 25  # something of the fleet's own: a foreign change, dependencies, the scaling contract
-    NO_NEWS = 26  # nothing was measured since the last tick: what was used already moves nothing
-    AT_MAX = 27  # more would be wanted, and the maximum is reached
-    AT_MIN = 28  # fewer would do, and the minimum is reached
+    EXTERNAL = 24  # display only; another controller writes the count
+    PREVENTED = 25  # blocked by drift, dependencies or the scaling contract
+    NO_NEWS = 26  # no new sample since the last tick
+    AT_MAX = 27  # limited by the maximum
+    AT_MIN = 28  # limited by the minimum
 
     @property
     def code(self) -> str:
-        """The stable word of the API and of metrics.  A stop is a person's word over the count, as an override is: both
-        are `skip_override`, and the sentence beside it says which.  Columns keep them apart."""
+        """The stable code in the API and metrics. Stops and overrides share `skip_override`; the message says which."""
         return "skip_override" if self is Reason.SKIP_STOPPED else self.name.lower()
 
 
 class Words(IntEnum):
-    """States of a service as a column, in the observer's words."""
+    """Observed service status, encoded for a column."""
 
     UNOBSERVED = 0
     UNKNOWN = 1
@@ -109,14 +108,14 @@ class BlockTable:
     up_percent: Bools
     down_percent: Bools
     with_behavior: Bools
-    upper_edge: Floats  # how far above and below its target a load still moves nothing: tolerance, or else deadband
+    upper_edge: Floats  # tolerance or deadband above and below the target
     lower_edge: Floats
     activation: Floats
-    sleeps: Bools  # it rests at zero until the demand is above its activation
+    sleeps: Bools  # stays at zero until demand exceeds the activation threshold
     warmup_us: Ints
     costed: Bools
-    pair_row: Ints  # of each pair, whose it is; ascending
-    pair_start: Ints  # of each row, its first pair
+    pair_row: Ints  # row of each pair, ascending
+    pair_start: Ints  # first pair of each row
     pair_target: Floats
     pair_signal: tuple[str, ...]
     single: bool  # every service has exactly one signal: pairs and rows are the same
@@ -127,7 +126,7 @@ class BlockTable:
         return len(self.names)
 
     def pairs_of(self, row: int) -> slice:
-        """Where the pairs of a row stand."""
+        """Return the slice of a row's pairs."""
         last = int(self.pair_start[row + 1]) if row + 1 < len(self) else len(self.pair_row)
         return slice(int(self.pair_start[row]), last)
 
@@ -137,18 +136,18 @@ class BlockTable:
             return self.low
         low = self.low.copy()
         for row in self.scheduled:
-            for one in self.blocks[row].schedules:
-                if one.window.is_open(now):
-                    low[row] = max(low[row], one.min)
+            for schedule in self.blocks[row].schedules:
+                if schedule.window.is_open(now):
+                    low[row] = max(low[row], schedule.min)
         return low
 
 
 @dataclass(slots=True)
 class Seen:
-    """What one tick saw, by row and by pair.
+    """One tick's inputs, by row and by pair.
 
-    `reason`: 255, or why the row is not evaluated at all (a Reason).  `fault`: by pair, 0 = a usable value, 1 = none,
-    2 = not asked.  `youngest_us`: age of the newest replica, for warm-up; 0 is just born.
+    `reason` is a Reason to skip the row, or 255. `fault` is per pair: 0 usable, 1 missing, 2 not queried. `youngest_us`
+    is the newest replica's age, for warm-up.
     """
 
     current: Ints
@@ -160,13 +159,13 @@ class Seen:
     value: Floats
     per_replica: Bools
     fault: NDArray[np.uint8]
-    no_down: Bools  # by pair: usable, but no reason to shrink (too few series, or of another version)
+    no_down: Bools  # by pair: usable, but not for scaling down (too few series, or another version)
     again: Bools  # by pair: usable, and used by an earlier tick already
     youngest_us: Ints
 
     @classmethod
     def blank(cls, table: BlockTable) -> Seen:
-        """Columns in which nothing was seen."""
+        """Return columns with no observations."""
         rows, pairs = len(table), len(table.pair_row)
         return cls(
             current=np.zeros(rows, np.int64),
@@ -191,9 +190,11 @@ class Seen:
 
 @dataclass(slots=True)
 class Verdicts:
-    """One tick's answers.  `desired` is what is asked for (the current count where nothing is), `raw` the equation's
-    own answer before anything held it, `count` how many samples in a row its direction has, `pressure` the highest
-    value over its target."""
+    """One tick's results.
+
+    `desired` is the count to propose, or else the current one. `raw` is the unconstrained recommendation. `count` is
+    the number of consecutive samples in its direction, and `pressure` the highest ratio of value to target.
+    """
 
     desired: Ints
     raw: Ints
@@ -204,12 +205,12 @@ class Verdicts:
     winner: Ints  # the pair that decided; -1 = none
 
     def moving(self) -> Ints:
-        """The rows that want another count."""
+        """Return the rows that should scale."""
         return np.flatnonzero(self.reason <= Reason.SCALE_DOWN)
 
 
 def compile_blocks(services: Sequence[tuple[str, ScalingBlock]]) -> BlockTable:
-    """The table of these services, in this order.  Once for each change of the configuration, never for a tick."""
+    """Compile these services' blocks, in order. Call it per configuration change, not per tick."""
     names = tuple(name for name, _ in services)
     blocks = tuple(block for _, block in services)
     rows: list[int] = []
@@ -218,47 +219,47 @@ def compile_blocks(services: Sequence[tuple[str, ScalingBlock]]) -> BlockTable:
     signals: list[str] = []
     for row, block in enumerate(blocks):
         starts.append(len(rows))
-        for one in block.signals:
+        for signal in block.signals:
             rows.append(row)
-            targets.append(one.target)
-            signals.append(one.signal)
+            targets.append(signal.target)
+            signals.append(signal.signal)
 
     def ints(values: Sequence[int]) -> Ints:
         return np.array(values, np.int64)
 
     up_window, down_window = zip(*map(_windows, blocks), strict=True) if blocks else ((), ())
-    behaved = [one.behavior for one in blocks]
+    behaviors = [spec.behavior for spec in blocks]
     return BlockTable(
         names=names,
         blocks=blocks,
-        low=ints([one.min for one in blocks]),
-        high=ints([one.max for one in blocks]),
-        up_samples=ints([1 if one.behavior else one.up_samples for one in blocks]),
-        down_samples=ints([1 if one.behavior else one.down_samples for one in blocks]),
+        low=ints([spec.min for spec in blocks]),
+        high=ints([spec.max for spec in blocks]),
+        up_samples=ints([1 if spec.behavior else spec.up_samples for spec in blocks]),
+        down_samples=ints([1 if spec.behavior else spec.down_samples for spec in blocks]),
         window_us=ints([max(pair) for pair in zip(up_window, down_window, strict=True)]),
         up_window_us=ints(up_window),
         down_window_us=ints(down_window),
-        up_step=ints([one.up_step.amount for one in blocks]),
-        down_step=ints([one.down_step.amount for one in blocks]),
-        up_percent=np.array([one.up_step.percent for one in blocks], np.bool_),
-        down_percent=np.array([one.down_step.percent for one in blocks], np.bool_),
-        with_behavior=np.array([one is not None for one in behaved], np.bool_),
+        up_step=ints([spec.up_step.amount for spec in blocks]),
+        down_step=ints([spec.down_step.amount for spec in blocks]),
+        up_percent=np.array([spec.up_step.percent for spec in blocks], np.bool_),
+        down_percent=np.array([spec.down_step.percent for spec in blocks], np.bool_),
+        with_behavior=np.array([behavior is not None for behavior in behaviors], np.bool_),
         upper_edge=np.array(
-            [one.behavior.up.tolerance if one.behavior else one.deadband for one in blocks], np.float64
+            [spec.behavior.up.tolerance if spec.behavior else spec.deadband for spec in blocks], np.float64
         ),
         lower_edge=np.array(
-            [one.behavior.down.tolerance if one.behavior else one.deadband for one in blocks], np.float64
+            [spec.behavior.down.tolerance if spec.behavior else spec.deadband for spec in blocks], np.float64
         ),
-        activation=np.array([one.activation for one in blocks], np.float64),
-        sleeps=np.array([one.min == 0 and one.activation > 0 for one in blocks], np.bool_),
-        warmup_us=ints([round(one.warmup_s * 1e6) for one in blocks]),
-        costed=np.array([one.cost is not None for one in blocks], np.bool_),
+        activation=np.array([spec.activation for spec in blocks], np.float64),
+        sleeps=np.array([spec.min == 0 and spec.activation > 0 for spec in blocks], np.bool_),
+        warmup_us=ints([round(spec.warmup_s * 1e6) for spec in blocks]),
+        costed=np.array([spec.cost is not None for spec in blocks], np.bool_),
         pair_row=ints(rows),
         pair_start=ints(starts),
         pair_target=np.array(targets, np.float64),
         pair_signal=tuple(signals),
         single=rows == list(range(len(blocks))),
-        scheduled=tuple(row for row, one in enumerate(blocks) if one.schedules),
+        scheduled=tuple(row for row, spec in enumerate(blocks) if spec.schedules),
         index={name: row for row, name in enumerate(names)},
     )
 
@@ -271,24 +272,26 @@ def _windows(block: ScalingBlock) -> tuple[int, int]:
 
 
 def ceil_exact(quotient: Floats) -> Ints:
-    """Rounded up, but a quotient next to a whole number (see `near_of`) is that number.  Never below 0, never NaN.
+    """Round up, snapping near-integers (see `near_of`) and clamping to [0, BIG]. NaN gives 0.
 
-    Floating error must not add a replica: 3 x 60 / 60 is 3.  What is larger than any count is simply large.
+    Floating-point error must not add a replica: 3 x 60 / 60 is 3.
     """
-    bounded = np.fmax(quotient, 0.0)  # which passes over NaN
+    bounded = np.fmax(quotient, 0.0)  # fmax ignores NaN
     np.minimum(bounded, float(BIG), out=bounded)
     nearest = np.rint(bounded)
     distance = np.abs(bounded - nearest)
     result: Ints = np.ceil(bounded).astype(np.int64)
-    close = np.flatnonzero((distance > 0) & (distance <= SNAP * np.maximum(nearest, 1.0)))  # all that may be next to it
+    close = np.flatnonzero((distance > 0) & (distance <= SNAP * np.maximum(nearest, 1.0)))  # snap candidates
     snapped = close[(distance[close] <= _near(nearest[close])) & (nearest[close] > 0)]  # any load needs a replica
     result[snapped] = nearest[snapped].astype(np.int64)
     return result
 
 
 def within_edges(quotient: Floats, current: Floats, lower: Floats, upper: Floats) -> Bools:
-    """Whether a quotient lies between the shares `1 - lower` and `1 + upper` of the current count (1 or more), edges
-    included.  What lies next to an edge lies on it, as near as it would have to be to the current count to be it."""
+    """Whether a quotient is within `1 - lower` to `1 + upper` times the current count (at least 1).
+
+    The edges are inclusive, with a tolerance of `near_of(current)`.
+    """
     over, under = quotient - current * (1.0 + upper), current * (1.0 - lower) - quotient
     beyond = np.maximum(over, under)
     within: Bools = beyond <= 0
@@ -298,12 +301,14 @@ def within_edges(quotient: Floats, current: Floats, lower: Floats, upper: Floats
 
 
 def near_of(whole: float) -> float:
-    """How far from this whole number (0 to BIG) a quotient may lie and still be it: less than one in its tenth
-    significant digit, so less than 1e-9 from 0 to 9 and less than 1e-8 from 10 to 99."""
+    """Return the snap tolerance of an integer in [0, BIG].
+
+    It is just under one in the tenth significant digit: 1e-9 for 0 to 9, 1e-8 for 10 to 99.
+    """
     return SNAP * _UNITS[bisect_right(_UNITS, max(whole, 1)) - 1]
 
 
 def _near(whole: Floats) -> Floats:
-    """`near_of` of many."""
+    """Vectorised `near_of`."""
     near: Floats = SNAP * _DECADES[np.searchsorted(_DECADES, np.maximum(whole, 1.0), side="right") - 1]
     return near

@@ -22,7 +22,7 @@ Changes = Sequence[tuple[float, int]]  # (age in seconds, delta)
 
 
 def limited(behavior: Behavior, current: int, desired: int, changes: Changes) -> int:
-    """`desired`, as far as the rates allow.  `changes`: earlier ones of the service, ages in seconds, deltas signed."""
+    """Clamp `desired` to the rate limits. `changes` lists earlier (age in seconds, signed delta) pairs."""
     if desired > current:
         return min(desired, max(current, _limit(behavior.up, current, changes, up=True)))
     if desired < current:
@@ -39,7 +39,7 @@ def _limit(rules: Rules, current: int, changes: Changes, *, up: bool) -> int:
 
 
 def _by_policy(policy: RatePolicy, current: int, changes: Changes, *, up: bool) -> int:
-    """The count that the policy allows, from where the count stood when its period began."""
+    """Return the count that the policy allows, relative to the count at the start of its period."""
     began = current - sum(delta for age, delta in changes if age < policy.period_s)
     if policy.type is PolicyType.PODS:
         return began + policy.value if up else began - policy.value
@@ -54,9 +54,12 @@ _WORDS = {sign: word for word, sign in _SIGNS.items()}
 
 
 class Recommendation(NamedTuple):
-    """`desired`: the count to ask for, the current one where nothing is; `raw`: the equation's own answer before any
-    limit; `reason`: a code (see the reference of reasons); `limits`: what held `raw` back, in the order in which it
-    did; `streak`: the direction ("", up, down) and how many samples in a row it has, to be handed in the next time."""
+    """A replica recommendation.
+
+    `desired` is the count to propose, or else the current one. `raw` is the count before limits, and `limits` lists
+    those applied, in order. `reason` is a documented reason code. `streak` is the direction ("", up, down) and its
+    consecutive samples; pass it to the next call.
+    """
 
     desired: int
     raw: int
@@ -111,19 +114,19 @@ def recommendation_for(
 def with_rates(
     block: ScalingBlock, current: int, desired: int, reason: Reason, changes: Changes, floor: int = 0
 ) -> tuple[int, Reason]:
-    """What `behavior` leaves of a move; without it, everything."""
+    """Apply the rate limits of `behavior`, if the block has any."""
     if block.behavior is None or reason not in (Reason.SCALE_UP, Reason.SCALE_DOWN):
         return desired, reason
     allowed = limited(block.behavior, current, desired, changes)
     allowed = min(
         max(allowed, min(desired, max(block.min, floor))), block.max
-    )  # no rate holds a count outside its bounds
+    )  # bounds take precedence over rate limits
     return allowed, reason if allowed != current else Reason.RATE_LIMIT
 
 
 def _limits(block: ScalingBlock, current: int, raw: int, desired: int, reason: Reason, low: int) -> list[str]:
-    """What stands between `raw` and `desired`, in words."""
-    held = {
+    """Name the limits that turned `raw` into `desired`."""
+    limits = {
         Reason.WINDOW: "window",
         Reason.DEADBAND: "deadband",
         Reason.STABILIZING: "samples",
@@ -139,8 +142,8 @@ def _limits(block: ScalingBlock, current: int, raw: int, desired: int, reason: R
     if raw < low:
         found.append("min")
     bounded = min(max(raw, low), block.max)
-    if reason in held:
-        found.append(held[reason])
+    if reason in limits:
+        found.append(limits[reason])
     elif desired != bounded:
         if block.behavior is not None:
             found.append("rate_or_window")

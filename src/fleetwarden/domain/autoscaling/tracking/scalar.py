@@ -1,10 +1,9 @@
-"""Target tracking of one service over many ticks: the columns' arithmetic on plain numbers.
+"""Scalar target tracking of one service over many ticks, for backtests.
 
-A table of length one costs half a millisecond a tick, and a month of ticks is a minute and a half.  This does the same
-ticks a hundred times as fast, for replays.  It decides nothing of its own: bounds, samples, windows and floors are read
-off the compiled table, steps, rates, costs and the merging of a window's memory are the very functions that the columns
-use, and what is written here a second time (the equation, the order of reasons, the streak) is held against `evaluate`
-by a test over every feature.  Whoever changes one changes both, or that test fails.
+It is about a hundred times faster than a one-row table, which takes 0.5 ms per tick, or 90 s for a month. Bounds,
+sample counts, windows and floors come from the compiled table. Steps, rates, costs and window merging use the shared
+functions. The formula, reason order and streak are duplicated, so change them together with `evaluate`; a test compares
+the two on every feature.
 """
 
 from __future__ import annotations
@@ -22,19 +21,19 @@ from fleetwarden.domain.specs.scaling import ScalingBlock
 __all__ = ["ScalarTracker", "TickInput"]
 
 _INF: Final = math.inf
-NEARLY: Final = 1e-8  # a share of the count: what is further beyond an edge than this is not next to it
+NEARLY: Final = 1e-8  # relative distance from an edge beyond which no snapping applies
 _STANDING: Final = {
     Words.UNOBSERVED: Reason.SKIP_UNOBSERVED,
     Words.UNKNOWN: Reason.SKIP_UNKNOWN,
     Words.DOWN: Reason.SKIP_DOWN,
 }
-_KEEP: Final = frozenset((Reason.NOT_ASKED, Reason.WARMING, Reason.NO_NEWS))  # they say nothing of the load
+_KEEP: Final = frozenset((Reason.NOT_ASKED, Reason.WARMING, Reason.NO_NEWS))  # these imply nothing about load
 
 
 class TickInput:
-    """What one tick saw of the service: the columns of `Seen`, as attributes.  One is used over and over.
+    """Scalar form of `Seen`, reused across ticks.
 
-    `values`, `faults`, `again`, `per_replica` and `no_down`: by signal, in the order of the block.
+    `values`, `faults`, `again`, `per_replica` and `no_down` are per signal, in block order.
     """
 
     __slots__ = (
@@ -54,19 +53,18 @@ class TickInput:
         self.youngest_us: Micros = 2**63 - 1
 
 
-# What `evaluate` finds of all signals together: the count and what is asked for of it, whether any signal has news, is
-# what was used before, missing, or not asked for, whether the deciding one lies within its deadband or tolerance, and
-# whether any is an average over replicas.
+# Combined result over all signals, as in `vectorized._Recommended`: count, asked, usable, news, again, missing,
+# unasked, within, mixed.
 _Recommended: TypeAlias = tuple[int, int, bool, bool, bool, bool, bool, bool, bool]
 
 
 class _Peak:
-    """The highest value of a window.  It is searched for only when the entry that had it has left the window."""
+    """Sliding window maximum, recomputed only when the current maximum expires."""
 
     __slots__ = ("_at", "_times", "_value", "_values", "_window_us")
 
     def __init__(self, times: list[Micros], window_us: Micros) -> None:
-        """`times`: of the entries, ascending; the caller keeps them."""
+        """`times` are the entries' ascending timestamps, maintained by the caller."""
         self._times, self._window_us = times, window_us
         self._values: list[int] = []
         self._value, self._at = -BIG, 0
@@ -101,7 +99,7 @@ class _Peak:
 
 
 class ScalarTracker:
-    """One service, and what is remembered of it.  `streak` and `count` as in `Memory`."""
+    """Tracking state of one service. `streak` and `count` are as in `TrackingState`."""
 
     __slots__ = (
         "_activation",
@@ -135,10 +133,10 @@ class ScalarTracker:
     def __init__(self, block: ScalingBlock) -> None:
         self._table = table = compile_blocks([("", block)])
         self._block = block
-        self._targets = tuple(float(one) for one in table.pair_target)
+        self._targets = tuple(float(target) for target in table.pair_target)
         self._low, self._high = int(table.low[0]), int(table.high[0])
-        behaved = bool(table.with_behavior[0])
-        self._behaved = behaved
+        has_behavior = bool(table.with_behavior[0])
+        self._behaved = has_behavior
         self._upper = 1.0 + float(table.upper_edge[0])
         self._lower = 1.0 - float(table.lower_edge[0])
         self._activation = float(table.activation[0])
@@ -158,12 +156,12 @@ class ScalarTracker:
         self._lows = _Peak(self._times, int(table.up_window_us[0]))  # negated, so that the lowest is the peak
 
     def begin_window(self, now: Micros, count: int) -> None:
-        """A stabilization window of which nothing is known begins with the count that is there."""
+        """Seed an empty stabilization window with the current count."""
         if self._longest_us:
             self._append(now, count, count)
 
     def consume(self) -> None:
-        """A change was carried out: its streak begins anew."""
+        """Reset the streak after a change was applied."""
         self._begin_anew()
 
     def floor(self, now: Micros) -> int:
@@ -173,30 +171,30 @@ class ScalarTracker:
     def tick(self, seen: TickInput, now: Micros) -> tuple[int, int, Reason]:
         """As `evaluate` for a table of just this block: desired, raw and reason."""
         found = self._recommend(seen)
-        replicas, asked, usable, news, _, missing, unasked, _, _ = found
-        held = self._windowed(seen, found, now) if self._longest_us else asked
+        replicas, proposed, usable, has_new, _, missing, unqueried, _, _ = found
+        stabilized = self._windowed(seen, found, now) if self._longest_us else proposed
         current = seen.current
         low = int(self._table.floors(now)[0]) if self._scheduled else self._low
-        bounded = min(max(held, low), self._high)
+        bounded = min(max(stabilized, low), self._high)
         direction = (bounded > current) - (bounded < current)
         measured = self._measured(seen) if self._several else None
         status = seen.status
-        clear = news and seen.reason is None and (status is Words.UP or status is Words.DEGRADED)
-        if not clear or self._warmup_us > seen.youngest_us or (direction < 0 and (missing or unasked)):
-            standing = self._standing(seen, found, direction)
-            if standing is not None:
-                if standing in _KEEP:
+        clear = has_new and seen.reason is None and (status is Words.UP or status is Words.DEGRADED)
+        if not clear or self._warmup_us > seen.youngest_us or (direction < 0 and (missing or unqueried)):
+            skip_reason = self._standing(seen, found, direction)
+            if skip_reason is not None:
+                if skip_reason in _KEEP:
                     self._fresh = measured or self._fresh
                 else:
                     self._begin_anew()
-                desired, standing = self._into_bounds(seen, low, standing)
-                return desired, replicas if usable else current, standing
+                desired, skip_reason = self._into_bounds(seen, low, skip_reason)
+                return desired, replicas if usable else current, skip_reason
         if direction == 0:
-            if asked < replicas and asked == current < self._high:
+            if proposed < replicas and proposed == current < self._high:
                 self._fresh = measured or self._fresh
                 return current, replicas, Reason.NO_NEWS
             self._begin_anew()
-            return current, replicas, self._still(current, held, found, low)
+            return current, replicas, self._still(current, stabilized, found, low)
         outside = current < low or current > self._high
         if self._behaved and current and not self._low <= current <= self._high:
             bounded = low if current < low else self._high
@@ -212,7 +210,7 @@ class ScalarTracker:
         return desired, replicas, Reason.SCALE_UP if desired != current else Reason.SKIP_COST
 
     def _into_bounds(self, seen: TickInput, low: int, standing: Reason) -> tuple[int, Reason]:
-        """What the bounds ask for where samples are missing; else the count and the reason as they are."""
+        """Enforce the bounds when samples are missing; otherwise return the count and reason unchanged."""
         current = seen.current
         if seen.reason is None and standing in (Reason.SKIP_METRICS, Reason.BLOCKED_DOWN):
             if current < low and min(seen.ready, seen.existing) >= current:
@@ -223,20 +221,20 @@ class ScalarTracker:
         return current, standing
 
     def _still(self, current: int, held: int, found: _Recommended, low: int) -> Reason:
-        """Why nothing is asked for where the count is as it should be."""
-        replicas, asked, within = found[0], found[1], found[7]
+        """Return the reason for not scaling when the recommendation equals the current count."""
+        replicas, proposed, within = found[0], found[1], found[7]
         if current == self._high and held > self._high:
             return Reason.AT_MAX
         if current == low and held < low:
             return Reason.AT_MIN
-        if held != asked:
+        if held != proposed:
             return Reason.WINDOW
         if current == 0 and replicas == 0 and self._low == 0:
             return Reason.INACTIVE
         return Reason.DEADBAND if within else Reason.AT_TARGET
 
     def _grow(self, direction: int, *, grows: bool, measured: list[bool] | None) -> None:
-        """One more sample in that direction, if it is one."""
+        """Extend the streak in this direction, if the sample qualifies."""
         grows = grows or measured is None or all(measured)
         self.count = (self.count if direction == self.streak else 0) + grows
         self.streak = direction
@@ -248,7 +246,7 @@ class ScalarTracker:
         self._fresh = self._none_fresh
 
     def _measured(self, seen: TickInput) -> list[bool]:
-        """By signal, whether it was measured since the samples in a row grew or began anew."""
+        """Return whether each signal has a new sample since the streak last grew or was reset."""
         return [
             fresh or (fault == 0 and not again)
             for fresh, fault, again in zip(self._fresh, seen.faults, seen.again, strict=True)
@@ -267,8 +265,8 @@ class ScalarTracker:
         current = seen.current
         effective = current or 1
         lowest, highest = current * (self._lower - NEARLY), current * (self._upper + NEARLY)
-        best, asked, within = -1, -1, False
-        usable = missing = unasked = mixed = news = used = False
+        best, proposed, within = -1, -1, False
+        usable = missing = unqueried = mixed = has_new = used = False
         for target, value, fault, each_replica, no_down, again in zip(
             self._targets, seen.values, seen.faults, seen.per_replica, seen.no_down, seen.again, strict=True
         ):
@@ -276,12 +274,12 @@ class ScalarTracker:
             if no_down or fault == 1:
                 missing = True
             if fault:
-                unasked = unasked or fault == 2
+                unqueried = unqueried or fault == 2
                 continue
             if not 0.0 <= value < _INF:
                 missing = True
                 continue
-            usable, news = True, news or not again
+            usable, has_new = True, has_new or not again
             total = value * effective if each_replica else value
             quotient = total / target
             if self._sleeps and total <= self._activation:
@@ -294,8 +292,8 @@ class ScalarTracker:
                 best, within = count, near
             if again and count > current:
                 count = current
-            asked = max(asked, count)
-        return max(best, 0), max(asked, 0), usable, news, used, missing, unasked, within, mixed
+            proposed = max(proposed, count)
+        return max(best, 0), max(proposed, 0), usable, has_new, used, missing, unqueried, within, mixed
 
     def _within(self, quotient: float, current: int) -> bool:
         """`within_edges` of one number."""
@@ -303,28 +301,28 @@ class ScalarTracker:
         return max(over, under) <= near_of(current)
 
     def _windowed(self, seen: TickInput, found: _Recommended, now: Micros) -> int:
-        """What is asked for, held by the window's recommendations; this tick's is kept."""
-        replicas, wanted, _, news, _, missing, _, _, _ = found
+        """Apply the stabilization window and record this tick's recommendation."""
+        replicas, wanted, _, has_new, _, missing, _, _, _ = found
         times, current = self._times, seen.current
-        held = current
+        stabilized = current
         if wanted > current:
-            held = max(current, -self._lows.at_least(-wanted, now))
+            stabilized = max(current, -self._lows.at_least(-wanted, now))
         elif wanted < current:
-            held = min(current, self._highs.at_least(wanted, now))
+            stabilized = min(current, self._highs.at_least(wanted, now))
         evaluated = seen.reason is None
-        usable, blind = news and evaluated, seen.status is not Words.UNOBSERVED and (missing or not evaluated)
-        most, least = (replicas, replicas) if usable else (NOTHING_HIGH, NOTHING_LOW)
+        usable, blind = has_new and evaluated, seen.status is not Words.UNOBSERVED and (missing or not evaluated)
+        highest, least = (replicas, replicas) if usable else (NOTHING_HIGH, NOTHING_LOW)
         if blind and now - self._sighted_at >= min(self._longest_us, BLIND_US):
-            most, least = max(most, current), least if usable else current
+            highest, least = max(highest, current), least if usable else current
         if usable and not blind:
             self._sighted_at = now
-        self._append(now, most, least)
+        self._append(now, highest, least)
         merge_old(self._starts, times, now, self._join)
         while times and now - times[0] >= self._longest_us:
             del self._starts[0], times[0]
             self._highs.drop_oldest()
             self._lows.drop_oldest()
-        return held
+        return stabilized
 
     def _append(self, at: Micros, high: int, low: int) -> None:
         self._starts.append(at)
@@ -337,22 +335,22 @@ class ScalarTracker:
         self._lows.join(place)
 
     def _standing(self, seen: TickInput, found: _Recommended, direction: int) -> Reason | None:
-        """Why nothing is counted: known before the equation, or no evidence for this direction."""
-        _, _, usable, news, used, missing, unasked, _, mixed = found
+        """Return a reason to skip: one set beforehand, or lack of evidence for this direction."""
+        _, _, usable, has_new, used, missing, unqueried, _, mixed = found
         if seen.reason is not None:
             return seen.reason
         if seen.status in _STANDING:
             return _STANDING[seen.status]
-        if not news:
+        if not has_new:
             if used and not missing:
                 return Reason.NO_NEWS
-            return Reason.NOT_ASKED if unasked and not missing and not usable else Reason.SKIP_METRICS
+            return Reason.NOT_ASKED if unqueried and not missing and not usable else Reason.SKIP_METRICS
         if self._warmup_us > seen.youngest_us and mixed and direction != 0:
             return Reason.WARMING
         if direction < 0:
             if missing:
                 return Reason.BLOCKED_DOWN
-            if unasked:
+            if unqueried:
                 return Reason.NOT_ASKED
         return None
 

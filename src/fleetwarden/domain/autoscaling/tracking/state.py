@@ -28,21 +28,21 @@ __all__ = [
     "merge_old",
 ]
 
-SETTLE_US: Micros = 600 * SECOND  # so long a lower number has to last before it is the usual one
+SETTLE_US: Micros = 600 * SECOND  # how long a lower series count must last to become the baseline
 
 
 class SeriesWatch:
-    """By pair.  0 series are series that nobody counted, which say nothing."""
+    """Tracks series counts per pair. A count of 0 means unknown."""
 
     def __init__(self, pairs: int) -> None:
-        self.usual = np.zeros(pairs, np.int64)  # the number that a sample is held against
-        self._least = np.zeros(pairs, np.int64)  # during a fall, the lowest so far
-        self._fell_at = np.zeros(pairs, np.int64)  # since when that one has lasted, 0 for no fall
-        self._floor = np.zeros(pairs, np.int64)  # what a change to fewer replicas explains
+        self.usual = np.zeros(pairs, np.int64)  # baseline
+        self._least = np.zeros(pairs, np.int64)  # lowest count of the current drop
+        self._fell_at = np.zeros(pairs, np.int64)  # when that low began; 0 without a drop
+        self._floor = np.zeros(pairs, np.int64)  # lowest count explained by a scale-down
         self._explained_until = np.zeros(pairs, np.int64)
 
     def note(self, pair: int, series: int, measured_at: Micros) -> str:
-        """A sample of so many series, measured then: why it is no reason to shrink, "" if nothing speaks against it."""
+        """Record a sample's series count. Return why it cannot justify scaling down, or ""."""
         if series <= 0:
             return ""
         usual = int(self.usual[pair])
@@ -65,22 +65,20 @@ class SeriesWatch:
         return f"it is made of {series} series where there were {usual}: it counts for shrinking again in {left:.0f} s"
 
     def fewer_replicas(self, pairs: slice, before: int, after: int, now: Micros) -> None:
-        """There are fewer replicas now: as many series fewer, in proportion, are explained for a while."""
+        """Record a scale-down, which temporarily explains a proportional drop in series."""
         explained = self._explained_until[pairs] > now
         base = np.where(explained, self._floor[pairs], self.usual[pairs])
         self._floor[pairs] = base * after // max(before, 1)
         self._explained_until[pairs] = np.where(self.usual[pairs] > 0, now + SETTLE_US, 0)
 
     def carry_over(self, other: SeriesWatch, pairs: Mapping[int, int]) -> None:
-        """Take over what another one knows, by (its pair → our pair)."""
-        for theirs, ours in pairs.items():
+        """Copy state from `other`. `pairs` maps its indexes to ours."""
+        for old, ours in pairs.items():
             for name in ("usual", "_least", "_fell_at", "_floor", "_explained_until"):
-                getattr(self, name)[ours] = getattr(other, name)[theirs]
+                getattr(self, name)[ours] = getattr(other, name)[old]
 
 
-BLIND_US: Micros = (
-    120_000_000  # without evidence for so long (or a whole window), a window speaks for the count as it is
-)
+BLIND_US: Micros = 120_000_000  # after this long (or a whole window) without data, the window holds the current count
 GRAIN = 64  # entries are merged when together they span no more than 1/GRAIN of their age
 MERGE_EVERY = 16
 NOTHING_HIGH = -1  # no recommendation: raises no maximum
@@ -92,12 +90,12 @@ Bools = NDArray[np.bool_]
 
 
 def merge_old(starts: list[Micros], times: list[Micros], now: Micros, join: Callable[[int], None]) -> None:
-    """Make one of neighbours that together span no more than 1/GRAIN of their age.
+    """Merge adjacent entries that together span at most 1/GRAIN of their age. The newest is never merged.
 
-    `starts` and `times` (ascending): the oldest and the newest tick of each entry, by which it is dated.  `join`: makes
-    one of an entry and its next in the caller's own columns.  The newest stands for itself.
+    `starts` and `times` (ascending) are each entry's first and last tick; the last dates it. `join` merges an entry
+    with the next in the caller's columns.
     """
-    if len(times) < GRAIN or len(times) % MERGE_EVERY:  # a list that grows comes by here
+    if len(times) < GRAIN or len(times) % MERGE_EVERY:  # amortised as the list grows
         return
     place, start = 0, starts[0]
     for end in times[1:-1]:
@@ -110,10 +108,13 @@ def merge_old(starts: list[Micros], times: list[Micros], now: Micros, join: Call
 
 
 class TrackingState:
-    """`streak`: -1, 0 or 1 by row; `count`: how many samples in a row its direction has; `last_used`: by pair, the time
-    of the newest sample that was used, 0 if none was; `last_value`: what it said; `spent`: whether the count changed
-    since; `fresh`: by pair, whether it was measured since its row's samples in a row grew or began anew;
-    `changed_at`: by row, when the count was changed last, 0 if nobody knows of a change."""
+    """Tracking state by row and pair. Unknown times are 0.
+
+    - `streak`, `count` (row): the direction (-1, 0 or 1) and its consecutive samples.
+    - `changed_at` (row): the last change of the replica count.
+    - `last_used`, `last_value`, `spent` (pair): the last consumed sample, and whether the count has changed since.
+    - `fresh` (pair): whether there is a new sample since the streak last grew or was reset.
+    """
 
     def __init__(self, pairs: int, window_us: Ints) -> None:
         """`window_us`: by row, its stabilization window, the longer one of both directions; 0 is none."""
@@ -131,7 +132,7 @@ class TrackingState:
         self.above_one = np.zeros(pairs, np.bool_)  # whether a value of one replica was ever more than 1
         self.total = np.zeros(rows, np.int64)  # how many replicas were seen last
         self.windowed = windowed
-        self._sighted_at = np.zeros(rows, np.int64)  # when nothing that its window needs was lacking
+        self._sighted_at = np.zeros(rows, np.int64)  # when the row's data was last complete
         self._window_us = window_us[windowed]
         self._longest_us: Micros = int(window_us.max()) if rows else 0
         self._starts: list[Micros] = []  # of each entry, its oldest tick
@@ -141,15 +142,14 @@ class TrackingState:
 
     @property
     def entries(self) -> int:
-        """How many times are kept of each windowed row."""
+        """The number of window entries per row."""
         return len(self._times)
 
     def remember(self, now: Micros, recommended: Ints, current: Ints, usable: Bools, blind: Bools) -> None:
-        """Keep this tick's recommendations of the windowed rows, where there are any, and forget what is too old.
+        """Record this tick's recommendations for windowed rows and drop expired entries.
 
-        `usable`: rows with a recommendation; `blind`: rows whose evidence is incomplete, or that were not evaluated.
-        Where that has lasted too long, the window is of the count as it is: what nobody measured is no reason to
-        shrink, however low the first sample after it may be.
+        `usable` marks rows with a recommendation, and `blind` those skipped or with incomplete data. After too long
+        without data, the current count is recorded, so a gap followed by one low sample cannot cause a scale-down.
         """
         rows = self.windowed
         if not len(rows):
@@ -157,9 +157,9 @@ class TrackingState:
         values, known, unseen = recommended[rows], usable[rows], blind[rows]
         high, low = np.where(known, values, NOTHING_HIGH), np.where(known, values, NOTHING_LOW)
         if unseen.any():
-            lasting = unseen & (now - self._sighted_at[rows] >= np.minimum(self._window_us, BLIND_US))
-            high = np.where(lasting, np.maximum(high, current[rows]), high)
-            low = np.where(lasting & ~known, current[rows], low)
+            prolonged = unseen & (now - self._sighted_at[rows] >= np.minimum(self._window_us, BLIND_US))
+            high = np.where(prolonged, np.maximum(high, current[rows]), high)
+            low = np.where(prolonged & ~known, current[rows], low)
         self._sighted_at[rows[known & ~unseen]] = now
         self._append(now, now, high, low)
         merge_old(self._starts, self._times, now, self._join)
@@ -178,9 +178,9 @@ class TrackingState:
             self._append(at, at, high, low)
 
     def extremes(self, now: Micros, up_window_us: Ints, down_window_us: Ints) -> tuple[Ints, Ints]:
-        """Of the windowed rows: the lowest recommendation within the window upwards, the highest downwards.
+        """Return each windowed row's minimum over the up window and maximum over the down window.
 
-        Ages below the window count; where there is none, the extreme is one that holds nothing.
+        Only entries younger than the window count. An empty window yields a sentinel that limits nothing.
         """
         lowest = np.full(len(self.windowed), NOTHING_LOW, np.int64)
         highest = np.full(len(self.windowed), NOTHING_HIGH, np.int64)
@@ -192,8 +192,7 @@ class TrackingState:
         return lowest, highest
 
     def consume(self, rows: Mapping[int, slice]) -> None:
-        """Changes were carried out (by row, its pairs): their streaks begin anew, and the samples that were used speak
-        of a count that is gone."""
+        """After scaling these rows (mapped to their pairs), reset their streaks and mark their used samples spent."""
         for row, pairs in rows.items():
             self.streak[row] = 0
             self.count[row] = 0
@@ -201,31 +200,31 @@ class TrackingState:
             self.fresh[pairs] = False
 
     def carry_over(self, other: TrackingState, rows: Mapping[int, int], pairs: Mapping[int, int], now: Micros) -> None:
-        """Take over what another memory knows, by (its row → our row) and (its pair → our pair)."""
-        for theirs, ours in rows.items():
-            self.streak[ours] = other.streak[theirs]
-            self.count[ours] = other.count[theirs]
-            self.changed_at[ours] = other.changed_at[theirs]
-            self.total[ours] = other.total[theirs]
-            self._sighted_at[ours] = other._sighted_at[theirs]
-        for theirs, ours in pairs.items():
-            self.last_used[ours] = other.last_used[theirs]
-            self.last_value[ours] = other.last_value[theirs]
-            self.surplus[ours] = other.surplus[theirs]
-            self.spent[ours] = other.spent[theirs]
-            self.fresh[ours] = other.fresh[theirs]
-            self.above_one[ours] = other.above_one[theirs]
+        """Copy state from `other`. `rows` and `pairs` map its indexes to ours."""
+        for old, ours in rows.items():
+            self.streak[ours] = other.streak[old]
+            self.count[ours] = other.count[old]
+            self.changed_at[ours] = other.changed_at[old]
+            self.total[ours] = other.total[old]
+            self._sighted_at[ours] = other._sighted_at[old]
+        for old, ours in pairs.items():
+            self.last_used[ours] = other.last_used[old]
+            self.last_value[ours] = other.last_value[old]
+            self.surplus[ours] = other.surplus[old]
+            self.spent[ours] = other.spent[old]
+            self.fresh[ours] = other.fresh[old]
+            self.above_one[ours] = other.above_one[old]
         self.first_units = other.first_units
         self.series.carry_over(other.series, pairs)
         place = {int(row): number for number, row in enumerate(other.windowed)}
-        moved = {place[theirs]: ours for theirs, ours in rows.items() if theirs in place}
-        mine = {int(row): number for number, row in enumerate(self.windowed)}
+        moved = {place[old]: ours for old, ours in rows.items() if old in place}
+        new_index = {int(row): number for number, row in enumerate(self.windowed)}
         for start, at, high, low in zip(other._starts, other._times, other._high, other._low, strict=True):
             new_high = np.full(len(self.windowed), NOTHING_HIGH, np.int64)
             new_low = np.full(len(self.windowed), NOTHING_LOW, np.int64)
-            for theirs, ours in moved.items():
-                if ours in mine:
-                    new_high[mine[ours]], new_low[mine[ours]] = high[theirs], low[theirs]
+            for old, ours in moved.items():
+                if ours in new_index:
+                    new_high[new_index[ours]], new_low[new_index[ours]] = high[old], low[old]
             self._append(min(start, now), min(at, now), new_high, new_low)
 
     def _append(self, start: Micros, at: Micros, high: Ints, low: Ints) -> None:

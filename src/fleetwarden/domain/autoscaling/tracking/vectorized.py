@@ -1,13 +1,13 @@
-"""Target tracking, columnar: the whole fleet in, a verdict for every service out.
+"""Vectorised target tracking for the whole fleet.
 
-One service is a table of length one, so that there is one truth.  Whole columns are computed at once; nothing is built
-per service unless a service wants to move.  A value that is missing, absurd or about something else moves nothing, and
-can disturb no other row.  Pure: the time is an argument, and what is remembered is handed in and brought up to date.
+A single service is evaluated as a one-row table, by the same code. Per-service objects are built only for services that
+scale. A missing or invalid value causes no scaling and affects no other row. Time and state are arguments, and the
+state is updated in place.
 
-The equation (published with the reference controller): desired = ceil(effective_current x per_replica / target), where
-effective_current = max(current, 1), and a total of the fleet is first divided by effective_current.  Without `behavior`
-the order is: recommend, stabilization window, bounds, deadband, streak, step cap; the cooldown is the ledger's to say.
-With it, HPA's own: tolerance, windows, bounds, and the rates that `tracking_rates` applies to a row that moves.
+The formula (published with the reference controller) is desired = ceil(effective_current x per_replica / target), where
+effective_current = max(current, 1) and a fleet total is first divided by effective_current. Without `behavior` the
+order is recommendation, stabilization window, bounds, deadband, streak, step cap; cooldown comes from the ledger. With
+it, the order is HPA's: tolerance, windows, bounds, then the rate limits in `recommendation.with_rates`.
 """
 
 from __future__ import annotations
@@ -35,24 +35,24 @@ from fleetwarden.domain.identifiers import Micros
 __all__ = ["evaluate", "new_memory"]
 
 OPEN = 255  # no reason yet
-_KEEPS = np.zeros(256, np.bool_)  # by reason: whether it says nothing of the load
+_KEEPS = np.zeros(256, np.bool_)  # by reason: whether it implies nothing about load
 _KEEPS[[Reason.NOT_ASKED, Reason.WARMING, Reason.NO_NEWS]] = True
 
 
 @dataclass(slots=True)
 class _Recommended:
-    """By row: the equation's answer over all usable signals, and what is known of the signals.
+    """Per-row recommendation over all usable signals, with signal flags.
 
-    `count`: what all of them say together; `asked`: the same, but what was used before asks for no more replicas.
+    `count` combines all signals. `asked` is the same, except that reused samples cannot raise the count.
     """
 
     count: Ints
     asked: Ints
     usable: Bools  # at least one
     missing: Bools  # at least one is not usable
-    unasked: Bools  # at least one was not asked for
+    unasked: Bools  # at least one was not queried
     news: Bools  # at least one usable sample is newer than what earlier ticks used
-    again: Bools  # at least one is what an earlier tick has used
+    again: Bools  # at least one was used by an earlier tick
     within: Bools  # the deciding signal lies within its deadband or tolerance
     mixed: Bools  # at least one is an average over replicas
     pressure: Floats
@@ -60,55 +60,55 @@ class _Recommended:
 
 
 def new_memory(table: BlockTable) -> TrackingState:
-    """A memory of nothing, for this table."""
+    """Return empty tracking state for this table."""
     return TrackingState(len(table.pair_row), table.window_us)
 
 
 def evaluate(table: BlockTable, seen: Seen, memory: TrackingState, now: Micros) -> Verdicts:
-    """One tick.
+    """Evaluate one tick.
 
-    Rows whose `reason` is set are answered with it.  A sample that is not usable resets its row's streak; one that was
-    not asked for, or that earlier ticks have used already, leaves it alone.
+    Rows with a preset `reason` keep it. An unusable sample resets its row's streak; one that was not queried or was
+    already used leaves it unchanged.
     """
     found = _recommend(table, seen)
-    held = _windowed(table, seen, memory, found, now)
-    return _decide(table, seen, memory, found, held, now)
+    stabilized = _windowed(table, seen, memory, found, now)
+    return _decide(table, seen, memory, found, stabilized, now)
 
 
 def _recommend(table: BlockTable, seen: Seen) -> _Recommended:
-    """The equation, pair by pair, and the highest answer of each row's usable pairs."""
+    """Apply the formula to each pair, and take each row's maximum over usable pairs."""
     row = slice(None) if table.single else table.pair_row  # a slice is a view: nothing is copied
     current = seen.current[row]
     effective = np.maximum(current, 1).astype(np.float64)
     with np.errstate(all="ignore"):
         usable = (seen.fault == 0) & np.isfinite(seen.value) & (seen.value >= 0)
         total = np.where(seen.per_replica, seen.value * effective, seen.value)
-        each = np.where(seen.per_replica, seen.value, seen.value / effective)
+        per_replica = np.where(seen.per_replica, seen.value, seen.value / effective)
         quotient = total / table.pair_target
         count = ceil_exact(quotient)
-        ratio = each / table.pair_target
+        ratio = per_replica / table.pair_target
         within = within_edges(quotient, effective, table.lower_edge[row], table.upper_edge[row]) & (current > 0)
         asleep = table.sleeps[row] & (total <= table.activation[row])
     np.copyto(count, current, where=within)
     count[asleep] = 0
     within &= ~asleep
-    asked = count.copy()
-    np.minimum(count, current, out=asked, where=seen.again)
+    proposed = count.copy()
+    np.minimum(count, current, out=proposed, where=seen.again)
     unusable = ~usable
-    count[unusable] = asked[unusable] = -1
+    count[unusable] = proposed[unusable] = -1
     ratio[unusable] = np.nan
     asked_for = seen.fault != 2
     missing = (unusable & asked_for) | seen.no_down
     if table.single:
         pairs = np.arange(len(table), dtype=np.int64)
-        news = usable & ~seen.again
+        has_new = usable & ~seen.again
         return _Recommended(
             count=np.maximum(count, 0),
-            asked=np.maximum(asked, 0),
+            asked=np.maximum(proposed, 0),
             usable=usable,
             missing=missing,
             unasked=~asked_for,
-            news=news,
+            news=has_new,
             again=seen.again,
             within=within,
             mixed=seen.per_replica,
@@ -121,7 +121,7 @@ def _recommend(table: BlockTable, seen: Seen) -> _Recommended:
     winner = np.minimum.reduceat(rank, start)
     return _Recommended(
         count=np.maximum(best, 0),
-        asked=np.maximum(np.maximum.reduceat(asked, start), 0),
+        asked=np.maximum(np.maximum.reduceat(proposed, start), 0),
         usable=np.logical_or.reduceat(usable, start),
         missing=np.logical_or.reduceat(missing, start),
         unasked=np.logical_or.reduceat(~asked_for, start),
@@ -135,7 +135,7 @@ def _recommend(table: BlockTable, seen: Seen) -> _Recommended:
 
 
 def _windowed(table: BlockTable, seen: Seen, memory: TrackingState, found: _Recommended, now: Micros) -> Ints:
-    """The recommendations, held by those of the stabilization windows: up to the lowest, down to the highest."""
+    """Apply stabilization: scale up only to the window's minimum, and down only to its maximum."""
     rows = memory.windowed
     if not len(rows):
         return found.asked
@@ -146,10 +146,10 @@ def _windowed(table: BlockTable, seen: Seen, memory: TrackingState, found: _Reco
     lowest, highest = memory.extremes(now, table.up_window_us, table.down_window_us)
     wanted, current = found.asked[rows], seen.current[rows]
     lowest, highest = np.minimum(lowest, wanted), np.maximum(highest, wanted)
-    held = found.asked.copy()
-    held[rows] = np.clip(current, lowest, np.maximum(lowest, highest))
+    stabilized = found.asked.copy()
+    stabilized[rows] = np.clip(current, lowest, np.maximum(lowest, highest))
     memory.remember(now, found.count, seen.current, usable, blind)
-    return held
+    return stabilized
 
 
 def _decide(
@@ -163,16 +163,18 @@ def _decide(
     evaluated = reason == OPEN
     up, down = direction > 0, direction < 0
     measured = memory.fresh | ((seen.fault == 0) & ~seen.again)
-    each = np.ones(len(table), np.bool_) if table.single else np.logical_and.reduceat(measured, table.pair_start)
+    all_measured = (
+        np.ones(len(table), np.bool_) if table.single else np.logical_and.reduceat(measured, table.pair_start)
+    )
 
     warming = (table.warmup_us > seen.youngest_us) & found.mixed & (direction != 0)
     _set(reason, evaluated & warming, Reason.WARMING)
     _set(reason, evaluated & down & found.missing, Reason.BLOCKED_DOWN)
     _set(reason, evaluated & down & found.unasked, Reason.NOT_ASKED)
     waiting = (found.asked < found.count) & (found.asked == current) & (direction == 0) & (current < table.high)
-    _set(reason, waiting, Reason.NO_NEWS)  # an older sample holds the count: it is for its next one to say
+    _set(reason, waiting, Reason.NO_NEWS)  # a reused sample holds the count until its next update
     counting = reason == OPEN
-    grows = up | outside | each  # fewer need a sample of every signal, or the quickest would count for all
+    grows = up | outside | all_measured  # scaling down needs every signal, or the fastest would dominate
     count = memory.count * (direction == memory.streak)
     count += grows
     count *= direction != 0
@@ -224,23 +226,23 @@ def _decide(
 def _into_bounds(
     table: BlockTable, seen: Seen, rows: Ints, low: Ints, reason: NDArray[np.uint8], bounded: Ints
 ) -> None:
-    """Move those of these rows, all outside their bounds, that need no sample for it.
+    """Move out-of-bounds rows to their bound where that needs no sample.
 
-    A floor holds without a sample: a service at zero may have nothing to measure.  With `behavior` the maximum does
-    too, and the count goes to the bound before load is heard, as in HPA.
+    The minimum always applies, since a service at zero may have nothing to measure. With `behavior` the maximum does
+    too, and bounds are applied before load, as in HPA.
     """
-    current, behaved, said = seen.current[rows], table.with_behavior[rows], reason[rows]
+    current, has_behavior, reasons = seen.current[rows], table.with_behavior[rows], reason[rows]
     below = current < low[rows]
     placed = seen.placed[rows]
-    blind = (seen.reason[rows] == OPEN) & ((said == Reason.SKIP_METRICS) | (said == Reason.BLOCKED_DOWN))
-    moves = blind & np.where(below, placed, behaved)
+    blind = (seen.reason[rows] == OPEN) & ((reasons == Reason.SKIP_METRICS) | (reasons == Reason.BLOCKED_DOWN))
+    moves = blind & np.where(below, placed, has_behavior)
     reason[rows[moves]] = np.where(below[moves], Reason.SCALE_UP, Reason.SCALE_DOWN)
-    first = behaved & (current > 0) & (~below | (current < table.low[rows]))
+    first = has_behavior & (current > 0) & (~below | (current < table.low[rows]))
     bounded[rows] = np.where(moves | first, np.where(below, low[rows], table.high[rows]), bounded[rows])
 
 
 def _standing(seen: Seen, found: _Recommended) -> np.ndarray[tuple[int, ...], np.dtype[np.uint8]]:
-    """What was known before the equation: reasons that are set, states that are no evidence, signals that are none."""
+    """Return the skip reasons: preset ones, unusable service states and missing signals."""
     reason = seen.reason.copy()
     _set(reason, seen.status == Words.UNOBSERVED, Reason.SKIP_UNOBSERVED)
     _set(reason, seen.status == Words.UNKNOWN, Reason.SKIP_UNKNOWN)
@@ -257,7 +259,7 @@ def _set(reason: np.ndarray[tuple[int, ...], np.dtype[np.uint8]], where: Bools, 
 
 
 def _go(table: BlockTable, rows: Ints, bounded: Ints, desired: Ints, *, up: bool) -> None:
-    """Bring these rows of `desired`, which stand at the current counts, as near to `bounded` as one step may."""
+    """Move these rows of `desired` from the current count towards `bounded` by at most one step."""
     amount = (table.up_step if up else table.down_step)[rows]
     percent = (table.up_percent if up else table.down_percent)[rows]
     current = desired[rows]
@@ -267,11 +269,11 @@ def _go(table: BlockTable, rows: Ints, bounded: Ints, desired: Ints, *, up: bool
 
 
 def _afford(table: BlockTable, current: Ints, verdicts: Verdicts) -> None:
-    """Grow no further than the cost ceiling allows; what is there already is never taken away for it."""
+    """Cap scale-ups at the cost ceiling. It never removes existing replicas."""
     for row in np.flatnonzero(table.costed & (verdicts.reason == Reason.SCALE_UP)):
         cost = table.blocks[row].cost
         assert cost is not None
-        most = max(int(current[row]), min(int(verdicts.desired[row]), cost.affordable))
-        verdicts.desired[row] = most
-        if most == current[row]:
+        capped = max(int(current[row]), min(int(verdicts.desired[row]), cost.affordable))
+        verdicts.desired[row] = capped
+        if capped == current[row]:
             verdicts.reason[row] = Reason.SKIP_COST
