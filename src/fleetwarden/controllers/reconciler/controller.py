@@ -371,9 +371,9 @@ class Reconciler:
             if need.target in held and held[need.target].code == BACKING_OFF and need.target in look.seen
         ]
         others = [
-            self._request(need, fleet[one.target], look.seen[one.target])
-            for one in stuck
-            for need in other_repairs(one, fleet[one.target], look.seen[one.target])
+            self._request(need, fleet[blocked.target], look.seen[blocked.target])
+            for blocked in stuck
+            for need in other_repairs(blocked, fleet[blocked.target], look.seen[blocked.target])
         ]
         first: dict[str, ActionRequest] = {}
         for request in self._restraint.sift(others, fleet, look.seen)[0]:

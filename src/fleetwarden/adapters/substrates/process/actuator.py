@@ -1,9 +1,8 @@
-"""Acting on local processes: start, stop, restart, scale, roll out; each to the end or honest about how far.
+"""Actuator for local processes: start, stop, restart, scale and rolling update.
 
-Nothing is begun at or after the call's deadline.  What is found wrong before anything was touched is a refusal that
-changed nothing; what goes wrong later is `partial`, with everything that was done by then.  Only where signals were
-sent and their effect could not be seen in time is the outcome unknown.  It never decides whether it should act, never
-repeats anything, and touches no other service.
+Nothing starts at or after the call's deadline. An error before any change is a refusal, and a later one is `partial`
+and lists what was done. The outcome is unknown only if signals were sent and their effect was not observed in time. It
+never decides, retries or touches another service.
 """
 
 from __future__ import annotations
@@ -38,13 +37,13 @@ __all__ = ["REPLICAS_MAX", "ProcessActuator"]
 
 REPLICAS_MAX = 1000  # processes of one service on one host
 _DEADLINE_MAX_S = 600.0
-_LAUNCH_S = 0.1  # allowance for making one process; a few milliseconds on an idle machine
+_LAUNCH_S = 0.1  # time allowed per spawn; it takes a few milliseconds when idle
 _SLACK_S = 10.0
 _ENDING_KINDS = frozenset({Kind.STOP, Kind.RESTART, Kind.SCALE, *versions.ROLLOUTS})
 
 
 class _Job(msgspec.Struct, frozen=True):
-    """One call with what it needs at hand."""
+    """The state of one actuator call."""
 
     call: ActuationCall
     service: Service
@@ -53,7 +52,7 @@ class _Job(msgspec.Struct, frozen=True):
     account: OutcomeBuilder
 
     def param(self, name: str, default: int) -> int:
-        """A whole number of the request; `_refused` has made sure that it is one."""
+        """Return an integer parameter, already validated by `_refused`."""
         value = self.call.request.params.get(name, default)
         assert isinstance(value, int)
         return value
@@ -66,9 +65,9 @@ class _Job(msgspec.Struct, frozen=True):
 
 
 class ProcessActuator:
-    """Actuator of substrate `process` on one host.
+    """Actuator for the `process` substrate on one host.
 
-    `lateness_s` 1: between the last look at the clock and the system call lies at most a garbage collection.
+    `lateness_s` is 1 because at most a garbage collection separates the deadline check from the system call.
     """
 
     substrate = "process"
@@ -95,7 +94,7 @@ class ProcessActuator:
         self._busy: set[str] = set()
 
     def deadline_s(self, request: ActionRequest, service: Service) -> float:
-        """From grace time and count; 10 to 600."""
+        """Derive the timeout, 10 to 600 s, from the grace period and replica count."""
         spec = service.process
         count = self._count(request, service)
         if spec is None or request.kind == Kind.START:
@@ -111,8 +110,10 @@ class ProcessActuator:
         return min(_DEADLINE_MAX_S, _SLACK_S + ending_s + count * _LAUNCH_S)
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
-        """See FleetActuator; begins with the machine word: unsupported_kind, not_a_process, wrong_host, bad_params,
-        self_target, unknown_version.
+        """See FleetActuator.
+
+        The reason starts with its code: unsupported_kind, not_a_process, wrong_host, bad_params, self_target or
+        unknown_version.
         """
         refused = self._refused(request, service)
         return None if refused is None else f"{refused.code}: {refused}"
@@ -131,8 +132,8 @@ class ProcessActuator:
         assert spec is not None
         self._in_time(call)
         with self._alone(call.service.name):
-            census = self._supervisor.census(call.service.name, self._supervisor.table())
-            job = _Job(call, call.service, spec, census, OutcomeBuilder(call.service.name))
+            inventory = self._supervisor.census(call.service.name, self._supervisor.table())
+            job = _Job(call, call.service, spec, inventory, OutcomeBuilder(call.service.name))
             try:
                 done = self._carry_out(job)
             except FleetError as error:
@@ -174,11 +175,11 @@ class ProcessActuator:
         )
 
     def _count(self, request: ActionRequest, service: Service) -> int:
-        asked = request.params.get("replicas", 0)
+        requested = request.params.get("replicas", 0)
         slots = len(self._supervisor.slots.read(service.name).slots)
         if request.kind == Kind.RESTART and "replica" in request.params:
             return 1
-        return max(1, service.replicas, slots, asked if type(asked) is int else 0)
+        return max(1, service.replicas, slots, requested if type(requested) is int else 0)
 
     def _in_time(self, call: ActuationCall) -> None:
         if self._clock.monotonic() >= call.deadline:
@@ -186,7 +187,7 @@ class ProcessActuator:
 
     @contextlib.contextmanager
     def _alone(self, service: str) -> Iterator[None]:
-        """Two calls for one target never overlap, also where a caller gave one up and did not wait for it."""
+        """Prevent overlapping calls for a service, even if the caller abandoned the earlier one."""
         with self._lock:
             if service in self._busy:
                 raise NotCalled(f"an earlier action on {service} is still being carried out")
@@ -211,7 +212,7 @@ class ProcessActuator:
                 return self._roll_out(job)
 
     def _start(self, job: _Job) -> str:
-        """Make the declared slots; those that live are left alone, of those that do not, leftovers are ended first."""
+        """Start the slots that have no live instance, terminating their leftovers first."""
         wanted = job.param("replicas", job.service.replicas)
         missing = [index for index in range(wanted) if (slot := job.census.slot(index)) is None or slot.leader is None]
         self._fill(job, missing)
@@ -236,27 +237,27 @@ class ProcessActuator:
             )
         done = [slot for slot in slots if slot.leader is not None and slot.leader_key == job.call.key]
         slots = [slot for slot in slots if slot not in done]
-        for slot in slots:  # a running instance is not ended for one that cannot be started
+        for slot in slots:  # check first, so as not to stop an instance that cannot be replaced
             self._check(self._as_it_ran(job, slot.index), slot.index)
         serving = job.serving()
         slots.sort(key=lambda slot: slot.index in serving)
         size = _at_once(job.spec, len(slots))
         for first in range(0, len(slots), size):
-            some = slots[first : first + size]
-            if not self._end(job, some).complete:
+            batch = slots[first : first + size]
+            if not self._end(job, batch).complete:
                 break
-            for slot in some:
+            for slot in batch:
                 service = self._as_it_ran(job, slot.index)
                 pid = self._launch(job, service, slot.index, fresh=False)
                 following = slots[first + size : first + 2 * size]
-                if pid is not None and slot is some[-1] and any(other.index in serving for other in following):
+                if pid is not None and slot is batch[-1] and any(other.index in serving for other in following):
                     self._came_up(job, service, slot.index, pid)
             if job.account.failed:
                 break
         return f"restarted {name}" + (f", {len(done)} by this action before" if done else "")
 
     def _roll_out(self, job: _Job) -> str:
-        """One replica after the other, each in its own slot; the next only once the one before has come up."""
+        """Rolling update: replace each replica in its slot, waiting for readiness before the next."""
         version = str(job.call.request.params["version"])
         service, name = _as_version(job.service, version), job.service.name
         slots = job.census.counted
@@ -280,10 +281,10 @@ class ProcessActuator:
 
     def _came_up(self, job: _Job, service: Service, index: int, pid: int) -> bool:
         """Wait until a new replica is ready; if it never is, the job fails."""
-        why = self._arrivals.await_up(service, index, pid, job.call.deadline)
-        if why is not None:
-            job.account.fail(Refused(f"{service.name}#{index} did not come up: {why}", code=versions.NOT_UP))
-        return why is None
+        reason = self._arrivals.await_up(service, index, pid, job.call.deadline)
+        if reason is not None:
+            job.account.fail(Refused(f"{service.name}#{index} did not come up: {reason}", code=versions.NOT_UP))
+        return reason is None
 
     def _as_it_ran(self, job: _Job, index: int) -> Service:
         """The service in the version and definition that the slot ran; a new slot follows its neighbours.
@@ -315,23 +316,23 @@ class ProcessActuator:
 
     def _scale(self, job: _Job) -> str:
         wanted, counted = job.param("replicas", 0), job.census.counted
-        name, had = job.service.name, len(counted)
-        if wanted > had:
+        name, previous = job.service.name, len(counted)
+        if wanted > previous:
             taken = {slot.index for slot in counted}
-            free = (index for index in range(wanted + had) if index not in taken)
-            self._fill(job, [next(free) for _ in range(wanted - had)])
+            free = (index for index in range(wanted + previous) if index not in taken)
+            self._fill(job, [next(free) for _ in range(wanted - previous)])
             if job.account.started:
                 self._noting(job, partial(self._supervisor.slots.remove_emptied, name))
-        elif wanted < had:
+        elif wanted < previous:
             self._take_away(job, counted[wanted:], SlotState.REMOVING, None if wanted else EmptiedBy.SCALE)
-        return f"scaled {name} from {had} to {wanted} replica{'' if wanted == 1 else 's'}"
+        return f"scaled {name} from {previous} to {wanted} replica{'' if wanted == 1 else 's'}"
 
     def _stop(self, job: _Job) -> str:
         self._take_away(job, job.census.slots, SlotState.STOPPING, EmptiedBy.STOP)
         return f"stopped {job.service.name}"
 
     def _fill(self, job: _Job, indices: Sequence[int]) -> None:
-        """Make processes for slots without one; one that cannot be made does not hinder the next."""
+        """Spawn processes for these slots, continuing after failures."""
         for index in indices:
             service = self._as_it_ran(job, index)
             try:
@@ -344,7 +345,7 @@ class ProcessActuator:
                 self._launch(job, service, index, fresh=slot is None or not slot.counts)
 
     def _launch(self, job: _Job, service: Service, index: int, *, fresh: bool) -> int | None:
-        """The pid of the process that was made, or None; then the account says why."""
+        """Spawn a process and return its pid, or record the failure and return None."""
         name = f"{service.name}#{index}"
         if self._clock.monotonic() >= job.call.deadline:
             job.account.late(f"{name} was not started")
@@ -361,7 +362,7 @@ class ProcessActuator:
         return launched.pid
 
     def _end(self, job: _Job, slots: Sequence[SlotView]) -> Termination:
-        """End all that lives in these slots."""
+        """Terminate all processes in these slots."""
         recorded = {slot.index: self._recorded(slot) for slot in slots}
         ending = self._endings.end(
             job.service.name, recorded, grace_s=job.spec.stop_grace_s, deadline=job.call.deadline
@@ -373,20 +374,20 @@ class ProcessActuator:
         return ending
 
     def _take_away(self, job: _Job, slots: Sequence[SlotView], state: SlotState, emptied: EmptiedBy | None) -> None:
-        """End these slots for good.  `emptied`: what is noted if the service has no slot then.
+        """Terminate and remove these slots. `emptied` is recorded if none remains.
 
-        The files only help the next plane; a disk that takes no more notes must not keep anything from being ended.
+        Slot files only help the next plane, so a failed write must not prevent termination.
         """
         files, name, key = self._supervisor.slots, job.service.name, job.call.key
-        living = [slot for slot in slots if slot.leader is not None or slot.leftovers]
-        self._noting(job, partial(files.write, *(self._marked(name, slot, state, key) for slot in living)))
-        begun = False
+        occupied = [slot for slot in slots if slot.leader is not None or slot.leftovers]
+        self._noting(job, partial(files.write, *(self._marked(name, slot, state, key) for slot in occupied)))
+        started = False
         try:
             ending = self._end(job, slots)
-            begun = ending.complete or bool(ending.signalled)
+            started = ending.complete or bool(ending.signalled)
         finally:
-            if not begun:  # an end that comes later is not this action's doing, and must not look like it
-                before = [slot.record for slot in living if slot.record is not None]
+            if not started:  # a later exit must not be attributed to this action
+                before = [slot.record for slot in occupied if slot.record is not None]
                 self._noting(job, partial(files.write, *before))
         if not ending.complete:
             return
@@ -399,7 +400,7 @@ class ProcessActuator:
         job.account.remove(gone)
 
     def _tidy(self, job: _Job, wanted: int) -> None:
-        """After a start: forget the stop before it, and slots that a start does not bring back."""
+        """After a start, remove the stop marker and the slots that it did not restore."""
         files, name = self._supervisor.slots, job.service.name
         self._noting(job, partial(files.remove_emptied, name))
         void = [
@@ -410,7 +411,7 @@ class ProcessActuator:
         self._noting(job, partial(files.remove, name, *void))
 
     def _noting(self, job: _Job, write: Callable[[], None]) -> None:
-        """Write a note that only the next plane reads; what was done to the fleet is right without it."""
+        """Make a best-effort write that only the next plane needs."""
         try:
             write()
         except FleetError as error:
@@ -420,7 +421,7 @@ class ProcessActuator:
         return slot.record.process if slot.record is not None and slot.record.boot == self._supervisor.boot else None
 
     def _marked(self, service: str, slot: SlotView, state: SlotState, key: str) -> SlotRecord:
-        """The slot's record with the note that it is being taken away."""
+        """Return the slot's record, marked as being removed."""
         if slot.record is not None and (slot.is_recorded or slot.leader is None):
             return msgspec.structs.replace(slot.record, state=state, ended_by=key)
         process = slot.leader.id if slot.leader is not None else ProcessId(0, 0)
@@ -437,7 +438,7 @@ class ProcessActuator:
 
 
 def _unknown_version(request: ActionRequest, service: Service) -> Refused | None:
-    """Why a rollout cannot go where it is asked to, or None."""
+    """Return the refusal for a missing or unknown rollout version, or None."""
     version = request.params.get("version")
     if not isinstance(version, str) or not version:
         known = ", ".join(versions.listed(service)) or "none"
@@ -448,12 +449,12 @@ def _unknown_version(request: ActionRequest, service: Service) -> Refused | None
 
 
 def _ending_s(spec: ProcessSpec) -> float:
-    """How long it may take to end one instance."""
+    """Return the maximum time to terminate one instance."""
     return spec.stop_grace_s + KILL_WAIT_S
 
 
 def _at_once(spec: ProcessSpec, count: int) -> int:
-    """How many instances a restart of `count` ends at the same time: one, unless that could outlast any deadline."""
+    """Return a restart's batch size: one, unless `count` sequential stops could exceed the maximum deadline."""
     rounds = max(1, math.floor((_DEADLINE_MAX_S - _SLACK_S - count * _LAUNCH_S) / _ending_s(spec)))
     return max(1, math.ceil(count / rounds))
 

@@ -1,10 +1,8 @@
-"""Knowing at once that an instance has ended, and how.
+"""Immediate detection of process exits.
 
-One thread waits on a pidfd for each watched process, ours by birth or adopted, so that a death is known in well under a
-millisecond and not at the next pass.  Only a parent can learn an exit status: a child of this process is waited for by
-its own pid (never "any child", which would steal others' children); of everything else only the end is known and is
-told as `exit unknown`, never as success or failure.  Where the kernel has no pidfd to give, the thread looks five times
-a second instead.
+One thread waits on a pidfd for each spawned or adopted process, detecting an exit in under a millisecond. Children are
+reaped by pid, never as "any child", which would steal other code's children. Only a parent can read an exit status, so
+adopted processes report `exit unknown`. Without pidfds, the thread polls five times a second.
 """
 
 from __future__ import annotations
@@ -28,12 +26,12 @@ __all__ = ["EXIT_UNKNOWN", "ExitWatcher", "ProcessExit"]
 
 log = structlog.get_logger(__name__)
 EXIT_UNKNOWN = "exit unknown"
-_REMEMBERED_MAX = 4096  # ends of processes, oldest forgotten first
+_REMEMBERED_MAX = 4096  # exits remembered; the oldest is evicted first
 _POLL_MS = 200  # for processes without a pidfd
 
 
 class ProcessExit(msgspec.Struct, frozen=True):
-    """One watched process that has ended: which slot it was of, and how it ended, in words."""
+    """A watched process's exit, with its slot and a description."""
 
     service: str
     index: int
@@ -65,7 +63,7 @@ class ExitWatcher:
         self._closing = False
 
     def watch(self, process: ProcessId, service: str, index: int) -> None:
-        """Watch from now on; a second time is no matter.  A process that is gone already is told of like any other."""
+        """Start watching a process. Idempotent; one that has already exited is reported as usual."""
         with self._lock:
             if self._closing or process in self._watched or process in self._known:
                 return
@@ -85,14 +83,17 @@ class ExitWatcher:
             return [(watched.service, watched.index, process.pid) for process, watched in self._watched.items()]
 
     def how(self, process: ProcessId) -> str | None:
-        """How a process ended, or None if it lives or was never watched.  Looks by itself, ahead of the thread."""
+        """Describe a process's exit, or return None if it is alive or unwatched.
+
+        Checks without waiting for the thread.
+        """
         with self._lock:
             if process in self._watched:
                 self._look_at_all([process])
-            told = self._known.get(process)
-        if told is not None:
+            description = self._known.get(process)
+        if description is not None:
             self._nudge()
-        return told
+        return description
 
     def close(self) -> None:
         """Stop watching.  Ends no process."""
@@ -115,7 +116,7 @@ class ExitWatcher:
     def _run(self) -> None:
         while True:
             with self._lock:
-                unpinned = any(one.pidfd is None for one in self._watched.values())
+                unpinned = any(watched.pidfd is None for watched in self._watched.values())
             ready = self._poll.poll(_POLL_MS if unpinned else None)
             with self._lock:
                 if self._closing:
@@ -123,16 +124,16 @@ class ExitWatcher:
                 with contextlib.suppress(BlockingIOError):
                     os.eventfd_read(self._wake)
                 found = [self._by_pidfd[fd] for fd, _ in ready if fd in self._by_pidfd]
-                found += [process for process, one in self._watched.items() if one.pidfd is None]
+                found += [process for process, watched in self._watched.items() if watched.pidfd is None]
                 blind = not self._look_at_all(found)
-                news, self._news = self._news, []
-            for ended in news:
+                exits, self._news = self._news, []
+            for ended in exits:
                 self._tell(ended)
             if blind:
                 time.sleep(_POLL_MS / 1000)  # the pidfd stays readable: without a pause this would spin
 
     def _look_at_all(self, processes: list[ProcessId]) -> bool:
-        """Look at each; false if the kernel could not be asked.  Called with the lock held."""
+        """Check each process, returning False if /proc is unreadable. Called with the lock held."""
         try:
             for process in processes:
                 self._look(process)
@@ -144,7 +145,7 @@ class ExitWatcher:
     def _tell(self, ended: ProcessExit) -> None:
         try:
             self._on_end(ended)
-        except Exception:  # a listener's fault must not make this thread deaf to every later death
+        except Exception:  # a failing callback must not stop this thread
             log.exception("listener failed", service=ended.service, index=ended.index)
 
     def _nudge(self) -> None:
@@ -163,27 +164,27 @@ class ExitWatcher:
             stat = stat_of(process.pid)
             if stat is not None and stat.id == process:
                 return pidfd
-        os.close(pidfd)  # the pid is somebody else's by now, or that cannot be told: looking at it will show
+        os.close(pidfd)  # the pid may have been reused; polling will find out
         return None
 
     def _look(self, process: ProcessId) -> None:
-        """Take note if it has ended.  Called with the lock held."""
-        how = _ending_of(process)
-        if how is None:
+        """Record the process's exit, if any. Called with the lock held."""
+        description = _ending_of(process)
+        if description is None:
             return
         watched = self._watched.pop(process)
         if watched.pidfd is not None:
             del self._by_pidfd[watched.pidfd]
             self._poll.unregister(watched.pidfd)
             os.close(watched.pidfd)
-        self._known[process] = how
+        self._known[process] = description
         while len(self._known) > _REMEMBERED_MAX:
             self._known.popitem(last=False)
-        self._news.append(ProcessExit(watched.service, watched.index, process, how))
+        self._news.append(ProcessExit(watched.service, watched.index, process, description))
 
 
 def _ending_of(process: ProcessId) -> str | None:
-    """How it ended, or None while it lives; a child of ours is reaped on the way."""
+    """Describe the exit, reaping the process if it is our child, or return None if it is alive."""
     stat = stat_of(process.pid)
     if stat is None or stat.id != process:
         return EXIT_UNKNOWN
@@ -191,9 +192,9 @@ def _ending_of(process: ProcessId) -> str | None:
         return None
     try:
         pid, status = os.waitpid(process.pid, os.WNOHANG)
-    except ChildProcessError:  # somebody else's
+    except ChildProcessError:  # not our child
         return EXIT_UNKNOWN
-    if pid == 0:  # a thread of it still ends; the next look will find it done
+    if pid == 0:  # a thread is still exiting; check again later
         return None
     code = os.waitstatus_to_exitcode(status)
     if code >= 0:

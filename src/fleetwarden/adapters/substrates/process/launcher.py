@@ -1,8 +1,7 @@
-"""From an empty slot to a running process that is written down.
+"""Crash-safe launch of a slot's process.
 
-The order is what makes a crash harmless: first the plan, with the key of the action behind it; then the process, which
-carries the same key as its marker; then the record of which process it is.  Whatever stops the plane in between, the
-next one finds either a plan that came to nothing or a process that says whose it is.
+It first writes a plan with the action's key, then spawns the process with that key in its marker, then records the pid.
+After a crash at any point, the next plane finds either an unused plan or a process identified by its marker.
 """
 
 from __future__ import annotations
@@ -34,16 +33,16 @@ __all__ = ["Launched", "Launcher"]
 
 
 class Launched(msgspec.Struct, frozen=True):
-    """A process that was made; `note` says what went wrong without undoing that."""
+    """A spawned process. `note` describes any non-fatal error."""
 
     pid: int
     note: str = ""
 
 
 class Launcher:
-    """Makes processes for slots in which nothing lives any more; seeing to that is the caller's.
+    """Spawns processes in slots that the caller has emptied.
 
-    A service is handed in as it is to run: in the version that the slot gets, with that version's command.
+    The service passed in must already have the slot's version and that version's command.
     """
 
     def __init__(self, supervisor: Supervisor, spawner: Spawner, logs: Logs, environment: Mapping[str, str]) -> None:
@@ -53,16 +52,17 @@ class Launcher:
         self._environment = environment
 
     def check(self, service: Service, spec: ProcessSpec, index: int) -> None:
-        """Raise Refused (`spawn_failed`) if making this process is bound to fail.  Changes nothing."""
+        """Raise Refused (`spawn_failed`) if the spawn is certain to fail. Changes nothing."""
         try:
             preflight(self._order(service, spec, index, key=""))
         except Refused as error:
             raise Refused(f"{service.name}#{index}: {error.message}", code=error.code) from error
 
     def launch(self, service: Service, spec: ProcessSpec, index: int, key: str, *, fresh: bool) -> Launched:
-        """Make the process of a slot.  `fresh`: the slot had none so far, and is no slot if this fails.
+        """Spawn a slot's process. A `fresh` slot is new, and is removed if the spawn fails.
 
-        Raises Refused (`spawn_failed`, `port_in_use`) or Retryable (`slot_unwritable`); then no process was made.
+        Raises Refused (`spawn_failed`, `port_in_use`) or Retryable (`slot_unwritable`), in which case nothing was
+        spawned.
         """
         name = f"{service.name}#{index}"
         order = self._order(service, spec, index, key)
@@ -106,10 +106,10 @@ class Launcher:
         )
 
     def _record(self, plan: SlotRecord, pid: int) -> Launched:
-        """Write down which process it is.  If that fails, the process lives all the same and is known by its marker."""
+        """Record the process's identity. If that fails, it keeps running and is found by its marker."""
         supervisor = self._supervisor
         try:
-            stat = stat_of(pid)  # it is our child and not waited for, so it is there even if it has ended already
+            stat = stat_of(pid)  # an unreaped child is visible even if it has exited
         except FleetError as error:
             return Launched(pid, f"pid {pid} is not written down ({error.message}); it is known by its marker")
         record = msgspec.structs.replace(
@@ -129,9 +129,9 @@ class Launcher:
         return Launched(pid)
 
     def _withdraw(self, plan: SlotRecord, reason: str, *, planned: bool) -> None:
-        """Nothing came of it: a fresh slot goes, one that had an instance stays and says why it has none now."""
+        """Undo a failed launch: remove a fresh slot, or record the reason in an existing one."""
         slots = self._supervisor.slots
-        with contextlib.suppress(FleetError):  # what is left is a plan without a process, which reads the same
+        with contextlib.suppress(FleetError):  # a leftover plan without a process is equivalent
             if not plan.fresh:
                 slots.write(msgspec.structs.replace(plan, state=SlotState.FAILED, note=reason))
             elif planned:
@@ -139,7 +139,7 @@ class Launcher:
 
 
 def _holder(port: int) -> str | None:
-    """Who holds the port, if that can be told; where it cannot, the new process finds out by itself."""
+    """Describe the port's listener, if it can be determined. Otherwise the new process detects any conflict."""
     try:
         return port_holder(port)
     except (OSError, psutil.Error):

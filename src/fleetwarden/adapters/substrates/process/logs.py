@@ -1,10 +1,8 @@
-"""Output of instances: plain files that a process writes to by itself, rotated by copying.
+"""Instance log files with copy-and-truncate rotation.
 
-Standard output and error go straight to an append-mode file.  A pipe would tie every service to the plane's life: once
-the reader is gone, the next line is a SIGPIPE.  Because the process keeps its descriptor for ever, a file is rotated by
-copying it and cutting the original to nothing; append mode makes the next line start at the new beginning.  What is
-written between the last copy and the cut is lost; the copy is repeated until it has caught up, so that this is a matter
-of microseconds and not of a whole file.
+Stdout and stderr go directly to an append-mode file, because a pipe would give the service SIGPIPE once the plane
+exits. The process never reopens the file, so rotation copies and truncates it. Output between the last copy and the
+truncation is lost; repeating the copy until it catches up reduces that gap to microseconds.
 """
 
 from __future__ import annotations
@@ -35,10 +33,10 @@ def log_name(service: str, index: int) -> str:
 
 
 class Logs:
-    """Log files in one folder, `<service>-<index>.log`, with `.1` the newest of the kept ones.
+    """Log files named `<service>-<index>.log` in one folder, with `.1` as the latest backup.
 
-    `bytes_max` (at least 1024): a file that is larger is rotated, looked at every `interval_s`, so that a fast writer
-    can overshoot.  `kept` (1 to 100): rotated files per instance; the oldest goes.
+    A file over `bytes_max` (at least 1024) is rotated. Sizes are checked every `interval_s`, so a fast writer can
+    overshoot. `kept` (1 to 100) is the number of backups per instance.
     """
 
     def __init__(
@@ -72,7 +70,7 @@ class Logs:
         return self.folder / log_name(service, index)
 
     def ready(self) -> None:
-        """Make the folder, and begin to watch sizes.  Raises OSError."""
+        """Create the folder and start rotation. Raises OSError."""
         self.folder.mkdir(mode=0o750, parents=True, exist_ok=True)
         self.watch()
 
@@ -84,13 +82,13 @@ class Logs:
                 self._thread.start()
 
     def close(self) -> None:
-        """Stop watching sizes; the files go on being written."""
+        """Stop rotating. Processes keep writing to their files."""
         self._closing.set()
         if self._thread is not None:
             self._thread.join(timeout=5)
 
     def rotate(self) -> int:
-        """Rotate every file that is over its size; returns how many were.  One that fails is left, and told once."""
+        """Rotate oversized files and return the count. A failure is logged once and the file is skipped."""
         rotated = 0
         for path in sorted(self.folder.glob("*.log")):
             try:
@@ -126,7 +124,7 @@ class Logs:
                 self.rotate()
 
     def _rotate(self, path: Path) -> None:
-        """The copy takes its place among the kept files before the cut: a stop between doubles lines and loses none."""
+        """Install the backup before truncating, so that a crash duplicates lines instead of losing them."""
         copy = path.with_name(f".{path.name}.copy")
         with path.open("r+b") as source, copy.open("wb") as target:
             try:
@@ -148,7 +146,7 @@ class Logs:
 
 
 def _catch_up(source: BinaryIO, target: BinaryIO) -> None:
-    """Copy what `source` holds beyond its position until there is no more; bounded, for a writer that never rests."""
+    """Copy newly appended data until caught up, for a bounded number of rounds."""
     for _ in range(_CATCH_UP_ROUNDS_MAX):
         if os.fstat(source.fileno()).st_size <= source.tell():
             break

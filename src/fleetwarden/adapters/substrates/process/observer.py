@@ -1,8 +1,7 @@
-"""Seeing local processes: one look at the kernel and the slot files, and a probe of each instance that asks for one.
+"""Read-only observer for local processes: scans /proc and the slot files, and runs health probes.
 
-It changes nothing in the fleet.  The whole answer comes within a bounded time: a probe that needs longer goes on by
-itself and is asked again at the next look, never started twice.  A service's answer is as old as the oldest reading in
-it, so an answer that rests on an earlier probe says so in `observed_at`.
+An observation has a time limit. A slower probe continues in the background and is collected by the next observation,
+never duplicated. A service's `observed_at` is that of its oldest reading.
 """
 
 from __future__ import annotations
@@ -35,21 +34,21 @@ from fleetwarden.domain.identifiers import Micros
 
 __all__ = ["ProcessObserver"]
 
-_MEMORIES_MAX = 8192  # instances whose probe results are kept; the longest unseen is forgotten first
+_MEMORIES_MAX = 8192  # size of the LRU cache of probe histories
 
 
 class _Asked(msgspec.Struct, frozen=True):
-    """A probe on its way, and the time of the look that began it."""
+    """A probe in flight, with the time of the observation that started it."""
 
     future: Future[ProbeResult]
     at: Micros
 
 
 class ProcessObserver:
-    """Observer of substrate `process`.
+    """Observer for the `process` substrate.
 
-    `probes_max`: probes at the same time.  `budget_s`: how long one look may wait for probes, at most 9 so that the
-    whole stays within the port's 10 s.
+    `probes_max` limits concurrent probes. `budget_s` limits the wait for them, and is at most 9 to stay within the
+    port's 10 s.
     """
 
     name = "process"
@@ -79,12 +78,16 @@ class ProcessObserver:
 
     def observe(self, services: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
         """See FleetObserver.  Services of another host, and those without a process block, are left out."""
-        mine = [(one, one.process) for one in services if one.process is not None and self._is_here(one.process)]
+        local = [
+            (service, service.process)
+            for service in services
+            if service.process is not None and self._is_here(service.process)
+        ]
         table = self._supervisor.table()
-        taken = [(service, spec, self._supervisor.census(service.name, table)) for service, spec in mine]
-        pending = [asked for service, spec, census in taken for asked in self._ask_all(service, spec, census, at)]
+        taken = [(service, spec, self._supervisor.census(service.name, table)) for service, spec in local]
+        pending = [probe for service, spec, inventory in taken for probe in self._ask_all(service, spec, inventory, at)]
         self._await(pending)
-        return {service.name: self._answer(service, spec, census, at) for service, spec, census in taken}
+        return {service.name: self._answer(service, spec, inventory, at) for service, spec, inventory in taken}
 
     def _is_here(self, spec: ProcessSpec) -> bool:
         return spec.host in ("", self._supervisor.host)
@@ -99,29 +102,29 @@ class ProcessObserver:
         ]
 
     def _ask(self, service: Service, spec: ProcessSpec, slot: SlotView, leader: Stat, at: Micros) -> _Asked:
-        """The probe of this instance that is on its way, or a new one."""
+        """Return the instance's in-flight probe, or start one."""
         with self._lock:
-            asked = self._asked.get(leader.id)
-            if asked is not None and asked.future.done():  # it came too late for the look that asked
-                self._remember(leader.id, asked)
-                asked = None
-            if asked is None:
-                asked = _Asked(
+            probe = self._asked.get(leader.id)
+            if probe is not None and probe.future.done():  # finished after its observation returned
+                self._remember(leader.id, probe)
+                probe = None
+            if probe is None:
+                probe = _Asked(
                     self._pool.submit(lambda: self._prober.probe(service, spec, slot.index, slot.record)), at
                 )
-                self._asked[leader.id] = asked
-        return asked
+                self._asked[leader.id] = probe
+        return probe
 
     def _await(self, pending: Sequence[tuple[ProcessId, _Asked]]) -> None:
-        """Wait for the answers, all together no longer than the budget, and remember them."""
-        wait([asked.future for _, asked in pending], timeout=self._budget_s)
+        """Wait for the probes within the shared budget, and record the results."""
+        wait([probe.future for _, probe in pending], timeout=self._budget_s)
         with self._lock:
-            for process, asked in pending:
-                if asked.future.done() and self._asked.get(process) is asked:  # else another look has taken it in
-                    self._remember(process, asked)
+            for process, probe in pending:
+                if probe.future.done() and self._asked.get(process) is probe:  # unless already recorded
+                    self._remember(process, probe)
 
     def _remember(self, process: ProcessId, asked: _Asked) -> None:
-        """Take a finished answer into the memory of its instance.  Called with the lock held."""
+        """Add a finished probe to its instance's history. Called with the lock held."""
         del self._asked[process]
         if asked.future.cancelled():
             return
@@ -146,14 +149,14 @@ class ProcessObserver:
             status, detail = ServiceStatus.UNKNOWN, census.doubt
         if stray := _leftovers_of_no_slot(census):
             detail = f"{detail}; {stray}" if detail else stray
-        versions = {one.version for one in first if one.pid is not None} if first else {census.ran}
+        versions = {replica.version for replica in first if replica.pid is not None} if first else {census.ran}
         return ObservedService(
             name=service.name,
             observed_at=oldest,
             source=self.name,
             status=status,
             presence=census.presence,
-            ready=sum(one.status is InstanceStatus.UP for one in first),
+            ready=sum(replica.status is InstanceStatus.UP for replica in first),
             existing=sum(bool(slot.leader or slot.leftovers) for slot in census.slots) + len(further),
             total=total,
             version=versions.pop() if len(versions) == 1 else "",
@@ -170,13 +173,16 @@ class ProcessObserver:
         port = None if spec.port is None else spec.port + slot.index
         if slot.leader is None:
             return self._dead(service, slot, port), at
-        status, why, read_at = InstanceStatus.UP, "", at
+        status, reason, read_at = InstanceStatus.UP, "", at
         if spec.health.kind is not HealthKind.ALIVE:
             with self._lock:
                 memory = self._memories.get(slot.leader.id, ProbeHistory())
-            status, why = health.judge(spec.health, memory, age_s(slot.leader.ticks))
+            status, reason = health.judge(spec.health, memory, age_s(slot.leader.ticks))
             read_at = at if memory.at is None else min(at, memory.at)
-        notes = [why, *(f"a second live process of this slot: pid {one.stat.pid}" for one in slot.others)]
+        notes = [
+            reason,
+            *(f"a second live process of this slot: pid {duplicate.stat.pid}" for duplicate in slot.others),
+        ]
         if isinstance(slot.file, Unreadable):
             notes.append(f"{slot.file.reason}; the process was found by its marker")
         record = slot.record if slot.is_recorded else None
@@ -194,7 +200,7 @@ class ProcessObserver:
         ), read_at
 
     def _dead(self, service: Service, slot: SlotView, port: int | None) -> ObservedInstance:
-        """A slot in which no instance lives."""
+        """Describe a slot without a live instance."""
         if isinstance(slot.file, Unreadable):
             return ObservedInstance(
                 id=str(slot.index), status=InstanceStatus.UNKNOWN, port=port, detail=slot.file.reason
@@ -234,17 +240,17 @@ class ProcessObserver:
                 return self._supervisor.how_ended(slot)
 
     def _others(self, slot: SlotView) -> list[ObservedInstance]:
-        """Live processes beside the slot's own.  Nobody knows which is right, so none of them counts as ready."""
+        """Describe a slot's duplicate processes. None counts as ready, since the right one is unknown."""
         return [
             ObservedInstance(
-                id=f"{slot.index}/{one.stat.pid}",
+                id=f"{slot.index}/{duplicate.stat.pid}",
                 status=InstanceStatus.UNKNOWN,
-                pid=one.stat.pid,
-                identity=self._identity(one.stat.id),
-                key=one.marker.key,
+                pid=duplicate.stat.pid,
+                identity=self._identity(duplicate.stat.id),
+                key=duplicate.marker.key,
                 detail=f"a second live process of slot {slot.index}",
             )
-            for one in slot.others
+            for duplicate in slot.others
         ]
 
     def _identity(self, process: ProcessId) -> str:
@@ -254,7 +260,7 @@ class ProcessObserver:
         """When the status last changed, as far as this plane saw it; None if it never saw another."""
         with self._lock:
             known, seen_at, since = self._since.get(name, (status, at, None))
-            if at < seen_at:  # an older look that ended later: it has nothing to add
+            if at < seen_at:  # out-of-order observation
                 return since if status is known else None
             if status is not known:
                 since = at

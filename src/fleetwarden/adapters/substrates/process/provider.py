@@ -53,13 +53,18 @@ class ProcessProvider:
             return
         limits = [(PORT_MAX + 1, "does not exist")]
         for other in fleet.services.values():
-            theirs = other.process
-            if theirs is not None and theirs.host == spec.host and theirs.port is not None and theirs.port > spec.port:
-                limits += [(theirs.port, f"belongs to {other.name}")] if other.replicas or other.scaling else []
-        port, why = min(limits)
+            other_spec = other.process
+            if (
+                other_spec is not None
+                and other_spec.host == spec.host
+                and other_spec.port is not None
+                and other_spec.port > spec.port
+            ):
+                limits += [(other_spec.port, f"belongs to {other.name}")] if other.replicas or other.scaling else []
+        port, reason = min(limits)
         if spec.port + count > port:
             raise Misconfigured(
-                f"{count} replicas of {service.name} need port {port}, which {why}",
+                f"{count} replicas of {service.name} need port {port}, which {reason}",
                 hint=f"ask for at most {port - spec.port}, or declare another first port",
             )
 

@@ -1,9 +1,8 @@
-"""The durable memory of local processes: one small JSON file per instance slot.
+"""Durable process state: one JSON file per instance slot.
 
-A slot is written before its process is made and completed after, so that whatever stops the plane between the two
-leaves a plan that names the action behind it.  Every write is a whole new file (temporary file, fsync, rename, fsync of
-the folder); a reader sees the old one or the new one.  A file that cannot be read is a finding of its own: it is never
-taken for a missing slot, never for a dead process, and never ends a pass.
+A slot is written before its process is spawned and completed afterwards, so a crash between leaves a plan that names
+its action. Writes are atomic (temporary file, fsync, rename, folder fsync). An unreadable file is reported as such: it
+never counts as a missing slot or a dead process, and never fails a pass.
 """
 
 from __future__ import annotations
@@ -35,13 +34,13 @@ R = TypeVar("R", bound="SlotRecord | Emptied")
 
 
 class SlotState(StrEnum):
-    """What was being done with a slot when its file was last written.  Whether a process lives is never stored."""
+    """A slot's state when its file was last written. Liveness is never stored."""
 
-    SPAWNING = "spawning"  # a process is about to be made
-    RUNNING = "running"  # it was made; pid and ticks say which
-    STOPPING = "stopping"  # the service is being stopped: once the process is gone, the slot is
+    SPAWNING = "spawning"  # about to be spawned
+    RUNNING = "running"  # spawned; identified by pid and ticks
+    STOPPING = "stopping"  # being stopped; the slot is removed once the process exits
     REMOVING = "removing"  # as above, by scaling down
-    FAILED = "failed"  # a restart could not make the new process; `note` says why
+    FAILED = "failed"  # a restart could not spawn the new process; see `note`
 
 
 class EmptiedBy(StrEnum):
@@ -61,11 +60,11 @@ class LaunchSpec(msgspec.Struct, frozen=True):
 
 
 class SlotRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """One slot as written down.
+    """The contents of a slot file.
 
-    `key` is the outbox key of the action that made the process, or is about to; `ended_by` that of the stop or
-    scale-down that is taking the slot away.  `fresh`: no process was ever made for this slot, so a plan that came to
-    nothing leaves no slot behind.  `note`: how its process ended, or why none could be made.
+    `key` is the outbox key of the action that spawns the process, and `ended_by` that of the stop or scale-down
+    removing the slot. A `fresh` slot never had a process, so an unused plan leaves no slot behind. `note` describes the
+    exit or spawn failure.
     """
 
     service: str
@@ -87,12 +86,12 @@ class SlotRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def process(self) -> ProcessId | None:
-        """The process that was made, whether or not it lives."""
+        """The spawned process, whether or not it is alive."""
         return ProcessId(self.pid, self.ticks) if self.pid > 1 else None
 
 
 class Emptied(msgspec.Struct, frozen=True, kw_only=True):
-    """What stays behind where all slots of a service were taken away on purpose.  `version`: which one ran."""
+    """Marker left when all of a service's slots were deliberately removed. `version` is the last that ran."""
 
     by: EmptiedBy
     key: str
@@ -102,7 +101,7 @@ class Emptied(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Unreadable(msgspec.Struct, frozen=True):
-    """A file that is there and says nothing that can be relied on."""
+    """A file that exists but is unreadable or invalid."""
 
     reason: str
 
@@ -115,9 +114,9 @@ class ServiceFiles(msgspec.Struct, frozen=True):
 
 
 class SlotFiles:
-    """The slot files below one folder, `<folder>/<service>/<index>.json`.
+    """The slot files at `<folder>/<service>/<index>.json`.
 
-    Reading never raises.  Writing raises Retryable where the disk refuses; what was there before stays whole.
+    Reads never raise. A failed write raises Retryable and leaves the old file intact.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -132,7 +131,7 @@ class SlotFiles:
             return ()
 
     def read(self, service: str) -> ServiceFiles:
-        """What is written down of one service."""
+        """Read a service's files."""
         folder = self.folder / service
         try:
             names = [path.name for path in folder.iterdir()]
@@ -151,19 +150,16 @@ class SlotFiles:
         return ServiceFiles(dict(sorted(slots.items())), emptied)
 
     def write(self, *records: SlotRecord) -> None:
-        """Put each record, all of one service, in its slot's place.
-
-        One by one each is whole; if writing fails, those before the failure are written.
-        """
+        """Write records of one service. Each write is atomic, but a failure leaves the earlier ones in place."""
         if records:
             with self._alone(records[0].service):
                 for record in records:
                     _replace(self._path(record.service, record.index), msgspec.json.encode(record))
 
     def update(self, service: str, index: int, change: Callable[[SlotRecord], SlotRecord | None]) -> None:
-        """Read, change and write one slot as one step; `change` returns None to leave it.  Nothing if unreadable.
+        """Read-modify-write one slot, under a lock that also excludes other planes on this host.
 
-        No other plane of this host writes between the reading and the writing: what it wrote would be undone.
+        Does nothing if the file is unreadable or `change` returns None.
         """
         if not (self.folder / service).is_dir():
             return
@@ -174,7 +170,7 @@ class SlotFiles:
                 _replace(self._path(service, index), msgspec.json.encode(changed))
 
     def remove(self, service: str, *indices: int) -> None:
-        """Take the slots away, readable or not."""
+        """Delete these slot files, readable or not."""
         self._unlink(service, *(self._path(service, index) for index in indices))
 
     def write_emptied(self, service: str, emptied: Emptied) -> None:
@@ -183,7 +179,7 @@ class SlotFiles:
             _replace(self.folder / service / _EMPTIED, msgspec.json.encode(emptied))
 
     def remove_emptied(self, service: str) -> None:
-        """The service has slots again."""
+        """Delete the marker, because the service has slots again."""
         self._unlink(service, self.folder / service / _EMPTIED)
 
     def _slot(self, service: str, index: int) -> SlotRecord | Unreadable | None:
@@ -204,7 +200,7 @@ class SlotFiles:
 
     @contextlib.contextmanager
     def _alone(self, service: str) -> Iterator[None]:
-        """Write in the service's folder while nobody else does; what was done is durable at the end."""
+        """Lock the service's folder for writing, and sync it afterwards."""
         folder = self.folder / service
         with self._lock:
             try:
@@ -246,9 +242,9 @@ def _decode(path: Path, kind: type[R]) -> R | Unreadable | None:
 
 @contextlib.contextmanager
 def _held(folder: Path) -> Iterator[None]:
-    """Keep other writers out of the folder, those of another plane on this host too; a kill lets go of it.
+    """Lock the folder against other writers and planes. The lock is released if the process dies.
 
-    A plane that is stopped while it holds the folder is waited for no longer than `_HELD_S`: OSError.
+    Raises OSError after `_HELD_S`, for example if the holder is suspended.
     """
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:

@@ -1,9 +1,8 @@
-"""Making one process, so that it outlives whoever made it.
+"""Spawns detached processes that outlive the plane.
 
-Every instance leads a session of its own, so that no terminal and no group signal meant for the plane reaches it; it
-reads from /dev/null and writes straight to its log file.  Its environment is the plane's without anything that is the
-plane's own, and with the marker that says whose it is.  The spawner does one thing, so that a fault can be put in front
-of it or behind it; whether a process should be made is decided elsewhere.
+Each instance leads its own session, so terminal and group signals for the plane do not reach it. It reads /dev/null and
+writes directly to its log. It inherits the plane's environment, minus the plane's own variables and plus its marker.
+The spawner is a minimal interface so that tests can inject faults around it.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ _PRIVATE_NAMES = frozenset(
 
 
 class SpawnOrder(msgspec.Struct, frozen=True, kw_only=True):
-    """All that is needed to make one process; nothing in it is expanded any further."""
+    """Fully expanded arguments for spawning one process."""
 
     argv: tuple[str, ...]
     cwd: str
@@ -54,18 +53,17 @@ class SpawnOrder(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Spawner(Protocol):
-    """Makes processes."""
+    """Spawns processes."""
 
     def spawn(self, order: SpawnOrder) -> int:
-        """Start it and return its pid once its program runs (exec succeeded).
+        """Spawn a child process and return its pid once exec has succeeded. The caller must reap it.
 
-        It is a child of this process; whoever calls sees to its end.  Raises OSError or ValueError if no process was
-        made.
+        Raises OSError or ValueError if nothing was spawned.
         """
 
 
 class PosixSpawner:
-    """The real one."""
+    """Spawns real processes."""
 
     def spawn(self, order: SpawnOrder) -> int:
         flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC
@@ -83,14 +81,14 @@ class PosixSpawner:
             )
         finally:
             os.close(output)
-        # The process belongs to its slot, not to this object: marked as dealt with, the object neither complains when
-        # it is collected nor waits for the pid later and takes the exit status from whoever watches for it.
+        # Mark the Popen object as finished, so that it neither warns when collected nor reaps the pid and takes the
+        # exit status from the exit watcher.
         process.returncode = 0
         return process.pid
 
 
 def placeholder_values(service: Service, spec: ProcessSpec, index: int) -> dict[str, str | int]:
-    """What the placeholders of this slot stand for; `port` only where the service has one."""
+    """Return the slot's placeholder values, including `port` only if the service has one."""
     values: dict[str, str | int] = {"index": index, "version": service.version, "name": service.name}
     if spec.port is not None:
         values["port"] = spec.port + index
@@ -122,7 +120,7 @@ def child_environment(
 
 
 def preflight(order: SpawnOrder) -> None:
-    """Raise Refused where a spawn is bound to fail, before a running instance is ended for it."""
+    """Raise Refused if the spawn is certain to fail. Call it before terminating the old instance."""
     if not Path(order.cwd).is_dir():
         raise Refused(f"the working folder {order.cwd} does not exist", code="spawn_failed")
     program = order.argv[0] if order.argv else ""
@@ -143,10 +141,7 @@ def port_in_use(port: int) -> bool:
 
 
 def port_holder(port: int) -> str | None:
-    """Who listens on `port` of loopback or of all addresses, in words, or None if nobody does.
-
-    A question, not a reservation: somebody else may take the port right after.
-    """
+    """Describe the listener on `port` (loopback or wildcard), or return None. This does not reserve the port."""
     if not port_in_use(port):
         return None
     for connection in psutil.net_connections(kind="tcp"):

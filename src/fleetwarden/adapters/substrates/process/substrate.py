@@ -1,7 +1,7 @@
-"""The process substrate of one plane, put together: one supervisor, one observer, one actuator over it.
+"""Wires up the process substrate: one supervisor shared by an observer and an actuator.
 
-Whoever wires a plane needs this module and no other of its package.  The spawner and the signaller are parameters, so
-that a test can stop the plane between an effect and its record without a hook in the product.
+The spawner and signaller are injectable, so tests can crash the plane between a side effect and its record without a
+hook in the product.
 """
 
 from __future__ import annotations
@@ -30,13 +30,12 @@ __all__ = ["ProcessSubstrate"]
 
 
 class ProcessSubstrate:
-    """`observer`, `actuator` and `evidence` for the local processes of one fleet on one host.
+    """The `observer`, `actuator` and `evidence` for one fleet's local processes on `host`.
 
-    `fleet`: the fleet's id, a name; it has to stay the same over restarts of the plane.  `host`: this host's name.
-    `data`: the data folder; slots go to `processes/`, output to `logs/`.  `environment`: what children inherit, without
-    the plane's own settings (default: this process's).  `on_exit`: see Supervisor.  `log_bytes_max`, `logs_kept`: see
-    Logs.  `pidfds` false: as on a kernel without them, deaths are looked for five times a second.
-    Raises Misconfigured on a machine without Linux's /proc.
+    The `fleet` id must be stable across restarts. Slots go to `processes/` and output to `logs/` under `data`. Children
+    inherit `environment` (default: this process's) without the plane's settings. See Supervisor for `on_exit`, and Logs
+    for `log_bytes_max` and `logs_kept`. With `pidfds` false, exits are polled five times a second. Raises Misconfigured
+    without Linux's /proc.
     """
 
     def __init__(
@@ -77,17 +76,17 @@ class ProcessSubstrate:
         return recovery.judge(record, observed, ProcessSpec.capabilities)
 
     def unmanaged(self, known: Collection[str]) -> dict[str, int]:
-        """Services with live instances of ours that are not among `known`, and how many live: they are unmanaged."""
+        """Count the live instances of services that are not in `known`."""
         others = [name for name in self.supervisor.slots.services() if name not in known]
         if not others:
             return {}
         table = self.supervisor.table()
         taken = {name: self.supervisor.census(name, table) for name in others}
-        alive = {name: sum(slot.leader is not None for slot in one.slots) for name, one in taken.items()}
+        alive = {name: sum(slot.leader is not None for slot in inventory.slots) for name, inventory in taken.items()}
         return {name: count for name, count in alive.items() if count}
 
     def close(self) -> None:
-        """Stop watching, probing and rotating.  Every instance runs on."""
+        """Stop watching, probing and rotating. Instances keep running."""
         self.observer.close()
         self.logs.close()
         self.supervisor.close()

@@ -1,9 +1,7 @@
-"""What one plane knows of the local processes of its fleet, shared by the one who looks and the one who acts.
+"""Process state shared by the observer and the actuator.
 
-It holds no opinion of its own: every question is answered from the slot files and the kernel, so that a plane that was
-started again knows what its predecessor knew.  In memory there is only what speeds that up or cannot be written down:
-which deaths were seen and how, and which slots a process is being made for at this moment.  It never signals, and ends
-nothing when it is closed.
+It is derived from the slot files and /proc, so it survives a restart of the plane. Memory holds only caches and
+transient data: observed exits and spawns in progress. It never sends signals, even when closed.
 """
 
 from __future__ import annotations
@@ -33,11 +31,10 @@ log = structlog.get_logger(__name__)
 
 
 class Supervisor:
-    """The fleet's processes on this host, as far as files and kernel tell.
+    """Tracks a fleet's processes on `host`.
 
-    `fleet`: the fleet's id (a name), part of every marker; planes with another id do not see each other's processes.
-    `host`: this host's name.  `on_exit`: called with the service's name as soon as one of its instances ends, from a
-    thread of its own; it should only wake something.
+    The `fleet` id is part of every marker, which isolates fleets from each other. `on_exit` is called with the service
+    name from a background thread when an instance exits, and should only trigger a wake-up.
     """
 
     def __init__(
@@ -68,7 +65,7 @@ class Supervisor:
         self._note_writer: Thread | None = None
 
     def close(self) -> None:
-        """Stop watching.  Every instance runs on."""
+        """Stop watching. Instances keep running."""
         self.exits.close()
         with self._lock:
             writer, self._note_writer = self._note_writer, None
@@ -77,7 +74,7 @@ class Supervisor:
             writer.join(timeout=5)
 
     def table(self) -> ProcessTable:
-        """One look at all processes.  The first one also takes over what an earlier plane left running."""
+        """Scan all processes. The first scan also adopts those left by an earlier plane."""
         table = scan(self.fleet)
         if not self._adopted:
             with self._adopting:
@@ -87,7 +84,7 @@ class Supervisor:
         return table
 
     def census(self, service: str, table: ProcessTable) -> Inventory:
-        """The service's slots and what lives in them; everything that lives is watched from now on."""
+        """Return the service's inventory and start watching its live processes."""
         with self._lock:
             spawning = tuple(self._spawning.get(service, ()))
         files = self.slots.read(service)
@@ -98,13 +95,13 @@ class Supervisor:
         return taken
 
     def is_spawning(self, service: str, index: int) -> bool:
-        """Whether a process is being made for that slot right now."""
+        """Whether a spawn is in progress for the slot."""
         with self._lock:
             return index in self._spawning.get(service, ())
 
     @contextlib.contextmanager
     def spawning(self, service: str, index: int) -> Iterator[None]:
-        """While this lasts, an empty slot is one that starts."""
+        """Report the slot as starting for the duration of the block."""
         with self._lock:
             self._spawning.setdefault(service, set()).add(index)
         try:
@@ -114,7 +111,7 @@ class Supervisor:
                 self._spawning[service].discard(index)
 
     def how_ended(self, slot: SlotView) -> str:
-        """How the process that the slot's file names came to its end, in words."""
+        """Describe the exit of the slot's recorded process."""
         record = slot.record
         if record is None or record.process is None or not slot.this_boot:
             return ""
@@ -122,9 +119,9 @@ class Supervisor:
         return seen if seen not in (None, EXIT_UNKNOWN) else record.note or EXIT_UNKNOWN
 
     def _ended(self, ended: ProcessExit) -> None:
-        """A watched instance is gone: wake whoever waits, and have it kept for the next plane.
+        """Report an exit, then queue it to be persisted.
 
-        The disk is waited for on another thread: of many deaths at once, the last is told as soon as the first.
+        Another thread writes to disk, so that a burst of exits is reported without delay.
         """
         if self._on_exit is not None:
             self._on_exit(ended.service)
@@ -143,7 +140,7 @@ class Supervisor:
                 log.warning("end of a process not written down", service=name, index=index, error=str(error))
 
     def _adopt(self, table: ProcessTable) -> None:
-        """Complete what an earlier plane left half written: a process that lives under its plan's marker."""
+        """Complete the records of processes that an earlier plane planned and spawned but did not record."""
         names = set(self.slots.services()) | table.services()
         for name in sorted(names):
             for slot in self.census(name, table).slots:
@@ -156,7 +153,7 @@ class Supervisor:
                     log.warning("adopted process not written down", service=name, index=slot.index, error=str(error))
 
     def _found(self, service: str, slot: SlotView) -> SlotRecord:
-        """The record of a process that nobody recorded."""
+        """Build the record of an unrecorded process."""
         leader, plan = slot.leader, slot.record
         assert leader is not None
         began = self.clock.now() - int(age_s(leader.ticks) * SECOND)
