@@ -45,7 +45,7 @@ contracts: venv-dev ## the layers, as import contracts
 bench: venv-dev ## benchmarks: ratios and tables, never a pass or fail by the clock
 	@$(BIN)/python -m pytest benchmarks --benchmark-only $(ARGS)
 
-bench-deps: venv-dev ## policy engines of others, to run beside ours in `make bench`; taken out again by `make clean`
+bench-deps: venv-dev ## the peers that `make bench` compares against; `make clean` removes them
 	@$(BIN)/python -m pip --quiet --disable-pip-version-check install --require-hashes --requirement requirements-bench.lock
 
 lock: ## resolve what pyproject.toml asks for (needs uv; LOCK=--upgrade for the newest): hashes, no addresses
@@ -56,6 +56,9 @@ lock: ## resolve what pyproject.toml asks for (needs uv; LOCK=--upgrade for the 
 	UV_PYTHON_DOWNLOADS=never $(UV) pip compile pyproject.toml --extra dev --group build --universal \
 	  --constraint requirements.lock --python-version 3.11 --generate-hashes --annotation-style line \
 	  --custom-compile-command "make lock" --quiet --output-file requirements-dev.lock
+	UV_PYTHON_DOWNLOADS=never $(UV) pip compile --group bench --universal \
+	  --constraint requirements-dev.lock --python-version 3.11 --generate-hashes --annotation-style line \
+	  --custom-compile-command "make lock" --quiet --output-file requirements-bench.lock
 
 clean: ## remove the environment, caches and builds; the quickstart's data stays
 	rm -rf .venv .venv-* .venv.lock build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis .import_linter_cache .coverage*

@@ -1,11 +1,12 @@
 #!/bin/bash
 # A private one-node Kubernetes with RBAC and real pods, for tests.
 # It has its own network, mount, pid and cgroup namespaces and no route out; `run` reaches its API and pods.
-# No image is pulled: localhost/busybox:1 and :2 are built here, serve their version on port 8080 and exit 0 on SIGTERM.
+# No image is pulled: localhost/busybox:1, :2 and :3 are built here and serve their version on port 8080; :bad exits 1.
+# `images` only writes them to DIR/state/image/*.image, for loading into another cluster.
 # It has no metrics.k8s.io, cluster DNS, volume provisioning or KEDA.
 # Needs root, cgroup v1, micromamba and the packages that scripts/components.py lists for kubernetes.
 # RIG_TOOLS=FOLDER shares the conda-forge binaries between rigs.
-USAGE="up DIR | down DIR | run DIR COMMAND... | load DIR <IMAGE.tar"
+USAGE="up DIR | down DIR | run DIR COMMAND... | load DIR <IMAGE.tar | images DIR"
 set -euo pipefail
 die() { echo "${0##*/}: $*" >&2; exit 1; }
 [ $# -ge 2 ] || die "usage: $USAGE"
@@ -90,7 +91,13 @@ image() { # name, tag, shell command
  "rootfs": {"type": "layers", "diff_ids": ["sha256:$(sha256sum <"$S/image/layer.tar" | cut -c1-64)"]}}
 END
   echo "[{\"Config\": \"config.json\", \"RepoTags\": [\"localhost/$1:$2\"], \"Layers\": [\"layer.tar\"]}]" >"$S/image/manifest.json"
-  tar -C "$S/image" -c manifest.json config.json layer.tar | load >/dev/null
+  tar -C "$S/image" -c manifest.json config.json layer.tar >"$S/image/$1-$2.image"
+}
+images() {
+  rootfs "$S/image/root"; tar -C "$S/image/root" -cf "$S/image/layer.tar" .
+  image pause 1 'sleep 2147483647'
+  for v in 1 2 3; do image busybox $v 'echo $VERSION >/tmp/index.html; httpd -f -p 8080 -h /tmp'; done
+  image busybox bad false
 }
 load() { inside ctr -n k8s.io images import -; }
 k() { inside kubectl --kubeconfig "$S/admin.conf" --cache-dir "$S/cache" "$@"; }
@@ -141,9 +148,7 @@ resolvConf: ""
 volumePluginDir: /run/flex
 END
   daemon containerd --config "$S/containerd.toml"; await inside ctr version
-  rootfs "$S/image/root"; tar -C "$S/image/root" -cf "$S/image/layer.tar" .
-  image pause 1 'sleep 2147483647'
-  for v in 1 2; do image busybox $v 'echo $VERSION >/tmp/index.html; httpd -f -p 8080 -h /tmp'; done
+  images; for archive in "$S"/image/*.image; do load <"$archive" >/dev/null; done
   # The kubelet wants these machine-wide values. It reads private files instead; the kernel keeps its own.
   inside bash -eu <<'END'
 for s in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1 kernel/keys/root_maxkeys=1000000 kernel/keys/root_maxbytes=25000000; do
@@ -173,7 +178,7 @@ END
 }
 
 case $VERB in
-  up | down) $VERB ;;
+  up | down | images) $VERB ;;
   run) alive || die "not up"; . "$D/env"; exec nsenter -t "$(<"$S/pid")" -n "$@" ;;
   load) alive || die "not up"; load ;;
   *) die "usage: $USAGE" ;;

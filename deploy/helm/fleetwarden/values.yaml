@@ -29,7 +29,7 @@ settings:
 envFrom: []
 
 replicas: 1           # more than 1 needs postgresql.urlSecret
-adminTokenSecret: ""  # Secret with the key `token`; default: generated on the volume. Required with PostgreSQL.
+adminTokenSecret: ""  # Secret with the key `token`; default: generated. Set it under Argo CD, which would regenerate it.
 postgresql:
   urlSecret: ""       # Secret with the key `url`; default: SQLite on a volume
 persistence:          # the volume for SQLite; `helm uninstall` keeps it

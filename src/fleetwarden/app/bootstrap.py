@@ -35,6 +35,7 @@ from fleetwarden.app.diagnostics.checks import Diagnosis
 from fleetwarden.app.diagnostics.metrics import Metrics
 from fleetwarden.app.fleet.circuit_breaker import condition_of
 from fleetwarden.app.fleet.explain import Explainer
+from fleetwarden.app.fleet.handover import HandoverOperations
 from fleetwarden.app.fleet.logs import ReplicaLogs
 from fleetwarden.app.fleet.overrides import OverrideOperations
 from fleetwarden.app.fleet.plan import PlanOperations
@@ -262,6 +263,7 @@ class Plane:
             self.gate.texts,
             self._signals,
             usage=self._substrates.usage,
+            refusal=self.refusal,
             acting=self.acting,
         )
         self.provider: ScalingSignalProvider = self.autoscaling.sources.provider
@@ -461,6 +463,10 @@ class Plane:
             self.events.admission,
         )
         self.wishes = OverrideOperations(self.store, self.configuration, self.wakes)
+        scaling = settings.fleet_autoscaler and settings.fleet_reconciler
+        self.handovers = HandoverOperations(
+            self.store, self.configuration, self.sightings, self.wakes, acting=facts.acting, autoscaling=scaling
+        )
         self.planning = PlanOperations(self.reconciler, on=settings.fleet_reconciler)
         self.diagnosis = Diagnosis(
             self.store, self.clock, self.supervision, self.loop.states, self.loop.leased, facts.fallbacks, silent

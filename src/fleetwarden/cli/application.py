@@ -16,6 +16,7 @@ from fleetwarden.cli.commands.db import db
 from fleetwarden.cli.commands.discover import discover
 from fleetwarden.cli.commands.doctor import doctor
 from fleetwarden.cli.commands.freeze import freeze
+from fleetwarden.cli.commands.handover import handover
 from fleetwarden.cli.commands.import_hpa import importing
 from fleetwarden.cli.commands.lab import lab
 from fleetwarden.cli.commands.ledger import ledger
@@ -98,6 +99,7 @@ app.command("versions")(versions)
 app.command("logs")(logs)
 app.command("adopt")(adopt)
 app.command("reassert")(reassert)
+app.command("handover")(handover)
 app.command("doctor")(doctor)
 for _group in (
     approvals,

@@ -305,6 +305,7 @@ class Fleet(Record):
     digest: str = ""
     error: str = ""
     outdated: bool = False  # newer files are invalid (see `problems`), and this is their last good content
+    handovers: Mapping[str, str] = {}  # by service: the controller mode that replaces the declared one
     catalogue: Catalogue = Catalogue()  # the scaling contract of all elastic services
     unit_problems: Mapping[str, str] = {}  # by service: why the contract lets its count grow no further; see there
 
@@ -372,3 +373,4 @@ class ObservedService(Record, gc=False):
     action_key: str = ""  # outbox key of our last write, where the workload records it
     rolling_out: bool = False  # the substrate is replacing its replicas
     scalers: Mapping[str, str] | None = None  # external autoscalers that target it, by controller mode; None: unknown
+    stopped_from: int | None = None  # its count before our stop, where the workload records it

@@ -24,7 +24,7 @@ def test_a_file_or_standard_input_becomes_a_block(shell: Shell, monkeypatch: pyt
     piped = shell("import", "hpa", "-", "--json")
     body = json.loads(piped.out)
     assert (body["service"], body["scaling"]["max"]) == ("shop", 10)
-    assert body["signals"]["cpu"]["aggregation"] == "per_replica"
+    assert body["signals"]["packets-per-second"]["aggregation"] == "per_replica"
 
 
 @pytest.mark.req("ASC-15")
@@ -36,3 +36,13 @@ def test_what_cannot_move_over_ends_with_2_and_prints_no_block(shell: Shell) -> 
     missing = shell("import", "hpa", "nowhere.yml")
     assert missing.code == 2
     assert "kubectl get hpa" in missing.err
+
+
+@pytest.mark.req("K8S-9")
+def test_one_bad_object_is_named_and_the_others_are_printed(shell: Shell) -> None:
+    (shell.folder / "all.yml").write_text(f"{SHOP}---\n{SHOP.replace('type: Pods', 'type: Podz')}", encoding="utf-8")
+    result = shell("import", "hpa", "all.yml")
+    assert (result.code, result.out.count("scaling:")) == (2, 1)
+    assert "all.yml:44" in result.err
+    result = shell("import", "hpa", "all.yml", "--json")
+    assert (result.code, [len(part) for part in json.loads(result.out).values()]) == (2, [1, 1])

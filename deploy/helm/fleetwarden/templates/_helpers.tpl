@@ -3,7 +3,7 @@ app.kubernetes.io/name: fleetwarden
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* A probe of .path. The kubelet can connect only where TLS is on and no proxy is required. */}}
+{{/* A probe of .path. Without TLS the plane refuses connections from the kubelet. */}}
 {{- define "fleetwarden.probe" -}}
 {{- if .http.tlsSecret -}}
 httpGet: {path: {{ .path }}, port: http, scheme: HTTPS}

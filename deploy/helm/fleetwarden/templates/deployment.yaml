@@ -3,24 +3,18 @@
 {{- if and (gt (int .Values.replicas) 1) (not $postgresql) }}
 {{- fail "several replicas cannot share SQLite: set postgresql.urlSecret, or replicas=1" }}
 {{- end }}
-{{- if and $postgresql (not .Values.adminTokenSecret) }}
-{{- fail "with PostgreSQL there is no volume for a generated token: set adminTokenSecret" }}
-{{- end }}
 {{- if and $http.tlsSecret $http.trustedProxies }}
 {{- fail "set either http.tlsSecret or http.trustedProxies" }}
 {{- end }}
 {{- $env := dict "FLEET_CONFIG" "/etc/fleetwarden" "FLEET_DATA_DIR" "/var/lib/fleetwarden/data" "FLEET_HTTP_PORT" "8800" }}
-{{- $secrets := dict }}
+{{- $secrets := dict "admin" (.Values.adminTokenSecret | default (printf "%s-admin" .Release.Name)) }}
 {{- if $postgresql }}
 {{- $_ := set $secrets "store" $postgresql }}
 {{- $_ := set $env "FLEET_STORE_URL_FILE" "/secrets/store/url" }}
 {{- else }}
 {{- $_ := set $env "FLEET_HOST" .Release.Name }}
 {{- end }}
-{{- with .Values.adminTokenSecret }}
-{{- $_ := set $secrets "admin" . }}
 {{- $env = merge $env (dict "FLEET_ADMIN_TOKEN_FILE" "/secrets/admin/token" "FLEET_TOKEN_FILE" "/secrets/admin/token") }}
-{{- end }}
 {{- with $http.tlsSecret }}
 {{- $_ := set $secrets "tls" . }}
 {{- $env = merge $env (dict "FLEET_HTTP_HOST" "0.0.0.0" "FLEET_HTTP_TLS_CERT_FILE" "/secrets/tls/tls.crt" "FLEET_HTTP_TLS_KEY_FILE" "/secrets/tls/tls.key") }}

@@ -27,7 +27,7 @@ from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.policy.effects import IMPLIED_KIND
-from fleetwarden.domain.reconciliation.planner import PlannedAction
+from fleetwarden.domain.reconciliation.planner import PlannedAction, start_count
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.rollback import way_back
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -106,7 +106,8 @@ class ProposalOperations:
     def _completed(self, kind: str, params: Mapping[str, JsonValue], service: Service) -> Mapping[str, JsonValue]:
         """Fill in defaults: the desired replica count for a start, the last verified version for a rollback."""
         if kind == Kind.START and "replicas" not in params:
-            return {**params, "replicas": service.replicas}
+            count = start_count(service, self._seen(service)) if service.count_as_found else service.replicas
+            return {**params, "replicas": count}
         if kind == Kind.ROLLBACK and "version" not in params:
             return {**params, "version": self._verified(service)}
         return dict(params)
@@ -178,7 +179,8 @@ class ProposalOperations:
         key: str,
         break_glass: bool,
     ) -> ActionRequest:
-        if kind == Kind.DEPLOY and params.get("version") != service.version:
+        as_found = service.capabilities.adopts and not service.version and "version" in params
+        if kind == Kind.DEPLOY and not as_found and params.get("version") != service.version:
             raise Refused(
                 f"{service.name} is declared in version {service.version or 'none'}: what is deployed besides would be "
                 "put back by the next pass",

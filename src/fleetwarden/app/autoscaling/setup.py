@@ -18,6 +18,7 @@ from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.admission.intent_validation import IntentLimits
 from fleetwarden.controllers.autoscaler.controller import CADENCE, Autoscaler
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
+from fleetwarden.controllers.autoscaler.proposals import Refusal
 from fleetwarden.controllers.autoscaler.report import AutoscaleEvaluation, ServiceEvaluation
 from fleetwarden.controllers.autoscaler.trigger import CADENCE as REACTIVE
 from fleetwarden.controllers.autoscaler.trigger import AutoscaleTrigger
@@ -67,6 +68,7 @@ class Autoscaling:
         texts: ConfigSnapshots,
         injected: SignalProvider | None,
         *,
+        refusal: Refusal = lambda _request, _service: None,
         acting: frozenset[str],
         usage: Mapping[str, UsageSource] = {},
     ) -> None:
@@ -85,6 +87,7 @@ class Autoscaling:
             self.sources.provider,
             declared=self.sources.declared,
             acting=acting,
+            refusal=refusal,
             actions_max=settings.fleet_reconciler_max_actions,
             max_age_s=settings.intent_max_age_s,
             skew_s=settings.ledger_skew_s,

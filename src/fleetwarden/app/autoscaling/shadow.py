@@ -5,11 +5,12 @@ Reads the kept runs in short pages, so that a long report holds nobody up, and c
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.serializers import Item
 from fleetwarden.controllers.autoscaler.shadow import in_shadow, last_seen
+from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.shadow import Comparison, ShadowRun, Side, compare
 from fleetwarden.domain.errors import NotFound
@@ -36,7 +37,7 @@ class ShadowReports:
     def report(self, caller: Caller, name: str, since: Micros | None = None) -> Item:
         """One service's comparison since then, by default of everything that is kept.  Raises Forbidden, NotFound."""
         require(caller, Role.VIEWER)
-        service = self._configuration.current().last_good_fleet.services.get(name)
+        service = self._services().get(name)
         found = self._report(name, service, since)
         if service is None and not found["runs"]:
             raise NotFound(f"no service {name!r} in the registry, and none of that name was evaluated in shadow")
@@ -48,13 +49,17 @@ class ShadowReports:
         Raises Forbidden.
         """
         require(caller, Role.VIEWER)
-        services = self._configuration.current().last_good_fleet.services
+        services = self._services()
         names = sorted(name for name, one in services.items() if in_shadow(one))
         first = page.before or 0
         shown = names[first : first + page.limit]
         more = first + len(shown) < len(names) and bool(shown)
         items = [self._report(name, services[name], page.since) for name in shown]
         return {"items": items, "next": first + len(shown) if more else None}
+
+    def _services(self) -> Mapping[str, Service]:
+        files = self._configuration.current()
+        return self._store.read(lambda tx: with_handovers(tx, files)).last_good_fleet.services
 
     def _report(self, name: str, service: Service | None, since: Micros | None) -> Item:
         now, marked = self._store.read(lambda tx: (tx.now(), last_seen(tx)))

@@ -1,105 +1,132 @@
-"""Reading another system's configuration, and writing out ours: text in, text to be copied out.
-
-What is printed is read back by the parsers of the two files that it is for; a line that they would refuse is never
-shown.  No file is written.
-"""
+"""Read autoscaler manifests, and render them as blocks for fleet.yml and signals.yml.  No file is written."""
 
 from __future__ import annotations
 
 import json
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from fleetwarden.adapters.files import yaml_tree
-from fleetwarden.adapters.files.documents import read_tree
-from fleetwarden.domain.autoscaling.hpa_import import ImportedHpa, import_hpa
-from fleetwarden.domain.autoscaling.hpa_metrics import ImportedSignal
-from fleetwarden.domain.autoscaling.parser import read_block
-from fleetwarden.domain.errors import FleetError
-from fleetwarden.domain.fleet import ScalingError
+from fleetwarden.adapters.files.documents import read_document
+from fleetwarden.app.plugins.substrates import autoscaler_manifest
+from fleetwarden.domain.autoscaling.hpa_import import VERSIONS, ImportedHpa, autoscalers, import_hpa
+from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.parsing.nodes import Node
+from fleetwarden.domain.parsing.nodes import Node, located
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.signals.parser import PUSHED, read_signals_file
+from fleetwarden.domain.signals.builtin import USAGE
+from fleetwarden.domain.signals.parser import LOCAL, PUSHED, read_signals_file
 
-__all__ = ["Imported", "imported_hpa"]
+__all__ = ["Imported", "imported_hpa", "read_source"]
 
 _BARE = re.compile(r"[A-Za-z][A-Za-z0-9_.-]*")
 _WORDS = frozenset({"null", "true", "false", "yes", "no", "on", "off"})
+_OBJECT = re.compile(r"([a-z0-9][a-z0-9-]*)/([a-z0-9][a-z0-9.-]*)")
+_SEPARATOR = re.compile(r"^---(?=\s|$)|^%YAML .*", re.MULTILINE)
+_TEMPLATE = re.compile(r"\{\{-?\s*(?:[.$](?:Values|Release)|if |include |template |range )")
 
 
 class Imported(Record):
-    """What was read, and how it is written."""
+    """The converted objects, and the problems of all others."""
 
-    found: ImportedHpa
+    items: tuple[ImportedHpa, ...]
+    problems: tuple[Problem, ...] = ()
 
     def as_json(self) -> dict[str, JsonValue]:
-        one = self.found
-        return {
-            "service": one.service,
-            "scaling": dict(one.scaling),
-            "signals": {signal.name: {**_entry(signal), "about": signal.about} for signal in one.signals},
-            "notes": list(one.notes),
-        }
+        """One object, or several under `items`."""
+        file, rendered = _signals_file(self.items), list[dict[str, JsonValue]]()
+        for item in self.items:
+            defined = [signal for signal in item.signals if signal.source != LOCAL]
+            signals = {signal.name: {**file["signals"][signal.name], "about": signal.about} for signal in defined}
+            fields = {"scaling": dict(item.scaling), "signals": signals, "sources": file["sources"]}
+            rendered.append({"service": item.service, **fields, "notes": list(item.notes)})
+        if len(rendered) == 1 and not self.problems:
+            return rendered[0]
+        return {"items": rendered, "problems": [str(problem) for problem in self.problems]}
 
     def text(self) -> str:
-        """Both blocks as YAML, with what a person has to know as comments."""
-        one = self.found
-        return "\n".join(
-            [
-                f"# fleet.yml, under the service {one.service}:",
-                *(f"# - {_commented(note)}" for note in one.notes),
-                *_scaling_lines(one.scaling),
-                "",
-                "# signals.yml: samples are pushed; for a Prometheus give source, query and by instead,",
-                "# and kind and unit as they are",
-                *_signal_lines(one.signals),
+        """One YAML document per object, with notes as comments.  The last one also holds the signals of all."""
+        lines: list[str] = []
+        for item in self.items:
+            lines += ["---"] if lines else []
+            lines += [f"# fleet.yml, under the service {item.service}:"]
+            lines += [*(f"# - {_commented(note)}" for note in item.notes), *_block("scaling", item.scaling)]
+        file = _signals_file(self.items)
+        if file["signals"]:
+            lines += ["", "# signals.yml:"]
+            lines += [
+                f"# - {signal.name}: {_commented(signal.about)}; push it, or set a Prometheus source and query"
+                for item in self.items
+                for signal in item.signals
+                if signal.source == PUSHED
             ]
-        )
+            lines += [line for key, entries in file.items() if entries for line in _block(key, entries)]
+        return "\n".join(lines)
 
 
-def imported_hpa(name: str, text: bytes | None) -> Imported:
-    """Read the object from `text`, or from the file called `name`.  Raises Misconfigured with file, line and reason."""
-    node = read_tree(Path(name), name) if text is None else _parsed(name, text)
-    made = Imported(found=import_hpa(node))
-    _check(made)
-    return made
+def read_source(source: str, environment: Mapping[str, str], context: str) -> bytes:
+    """The content of a file, or else of the cluster's object NAMESPACE/NAME.  A context always selects the cluster."""
+    document = read_document(Path(source), source)
+    if document.data is not None and not context:
+        return document.data
+    if (named := _OBJECT.fullmatch(source)) and not source.endswith((".yml", ".yaml", ".json")):
+        return autoscaler_manifest(environment, context, named[1], named[2])
+    problem = "is not of the form NAMESPACE/NAME, which --context needs" if context else document.problem
+    hint = "give a manifest file, or NAMESPACE/NAME as listed by kubectl get hpa -A"
+    raise Misconfigured(f"{source} {problem or 'does not exist'}", hint=hint)
 
 
-def _parsed(name: str, text: bytes) -> Node:
-    return yaml_tree.parse(yaml_tree.decode(text, name), name)
+def imported_hpa(name: str, content: bytes) -> Imported:
+    """Convert every autoscaler in the manifests.  Raises Misconfigured if none can be converted."""
+    items: list[ImportedHpa] = []
+    problems: list[Problem] = []
+    taken = set(USAGE)
+    for node in _autoscalers(name, yaml_tree.decode(content, name), problems):
+        try:
+            item = import_hpa(node, taken)
+            read_signals_file(located(_signals_file([item]), name, node.line))
+        except Misconfigured as error:
+            problems += error.problems
+        else:
+            items.append(item)
+            taken |= {signal.name for signal in item.signals}
+    if not items:
+        reason = "cannot be imported" if problems else f"contains no {' or '.join(VERSIONS)}"
+        raise Misconfigured(f"{name} {reason}", problems)
+    return Imported(items=tuple(items), problems=tuple(problems))
 
 
-def _check(made: Imported) -> None:
-    """Read back what will be printed."""
-    node = _parsed("the printed block", made.text().encode())
-    scaling, signals = node.get("scaling"), node.get("signals")
-    if scaling is None or signals is None or isinstance(read_block(scaling, external_scaling=True), ScalingError):
-        raise FleetError("what was made of the object cannot be read back", hint="please report this object")
-    read_signals_file(_without(node, "scaling"))
+def _autoscalers(name: str, text: str, problems: list[Problem]) -> Iterator[Node]:
+    """Documents of other kinds are not parsed, so they need not be valid."""
+    line = 0
+    for document in _SEPARATOR.split(text.removeprefix("\ufeff")):
+        if any(kind in document for kind in VERSIONS):
+            try:
+                yield from autoscalers(yaml_tree.parse("\n" * line + document, name))
+            except Misconfigured as error:
+                helm = Problem(name, line + 1, "this is a template; use helm template CHART | fleetwarden import hpa -")
+                problems += [helm] if _TEMPLATE.search(document) else error.problems
+        line += document.count("\n")
 
 
-def _without(node: Node, name: str) -> Node:
-    """The mapping without one of its keys."""
-    kept = tuple((key, value) for key, value in node.pairs() if key.value != name)
-    return Node(kept, node.file, node.line, node.text, mapping=True)
+def _signals_file(items: Sequence[ImportedHpa]) -> dict[str, JsonValue]:
+    sources: dict[str, str] = {}  # names by URL
+    signals = {}
+    for item in items:
+        for signal in item.signals:
+            entry = {"source": PUSHED, "kind": signal.kind.value, "aggregation": signal.aggregation.value}
+            if signal.age_of:
+                source = sources.setdefault(signal.source, f"imported{len(sources) + 1}")
+                entry |= {"source": source, "query": signal.query, "age_of": signal.age_of}
+            if signal.age_of or signal.source != LOCAL:
+                signals[signal.name] = {**entry, "unit": signal.unit, "services": [item.service]}
+    return {"sources": {name: {"url": url} for url, name in sources.items()}, "signals": signals}
 
 
-def _entry(one: ImportedSignal) -> dict[str, JsonValue]:
-    return {"source": PUSHED, "kind": one.kind.value, "aggregation": one.aggregation.value, "unit": one.unit}
-
-
-def _scaling_lines(scaling: Mapping[str, JsonValue]) -> list[str]:
-    return ["scaling:", *(f"  {name}: {_flow(value)}" for name, value in scaling.items())]
-
-
-def _signal_lines(signals: tuple[ImportedSignal, ...]) -> list[str]:
-    lines = ["signals:"]
-    for one in signals:
-        lines += [f"  # {_commented(one.about)}", f"  {_flow(one.name)}: {_flow(_entry(one))}"]
-    return lines
+def _block(key: str, entries: Mapping[str, JsonValue]) -> list[str]:
+    return [f"{key}:", *(f"  {_flow(name)}: {_flow(value)}" for name, value in entries.items())]
 
 
 def _commented(text: str) -> str:

@@ -12,6 +12,7 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.plugins.substrates import check_count
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.desired import resolve_drift
+from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.controllers.state.overrides import note_override
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
@@ -202,7 +203,8 @@ class OverrideOperations:
         require(caller, Role.OPERATOR, None if service is None else service.group)
 
     def _service(self, name: str) -> Service:
-        services = self._configuration.current().last_good_fleet.services
+        files = self._configuration.current()
+        services = self._store.read(lambda tx: with_handovers(tx, files, [name])).last_good_fleet.services
         if name not in services:
             known = ", ".join(sorted(services)[:20]) or "none"
             raise NotFound(f"no service {name!r} in the registry", hint=f"known: {known}")

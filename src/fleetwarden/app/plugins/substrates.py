@@ -13,7 +13,7 @@ from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.registry.service import DECLARED
 from fleetwarden.ports.substrates import SubstrateProvider
 
-__all__ = ["BUILT_IN", "check_count", "providers"]
+__all__ = ["BUILT_IN", "autoscaler_manifest", "check_count", "providers"]
 
 BUILT_IN: Mapping[str, SubstrateProvider] = {
     ProcessProvider.name: ProcessProvider(),
@@ -47,3 +47,10 @@ def check_count(service: Service, count: object, fleet: Fleet) -> None:
         return
     if (provider := BUILT_IN.get(service.substrate) or providers().get(service.substrate)) is not None:
         provider.check_count(service, count, fleet)
+
+
+def autoscaler_manifest(environment: Mapping[str, str], context: str, namespace: str, name: str) -> bytes:
+    """Fetch an object for `import hpa`."""
+    from fleetwarden.adapters.substrates.kubernetes import discovery as cluster
+
+    return cluster.autoscaler_manifest(environment, context, namespace, name)

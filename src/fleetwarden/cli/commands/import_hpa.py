@@ -1,10 +1,8 @@
-"""`import hpa`: a HorizontalPodAutoscaler's YAML as the `scaling:` block that behaves the same.
-
-Reads one file (or standard input) and prints; no plane is asked and nothing is changed.
-"""
+"""`import hpa`: print HorizontalPodAutoscalers and KEDA ScaledObjects as scaling blocks."""
 
 from __future__ import annotations
 
+import os
 import sys
 from pathlib import Path
 from typing import Annotated
@@ -16,14 +14,12 @@ from fleetwarden.domain.errors import Misconfigured
 
 __all__ = ["importing"]
 
-importing = typer.Typer(
-    name="import", help="Configuration of other systems as one's own.", no_args_is_help=True, rich_markup_mode=None
-)
+importing = typer.Typer(name="import", no_args_is_help=True, rich_markup_mode=None)
 
 
 @importing.callback()
 def main() -> None:
-    """Configuration of other systems as one's own."""
+    """Convert Kubernetes autoscalers."""
 
 
 @importing.command("hpa")
@@ -31,21 +27,21 @@ def main() -> None:
 def hpa(
     call: Call,
     file: Annotated[
-        Path, typer.Argument(metavar="FILE", help="What kubectl get hpa NAME -o yaml says; - for standard input.")
+        Path, typer.Argument(metavar="SOURCE", help="A manifest file, - for standard input, or NAMESPACE/NAME.")
     ],
+    context: Annotated[str, typer.Option("--context", metavar="NAME", help="Kubeconfig context to read from.")] = "",
 ) -> None:
-    """The scaling block and the signals of an autoscaling/v2 HorizontalPodAutoscaler, to be copied."""
-    from fleetwarden.app.config.hpa_import import imported_hpa
+    """Print HorizontalPodAutoscalers and KEDA ScaledObjects as scaling blocks and signals."""
+    from fleetwarden.app.config.hpa_import import imported_hpa, read_source
 
-    if str(file) == "-":
-        found = imported_hpa("standard input", sys.stdin.buffer.read())
-    elif file.exists():
-        found = imported_hpa(str(file), None)
+    if str(file) == "-" and not context:
+        result = imported_hpa("standard input", sys.stdin.buffer.read())
     else:
-        raise Misconfigured(
-            f"{file} does not exist", hint="kubectl get hpa NAME -n NAMESPACE -o yaml > FILE writes what is read here"
-        )
+        variables = {} if file.is_file() and not context else call.settings.client_variables
+        result = imported_hpa(str(file), read_source(str(file), {**os.environ, **variables}, context))
     if call.as_json:
-        call.show_json(found.as_json())
-    else:
-        call.screen.raw(found.text())
+        call.show_json(result.as_json())
+        raise typer.Exit(2 if result.problems else 0)
+    call.screen.raw(result.text())
+    if result.problems:
+        raise Misconfigured("some objects were not converted", result.problems)

@@ -15,6 +15,7 @@ import structlog
 
 from fleetwarden.controllers.admission.gate import held_until
 from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.handovers import drop_outdated, outdated
 from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
@@ -39,7 +40,7 @@ from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.desired import ForeignDraft
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["DriftDetector", "drift_reason", "expire_overrides", "record_baseline"]
+__all__ = ["REMOVED_BLOCK", "DriftDetector", "drift_reason", "expire_overrides", "record_baseline"]
 
 log = structlog.get_logger(__name__)
 ACTOR = "reconciler"
@@ -84,10 +85,15 @@ class DriftDetector:
         def write(tx: Tx) -> int:
             tx.lock_admission(exclusive=True)
             tx.leases.check(fence)
+            drop_outdated(tx, configuration.fleet)
             return self.judge(tx, configuration, seen)
 
         if not self._store.read(
-            lambda tx: self._find(tx, configuration, seen) or any(self._block_edits(tx, configuration, seen))
+            lambda tx: (
+                self._find(tx, configuration, seen)
+                or any(self._block_edits(tx, configuration, seen))
+                or outdated(tx, configuration.fleet)
+            )
         ):
             return 0
         return self._store.transact("foreign", write)

@@ -18,7 +18,7 @@ import structlog
 from fleetwarden.controllers.autoscaler.inputs import OF_THE_SOURCE, Declared, TickInputs, collect_inputs
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter, WriteResult, WriteStatus
 from fleetwarden.controllers.autoscaler.missing_replicas import MissingReplicaDetector
-from fleetwarden.controllers.autoscaler.proposals import ProposalBuilder, ScaleCandidate
+from fleetwarden.controllers.autoscaler.proposals import ProposalBuilder, Refusal, ScaleCandidate
 from fleetwarden.controllers.autoscaler.report import AutoscaleEvaluation, AutoscaleVerdict, ServiceEvaluation
 from fleetwarden.controllers.autoscaler.shadow import ShadowRecorder
 from fleetwarden.controllers.autoscaler.status import StatusWriter, TickSnapshot
@@ -70,6 +70,7 @@ class Autoscaler:
         actions_max: int,
         max_age_s: float = 300.0,
         skew_s: float = 5.0,
+        refusal: Refusal = lambda _request, _service: None,
     ) -> None:
         self._store = store
         self._configuration = configuration
@@ -80,12 +81,13 @@ class Autoscaler:
         self._declared = declared
         self._actions_max = actions_max
         self._max_age_s = max_age_s
-        self._movers = ProposalBuilder(store, acting, declared=declared, skew_s=skew_s)
+        self._movers = ProposalBuilder(store, acting, declared=declared, skew_s=skew_s, refusal=refusal)
         self._rows = StatusWriter(store)
         self._questions = PendingScaleApprovals(store, desk.patience)
         self.shadowing, self._missing = ShadowRecorder(store), MissingReplicaDetector(store)
         self._lock = Lock()
         self._fleet: Fleet | None = None
+        self._handovers: Mapping[str, str] = {}
         self._table: BlockTable = compile_blocks([])
         self._pairs: tuple[Pair, ...] = ()
         self._memory: TrackingState = new_memory(self._table)
@@ -120,7 +122,7 @@ class Autoscaler:
             lambda tx: (effective_configuration(tx, files), rollouts_under_way(tx), rollouts_watched(tx))
         )
         self._taken_over(fence)
-        self._compile(files.fleet)
+        self._compile(files.fleet, asked.fleet)
         self._desk.expire(fence, max_age_s=self._max_age_s)  # also where nothing follows load any more
         if not len(self._table):
             return self._keep(AutoscaleEvaluation(at=envelopes.whole.generated_at), fence)
@@ -177,11 +179,12 @@ class Autoscaler:
             self._memory.put_earlier([(now, seen)])
             self._unbegun -= seen.keys()
 
-    def _compile(self, fleet: Fleet) -> None:
+    def _compile(self, fleet: Fleet, effective: Fleet) -> None:
         """The table of this configuration; what is remembered is carried over by name."""
-        if fleet is self._fleet or fleet.error:
+        if (fleet is self._fleet and effective.handovers == self._handovers) or fleet.error:
             return
-        chosen = [(name, one.scaling) for name, one in sorted(fleet.services.items()) if one.scaling is not None]
+        self._handovers = effective.handovers
+        chosen = [(name, one.scaling) for name, one in sorted(effective.services.items()) if one.scaling is not None]
         table = compile_blocks(chosen)
         memory = new_memory(table)
         pairs = tuple(

@@ -59,7 +59,7 @@ class TickInputs:
         self,
         columns: Seen,
         readings: Sequence[Reading],
-        standing: Mapping[int, str],
+        standing: dict[int, str],
         used: Ints,
         thin: Mapping[int, str],
     ) -> None:

@@ -6,7 +6,7 @@ autoscaler's name, bound to the service as it is declared and to what was seen a
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from fleetwarden.controllers.autoscaler.evidence import EvidenceBuilder
 from fleetwarden.controllers.autoscaler.inputs import Declared, TickInputs
@@ -18,7 +18,7 @@ from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts
 from fleetwarden.domain.autoscaling.tracking.recommendation import with_rates
 from fleetwarden.domain.contract.lifecycle import SignalSummaryRef
-from fleetwarden.domain.fleet import Mode, Service
+from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest, seconds
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.reconciliation.planner import facts, identity
@@ -26,9 +26,12 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import Reading, Sample
 from fleetwarden.ports.stores import Page, Store, Tx
 
-__all__ = ["ProposalBuilder", "ScaleCandidate"]
+__all__ = ["ProposalBuilder", "Refusal", "ScaleCandidate"]
 
 PERIOD_MAX: Micros = 1800 * SECOND  # the longest period of `behavior`
+
+
+Refusal = Callable[[ActionRequest, Service], str | None]
 
 
 class ScaleCandidate(Record):
@@ -53,7 +56,9 @@ class ProposalBuilder:
         *,
         declared: Declared = lambda _service, _signal: None,
         skew_s: float = 5.0,
+        refusal: Refusal = lambda _request, _service: None,
     ) -> None:
+        self._refusal = refusal
         self._store = store
         self._acting = acting
         self._declared = declared
@@ -68,8 +73,11 @@ class ProposalBuilder:
         chosen = []
         for row in map(int, verdicts.moving()):
             service = services[table.names[row]]
-            if service.mode is Mode.OBSERVE or table.blocks[row].controller_mode != NATIVE:
+            if service.mode is Mode.OBSERVE or service.controller_mode != NATIVE:
                 _hold(verdicts, sight, row, Reason.EXTERNAL)
+                mode = service.controller_mode
+                why = "its mode is observe" if mode == NATIVE else f"{mode} writes its count"
+                sight.standing[row] = f"evaluated only: {why}"
             else:
                 chosen.append(row)
         return chosen
@@ -111,6 +119,10 @@ class ProposalBuilder:
             verdicts.desired[row], verdicts.reason[row] = desired, reason
             if desired == current:
                 continue
+            if (blocked := self._blocked(services[name], look.seen[name], desired)) is not None:
+                _hold(verdicts, sight, row, blocked[0])
+                sight.standing[row] = blocked[1]
+                continue
             found[name] = ScaleCandidate(
                 service=services[name],
                 row=row,
@@ -121,6 +133,24 @@ class ProposalBuilder:
                 targets=tuple(one.target for one in block.signals),
             )
         return found
+
+    def _blocked(self, service: Service, seen: ObservedService, count: int) -> tuple[Reason, str] | None:
+        """Why an orchestrator cannot take this count now.  Otherwise every tick would write a rejected intent."""
+        if not service.capabilities.async_rollout:
+            return None
+        if seen.rolling_out:
+            return Reason.SKIP_ROLLOUT, "its replicas are being replaced"
+        request = ActionRequest(
+            kind=Kind.SCALE,
+            target=service.name,
+            params={"replicas": count},
+            source=Source.AUTOSCALER,
+            requested_by="autoscaler",
+            key="",
+            dry_run=service.mode is Mode.DRY_RUN,
+        )
+        refusal = self._refusal(request, service)
+        return None if refusal is None else (Reason.PREVENTED, refusal)
 
     def proposals(self, movers: Sequence[ScaleCandidate], look: Observation) -> list[ScaleProposal]:
         """The proposals of these services, each on the revision that is the latest now."""

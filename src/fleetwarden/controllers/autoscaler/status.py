@@ -136,13 +136,6 @@ class TickSnapshot:
             return "; ".join(
                 [*faults, *(self._sight.thin[n] for n in range(pairs.start, pairs.stop) if n in self._sight.thin)]
             )
-        if reason is Reason.EXTERNAL:
-            mode = self.table.blocks[row].controller_mode
-            return (
-                "evaluated only: its mode is observe"
-                if mode == "native"
-                else f"evaluated only: {mode} writes its count"
-            )
         return self._sight.standing.get(row, "")
 
 

@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.controllers.state.quarantine import QuarantineState, quarantine_state
 from fleetwarden.controllers.state.versions import redeploy_refusal, rolled_back
 from fleetwarden.domain.fleet import Fleet, Service
@@ -28,6 +29,7 @@ def effective_configuration(tx: Tx, configuration: Configuration, about: Sequenc
     With `about`, only services that affect actions on those named are resolved; the rest stay as declared.
     """
     only = None if about is None else _bearing_on(about, configuration.last_good_fleet)
+    configuration = with_handovers(tx, configuration, only)
     overrides = {override.service: override for override in tx.service_overrides.standing(only)}
     changes: dict[str, list[ForeignChange]] = defaultdict(list)
     for change in tx.foreign.standing(only):

@@ -102,8 +102,9 @@ def _asked(request: ActionRequest, service: Service) -> tuple[int | None, Desire
         return None, DesiredState.STOPPED
     if request.kind == Kind.START:
         as_declared = service.desired is DesiredState.RUNNING and service.state_wish is None
+        restored = service.count_as_found and count == request.evidence.facts.get("stopped_from")
         return (
-            None if count == service.replicas else count,
+            None if count == service.replicas or restored else count,
             None if as_declared else DesiredState.RUNNING,
         )
     return None, None

@@ -6,9 +6,11 @@ rejected.
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from fleetwarden.domain.autoscaling.fields import PartProblem, read_mapping
-from fleetwarden.domain.autoscaling.hpa_metrics import quantity
-from fleetwarden.domain.parsing.nodes import Findings, Node
+from fleetwarden.domain.parsing.nodes import Node
+from fleetwarden.domain.parsing.quantities import parse_quantity
 from fleetwarden.domain.parsing.values import problem_of_number, problem_of_whole, quoted
 from fleetwarden.domain.specs.scaling import HPA_BEHAVIOR, Behavior, PolicyType, RatePolicy, Rules, Select
 
@@ -52,8 +54,9 @@ def _rules(node: Node, field: str, default: Rules) -> Rules:
 
 def _tolerance(node: Node, field: str) -> float:
     """A number, or a quantity as Kubernetes prints it: 0.05 comes back from a cluster as 50m."""
-    if isinstance(node.value, str) and (value := quantity(Findings(), field, node)) is not None:
-        node = Node(float(value), node.file, node.line, text=node.text)
+    if isinstance(node.value, str):
+        with suppress(ValueError):
+            node = Node(float(parse_quantity(node.value)), node.file, node.line, text=node.text)
     if problem := problem_of_number(node, 0, TOLERANCE_MAX):
         raise PartProblem(node, field, problem)
     return float(node.value)

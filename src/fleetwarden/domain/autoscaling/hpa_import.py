@@ -1,38 +1,40 @@
-"""Moving over from Kubernetes: an autoscaling/v2 HorizontalPodAutoscaler as a `scaling:` block that behaves the same.
+"""Convert a HorizontalPodAutoscaler or a KEDA ScaledObject to a `scaling:` block and its signals.
 
-Every field of the object is used, told of in a note, or refused with its line; none is dropped in silence.  What comes
-out has been read by the very parser that a plane uses.  The numbers themselves come from somewhere else afterwards, so
-that signals are named and described here, and their source is for a person to fill in.
+Every field that affects the count is converted, named in a note, or rejected with its line.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Mapping
-from decimal import Decimal
-from typing import Final
+from collections.abc import Collection, Iterator, Mapping
 
-from fleetwarden.domain.autoscaling.hpa_metrics import BARE_CPU, ImportedSignal, quantity, read_metric
-from fleetwarden.domain.autoscaling.parser import SIGNALS_MAX, read_block
-from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.autoscaling.hpa_keda import KEDA_FIELDS, convert_scaled_object
+from fleetwarden.domain.autoscaling.hpa_metrics import Conversion, ImportedSignal, add_metric, add_resource
+from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.fleet import ScalingError
-from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.parsing.nodes import Findings, Node, located
-from fleetwarden.domain.parsing.values import quoted
+from fleetwarden.domain.identifiers import JsonValue, name_problem
+from fleetwarden.domain.parsing.nodes import Node, located
 from fleetwarden.domain.records import Record
 
-__all__ = ["ImportedHpa", "import_hpa"]
+__all__ = ["VERSIONS", "ImportedHpa", "autoscalers", "import_hpa"]
 
-API: Final = "autoscaling/v2"
-_AS_V2 = "kubectl get hpa.v2.autoscaling NAME -o yaml answers in v2"
-_DIRECTIONS = ("scaleUp", "scaleDown")
+VERSIONS = {
+    "HorizontalPodAutoscaler": ("autoscaling/v1", "autoscaling/v2beta1", "autoscaling/v2beta2", "autoscaling/v2"),
+    "ScaledObject": ("keda.sh/v1alpha1",),
+}
+_V1_TARGET = "targetCPUUtilizationPercentage"
+_V1_ANNOTATIONS = ("autoscaling.alpha.kubernetes.io/metrics", "autoscaling.alpha.kubernetes.io/behavior")
+_BETA1_TARGETS = {
+    "targetValue": ("Value", "value"),
+    "targetAverageUtilization": ("Utilization", "averageUtilization"),
+    "targetAverageValue": ("AverageValue", "averageValue"),
+    "averageValue": ("AverageValue", "averageValue"),
+}
+_BETA1_METRIC = {"metricName": "name", "selector": "selector", "metricSelector": "selector"}
 _RULES = ("stabilizationWindowSeconds", "selectPolicy", "policies", "tolerance")
-_SERVICE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 
 
 class ImportedHpa(Record):
-    """`service`: what the object scales, as its name; `scaling`: the block; `signals`: what its numbers are; `notes`:
-    what a person has to know or do."""
+    """`service` is the name of the scaled workload."""
 
     service: str
     scaling: Mapping[str, JsonValue]
@@ -40,118 +42,104 @@ class ImportedHpa(Record):
     notes: tuple[str, ...]
 
 
-def import_hpa(node: Node) -> ImportedHpa:
-    """The block.  Raises Misconfigured naming everything that has no counterpart, each with its line."""
-    found, notes = Findings(), list[str]()
-    spec = _object(found, node, notes)
-    found.raise_if_any(f"{node.file} cannot be imported")
-    assert spec is not None
-    keys = found.keys(spec, ("scaleTargetRef", "minReplicas", "maxReplicas", "metrics", "behavior"))
-    service = _target(found, spec, keys.get("scaleTargetRef"), notes)
-    scaling: dict[str, JsonValue] = {"min": 1}
-    if _there(keys.get("minReplicas")):
-        scaling["min"] = keys["minReplicas"].plain()
-    if _there(keys.get("maxReplicas")):
-        scaling["max"] = keys["maxReplicas"].plain()
-    else:
-        found.problem(spec, "spec.maxReplicas is missing")
-    signals = _metrics(found, keys.get("metrics"), notes)
-    scaling |= _targets(signals)
-    scaling["cooldown_s"] = 0  # HPA has none: what `behavior` allows is what there is
-    scaling["behavior"] = _behavior(found, keys.get("behavior"))
-    found.raise_if_any(f"{node.file} cannot be imported")
-    block = read_block(located(scaling, node.file, spec.line), external_scaling=True)
+def _at(node: Node | None, *path: str) -> Node | None:
+    for key in path:
+        node = node.get(key) if node is not None and node.mapping else None
+    return node
+
+
+def autoscalers(document: Node) -> Iterator[Node]:
+    """The document if it is an autoscaler, or the autoscalers in a List."""
+    kind, items = _at(document, "kind"), _at(document, "items")
+    if kind is not None and kind.text in VERSIONS:
+        yield document
+    elif items is not None and items.is_list:
+        for item in items.items():
+            yield from autoscalers(item)
+
+
+def import_hpa(node: Node, taken: Collection[str] = ()) -> ImportedHpa:
+    """Convert one result of `autoscalers`, avoiding the signal names in `taken`.  Raises Misconfigured."""
+    result, failure = Conversion(taken), f"{node.file} cannot be imported"
+    top = result.fields("object", node, ("apiVersion", "kind", "spec"), ("metadata", "status"))
+    if top and top["apiVersion"].text not in (versions := VERSIONS[top["kind"].text]):
+        result.problem(top["apiVersion"], f"unsupported apiVersion; expected {', '.join(versions)}")
+    result.raise_if_any(failure)
+    version, keda = top["apiVersion"].text, top["kind"].text == "ScaledObject"
+    optional = ("minReplicas", *((_V1_TARGET,) if version == "autoscaling/v1" else ("metrics", "behavior")))
+    required = ("scaleTargetRef", "triggers" if keda else "maxReplicas")
+    if not (spec := result.fields("spec", top["spec"], required, KEDA_FIELDS if keda else optional)):
+        result.raise_if_any(failure)
+    _target(result, spec["scaleTargetRef"], _at(node, "metadata", "namespace"))
+    behavior = convert_scaled_object(result, spec) if keda else _convert_hpa(result, spec, version)
+    targets = [{"signal": signal.name, "target": signal.target} for signal in result.signals]
+    result.scaling |= targets[0] if len(targets) == 1 else {"signals": targets}
+    result.scaling |= {"cooldown_s": 0, "behavior": {} if behavior is None else _behavior(result, behavior)}
+    _annotations(result, _at(node, "metadata", "annotations"), version)
+    result.raise_if_any(failure)
+    block = read_block(located(result.scaling, node.file), external_scaling=True)
     if isinstance(block, ScalingError):
-        raise Misconfigured(f"{node.file}:{block.line}  what it says makes no block: {block.field}: {block.reason}")
-    notes.append("cooldown_s: 0, because HPA has no pause after a change; without it 300 would hold")
-    return ImportedHpa(service=service, scaling=scaling, signals=signals, notes=tuple(notes))
+        result.problem(top["spec"], f"the resulting scaling block is invalid: {block.field}: {block.reason}")
+    result.raise_if_any(failure)
+    notes = (*result.notes, "cooldown_s is 0 because HPA has no cooldown; behavior limits the rate")
+    return ImportedHpa(service=result.service, scaling=result.scaling, signals=tuple(result.signals), notes=notes)
 
 
-def _there(node: Node | None) -> bool:
-    """Whether a field says anything: Kubernetes prints `null` for what is not set."""
-    return node is not None and node.value is not None
+def _target(result: Conversion, node: Node, namespace: Node | None) -> None:
+    keys = result.fields("spec.scaleTargetRef", node, ("name",), ("apiVersion", "kind", "envSourceContainerName"))
+    if not keys:
+        return
+    result.service, kind = keys["name"].text, keys["kind"].text if "kind" in keys else "Deployment"
+    if problem := name_problem(result.service):
+        result.problem(keys["name"], f"spec.scaleTargetRef.name: {problem}")
+    place = "" if namespace is None else f" in namespace {namespace.text}"
+    caveat = "" if kind in ("Deployment", "StatefulSet") else "; fleetwarden cannot manage that kind"
+    result.notes.append(f"it scales {kind} {result.service}{place}{caveat}")
 
 
-def _object(found: Findings, node: Node, notes: list[str]) -> Node | None:
-    """Its spec, if it is the object that it has to be."""
-    if not node.mapping:
-        found.problem(node, f"{quoted(node)} is no Kubernetes object")
-        return None
-    kind, version = node.get("kind"), node.get("apiVersion")
-    if kind is None or kind.value != "HorizontalPodAutoscaler":
-        hint = "; give one object: kubectl get hpa NAME -o yaml" if kind is not None and kind.value == "List" else ""
-        found.problem(kind or node, f"kind: a HorizontalPodAutoscaler is needed{hint}")
-        return None
-    if version is None or version.value != API:
-        found.problem(version or node, f"apiVersion: {API} is read here; {_AS_V2}")
-        return None
-    keys = found.keys(node, ("apiVersion", "kind", "metadata", "spec", "status"))
-    spec = keys.get("spec")
-    if spec is None or not spec.mapping:
-        found.problem(spec or node, "spec is missing")
-        return None
-    if idle := [name for name in ("metadata", "status") if name in keys]:
-        notes.append(f"{' and '.join(idle)}: not taken over, no count depends on it")
-    return spec
+def _convert_hpa(result: Conversion, spec: Mapping[str, Node], version: str) -> Node | None:
+    result.scaling["min"] = spec["minReplicas"].plain() if "minReplicas" in spec else 1
+    result.scaling["max"] = spec["maxReplicas"].plain()
+    metrics = result.items("spec.metrics", spec["metrics"]) if "metrics" in spec else []
+    for label, metric in metrics:
+        add_metric(result, label, _from_beta1(metric) if version == "autoscaling/v2beta1" else metric)
+    if not metrics:
+        add_resource(result, "spec", located("cpu", ""), "Utilization", spec.get(_V1_TARGET, located(80, "")))
+        if _V1_TARGET not in spec:
+            result.notes.append("no metrics: HPA's default, 80 % of the CPU requested")
+    return spec.get("behavior")
 
 
-def _target(found: Findings, spec: Node, node: Node | None, notes: list[str]) -> str:
-    if node is None or not node.mapping:
-        found.problem(node or spec, "spec.scaleTargetRef is missing: what it scales")
-        return ""
-    keys = found.keys(node, ("apiVersion", "kind", "name"))
-    name = keys.get("name")
-    if name is None or not isinstance(name.value, str) or not _SERVICE.fullmatch(name.value):
-        found.problem(name or node, "spec.scaleTargetRef.name: a name of 1 to 63 characters is needed")
-        return ""
-    kind = keys["kind"].plain() if "kind" in keys else "object"
-    notes.append(f"it scales the {kind} {name.value}: put the block under the service that stands for it")
-    return name.value
-
-
-def _metrics(found: Findings, node: Node | None, notes: list[str]) -> tuple[ImportedSignal, ...]:
-    if node is None or node.value is None:
-        notes.append("no metrics: HPA's default, 80 % of the CPU requested")
-        return (BARE_CPU,)
-    if not node.is_list or not 1 <= len(node.items()) <= SIGNALS_MAX:
-        found.problem(node, f"spec.metrics: a list of 1 to {SIGNALS_MAX} metrics can be imported")
-        return ()
-    signals: list[ImportedSignal] = []
-    for place, item in enumerate(node.items()):
-        one = read_metric(found, f"spec.metrics[{place}]", item, frozenset(known.name for known in signals), notes)
-        if one is not None:
-            signals.append(one)
-    return tuple(signals)
-
-
-def _targets(signals: tuple[ImportedSignal, ...]) -> dict[str, JsonValue]:
-    if len(signals) == 1:
-        return {"signal": signals[0].name, "target": signals[0].target}
-    return {"signals": [{"signal": one.name, "target": one.target} for one in signals]}
-
-
-def _behavior(found: Findings, node: Node | None) -> dict[str, JsonValue]:
-    """HPA's own field, copied; left out it is HPA's defaults, which an empty one means here."""
-    if node is None or node.value is None:
-        return {}
-    if not node.mapping:
-        found.problem(node, f"spec.behavior: {quoted(node)} is {node.shape}, a mapping is needed")
-        return {}
-    made: dict[str, JsonValue] = {}
-    for direction, rules in found.keys(node, _DIRECTIONS).items():
-        if rules.value is None:
+def _from_beta1(node: Node) -> Node:
+    """Regroup the flat fields of a v2beta1 metric under `metric` and `target`."""
+    metric = node.plain()
+    for body in metric.values() if node.mapping else ():
+        if not isinstance(body, dict):
             continue
-        if not rules.mapping:
-            found.problem(rules, f"spec.behavior.{direction}: {quoted(rules)} is {rules.shape}, a mapping is needed")
-            continue
-        keys = {name: one for name, one in found.keys(rules, _RULES).items() if one.value is not None}
-        copied: dict[str, JsonValue] = {name: one.plain() for name, one in keys.items()}
-        if "tolerance" in keys:
-            value = quantity(found, f"spec.behavior.{direction}.tolerance", keys["tolerance"])
-            copied["tolerance"] = _number(value or Decimal(0))
-        made[direction] = copied
-    return made
+        if "metricName" in body:
+            body["metric"] = {new: body.pop(old) for old, new in _BETA1_METRIC.items() if old in body}
+            body.update({"describedObject": body.pop("target")} if "target" in body else {})
+        for old, (kind, new) in _BETA1_TARGETS.items():
+            if old in body:
+                body["target"] = {"type": kind, new: body.pop(old)}
+    return located(metric, node.file, node.line)
 
 
-def _number(value: Decimal) -> float | int:
-    return int(value) if value == value.to_integral_value() else float(value)
+def _annotations(result: Conversion, node: Node | None, version: str) -> None:
+    for key, value in node.pairs() if node is not None and node.mapping else ():
+        if key.text in _V1_ANNOTATIONS and version == "autoscaling/v1":
+            remedy = "import the output of kubectl get hpa.v2.autoscaling NAME -o yaml"
+            result.problem(key, f"annotation {key.text} holds fields of autoscaling/v2; {remedy}")
+        elif key.text.startswith("autoscaling.keda.sh/paused") and value.text != "false":
+            result.scaling["paused"] = True
+            result.notes.append(f"{key.text} became paused: true, which keeps the current count")
+
+
+def _behavior(result: Conversion, node: Node) -> dict[str, JsonValue]:
+    behavior: dict[str, JsonValue] = {}
+    for direction, rules in result.fields("behavior", node, (), ("scaleUp", "scaleDown")).items():
+        behavior[direction] = {
+            key: result.quantity(f"behavior.{direction}.{key}", value) if key == "tolerance" else value.plain()
+            for key, value in result.fields(f"behavior.{direction}", rules, (), _RULES).items()
+        }
+    return behavior

@@ -1,217 +1,182 @@
-"""One metric of a HorizontalPodAutoscaler as a signal: what has to be measured, and how much of it one replica carries.
+"""Convert an autoscaling/v2 metric to a signal.
 
-Source of the meanings: the autoscaling/v2 API as published.  A target of type AverageValue on something that is not a
-pod divides the whole value by the replicas (a fleet total); every other one is a ratio that multiplies the count, which
-is what a per-replica value does.
+An AverageValue target on an Object or External metric divides the value by the replicas, so it is a fleet total.
+Every other target is a ratio that multiplies the count, as a per-replica value does.
 """
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Mapping
-from decimal import Decimal, InvalidOperation
-from typing import Final
+from collections.abc import Collection, Iterable, Mapping
+from decimal import Decimal
+from itertools import count
 
-from fleetwarden.domain.identifiers import canonical_json
+from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Findings, Node
+from fleetwarden.domain.parsing.quantities import parse_quantity
 from fleetwarden.domain.parsing.values import quoted
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import Aggregation, SignalKind
+from fleetwarden.domain.signals.parser import LOCAL, PUSHED
 
-__all__ = ["BARE_CPU", "ImportedSignal", "quantity", "read_metric"]
+__all__ = ["Conversion", "ImportedSignal", "add_metric", "add_resource"]
 
-_SUFFIXES: Final[Mapping[str, Decimal]] = {
-    "": Decimal(1),
-    "n": Decimal("1e-9"),
-    "u": Decimal("1e-6"),
-    "m": Decimal("1e-3"),
-    **{name: Decimal(1000) ** power for power, name in enumerate(("k", "M", "G", "T", "P", "E"), 1)},
-    **{f"{name}i": Decimal(1024) ** power for power, name in enumerate(("K", "M", "G", "T", "P", "E"), 1)},
+_METRICS = {  # by type: its key, the required keys below it, and its target types
+    "Resource": ("resource", ("name", "target"), ("Utilization", "AverageValue")),
+    "ContainerResource": ("containerResource", ("name", "container", "target"), ("Utilization", "AverageValue")),
+    "Pods": ("pods", ("metric", "target"), ("AverageValue",)),
+    "Object": ("object", ("describedObject", "metric", "target"), ("Value", "AverageValue")),
+    "External": ("external", ("metric", "target"), ("Value", "AverageValue")),
 }
-_QUANTITY = re.compile(r"([0-9]{1,18}(?:\.[0-9]{0,9})?|\.[0-9]{1,9})(?:([eE][-+]?[0-9]{1,2})|([A-Za-z]{0,2}))")
-_NO_NAME = re.compile(r"[^A-Za-z0-9_.:-]")
-_PARTS: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {  # type: where it stands, and its keys
-    "Resource": ("resource", ("name", "target")),
-    "Pods": ("pods", ("metric", "target")),
-    "Object": ("object", ("describedObject", "metric", "target")),
-    "External": ("external", ("metric", "target")),
-}
-_TARGETS: Final[Mapping[str, str]] = {
-    "Utilization": "averageUtilization",
-    "AverageValue": "averageValue",
-    "Value": "value",
-}
-_ALLOWED: Final[Mapping[str, tuple[str, ...]]] = {
-    "Resource": ("Utilization", "AverageValue"),
-    "Pods": ("AverageValue",),
-    "Object": ("Value", "AverageValue"),
-    "External": ("Value", "AverageValue"),
-}
-_RESOURCES: Final[Mapping[str, tuple[SignalKind, str]]] = {
-    "cpu": (SignalKind.CPU, "cores"),
-    "memory": (SignalKind.RAM, "bytes"),
-}
+_TARGETS = {"Utilization": "averageUtilization", "AverageValue": "averageValue", "Value": "value"}
+_RESOURCES = {"cpu": (SignalKind.CPU, "percent", 100), "memory": (SignalKind.RAM, "bytes", 1)}
 
 
 class ImportedSignal(Record):
-    """A signal to be defined in signals.yml.  `about`: what it has to measure, in words."""
+    """A signal and its target.  `source` is `local` for a built-in one, `pushed`, or the URL of a Prometheus."""
 
     name: str
     kind: SignalKind
     unit: str
     aggregation: Aggregation
-    target: float | int
+    target: float
     about: str
+    source: str = PUSHED
+    query: str = ""
+    age_of: str = ""
 
 
-BARE_CPU: Final = ImportedSignal(
-    name="cpu",
-    kind=SignalKind.CPU,
-    unit="percent",
-    aggregation=Aggregation.PER_REPLICA,
-    target=80,
-    about="CPU used, in percent of what is requested, on average over the replicas",
-)
+class Conversion(Findings):
+    """The results and problems of converting one object.  `taken`: signal names that are in use."""
+
+    def __init__(self, taken: Collection[str]) -> None:
+        super().__init__()
+        self._taken = taken
+        self.service = ""
+        self.scaling: dict[str, JsonValue] = {}
+        self.signals: list[ImportedSignal] = []
+        self.notes: list[str] = []
+
+    def fields(self, label: str, node: Node, required: Iterable[str], optional: Iterable[str] = ()) -> dict[str, Node]:
+        """The non-null entries of a mapping; empty after reporting that a required one is missing."""
+        if not node.mapping:
+            self.problem(node, f"{label} must be a mapping, not {node.shape}")
+            return {}
+        keys = {key: value for key, value in self.keys(node, (*required, *optional)).items() if value.value is not None}
+        missing = [key for key in required if key not in keys]
+        for key in missing:
+            self.problem(node, f"{label}.{key} is missing")
+        return {} if missing else keys
+
+    def items(self, label: str, node: Node) -> list[tuple[str, Node]]:
+        """The items of a list, each with its label."""
+        if not node.is_list:
+            self.problem(node, f"{label} must be a list, not {node.shape}")
+            return []
+        return [(f"{label}[{index}]", item) for index, item in enumerate(node.items())]
+
+    def quantity(self, label: str, node: Node, factor: int = 1) -> float:
+        try:
+            value = parse_quantity(node.text) * factor
+        except ValueError as error:
+            self.problem(node, f"{label}: {error}")
+            value = Decimal(1)
+        return int(value) if value == value.to_integral_value() else float(value)
+
+    def signal_name(self, metric: str) -> str:
+        """A valid, unused signal name."""
+        base = re.sub(r"[^A-Za-z0-9_.:-]", "_", metric)[:120]
+        base = base if base[:1].isalnum() else f"m{base}"
+        taken = {*self._taken, *(signal.name for signal in self.signals)}
+        name = next(name for number in count(1) if (name := f"{base}_{number}" if number > 1 else base) not in taken)
+        if name != metric:
+            self.notes.append(f"the metric {metric} is called {name} here")
+        return name
+
+    def pushed_kind(self, node: Node, preferred: SignalKind) -> SignalKind:
+        """Pushed samples are matched by kind, so each pushed signal of a service needs its own."""
+        used = {signal.kind for signal in self.signals if signal.source == PUSHED}
+        free = [kind for kind in (preferred, SignalKind.QUEUE, *reversed(SignalKind)) if kind not in used]
+        if not free:
+            self.problem(node, f"at most {len(SignalKind)} custom metrics can be imported for one service")
+        return free[0] if free else preferred
 
 
-def quantity(found: Findings, field: str, node: Node) -> Decimal | None:
-    """A quantity of Kubernetes such as 500m, 1Ki or 2e3; None after a finding."""
-    text = node.text if type(node.value) in (int, float) else node.value
-    matched = _QUANTITY.fullmatch(text) if isinstance(text, str) else None
-    if matched is None or (matched[3] or "") not in _SUFFIXES:
-        found.problem(node, f"{field}: {quoted(node)} is no quantity such as 500m, 100 or 1Gi")
-        return None
-    try:
-        return Decimal(f"{matched[1]}{matched[2] or ''}") * _SUFFIXES[matched[3] or ""]
-    except InvalidOperation:
-        found.problem(node, f"{field}: {quoted(node)} is no quantity that can be computed with")
-        return None
-
-
-def read_metric(
-    found: Findings, field: str, node: Node, taken: frozenset[str], notes: list[str]
-) -> ImportedSignal | None:
-    """The signal of one metric; None after a finding.  `taken`: names that are used already."""
-    if not node.mapping:
-        found.problem(node, f"{field}: {quoted(node)} is {node.shape}, a mapping is needed")
-        return None
-    kind = node.get("type")
-    name = str(kind.value) if kind is not None else ""
-    if name == "ContainerResource":
-        found.problem(
-            kind or node,
-            f"{field}: ContainerResource has no counterpart: define a per_replica signal whose query measures that "
-            "container alone, and import the object without this metric",
-        )
-        return None
-    if name not in _PARTS:
-        found.problem(kind or node, f"{field}.type: {name or 'nothing'!r} is none of {', '.join(_PARTS)}")
-        return None
-    where, known = _PARTS[name]
-    body = found.keys(node, ("type", where)).get(where)
-    if body is None or not body.mapping:
-        found.problem(body or node, f"{field}.{where} is missing")
-        return None
-    keys = found.keys(body, known)
-    target = _target(found, f"{field}.{where}", name, body, keys.get("target"))
-    told = _named(found, f"{field}.{where}", name, body, keys, notes)
-    if target is None or told is None:
-        return None
-    metric, about = told
-    kind_of, value = target
-    signal = _free(metric, taken)
-    if signal != metric:
-        notes.append(f"the metric {metric} is called {signal} here")
-    return _signal(name, kind_of, value, metric, signal, about)
-
-
-def _target(found: Findings, field: str, metric: str, body: Node, node: Node | None) -> tuple[str, float | int] | None:
-    """Its type and value."""
-    if node is None or not node.mapping:
-        found.problem(node or body, f"{field}.target is missing")
-        return None
-    keys = {name: one for name, one in found.keys(node, ("type", *_TARGETS.values())).items() if one.value is not None}
-    named = keys.pop("type", None)
-    kind = str(named.value) if named is not None else ""
-    if kind not in _ALLOWED[metric]:
-        allowed = " or ".join(_ALLOWED[metric])
-        found.problem(named or node, f"{field}.target.type: {kind or 'nothing'!r}, {allowed} is needed for {metric}")
-        return None
-    wanted = _TARGETS[kind]
-    for name, one in keys.items():
-        if name != wanted:
-            found.problem(one, f"{field}.target.{name} does not belong to a target of type {kind}")
-    if wanted not in keys:
-        found.problem(node, f"{field}.target.{wanted} is missing")
-        return None
-    value = quantity(found, f"{field}.target.{wanted}", keys[wanted])
-    if value is None:
-        return None
-    return kind, int(value) if value == value.to_integral_value() else float(value)
-
-
-def _named(
-    found: Findings, field: str, metric: str, body: Node, keys: Mapping[str, Node], notes: list[str]
-) -> tuple[str, str] | None:
-    """The metric's name, and what it measures."""
-    if metric == "Resource":
-        name = keys.get("name")
-        if name is None or name.value not in _RESOURCES:
-            found.problem(name or body, f"{field}.name: cpu or memory is needed")
-            return None
-        return str(name.value), f"{name.value} used by the pods"
-    identity = keys.get("metric")
-    if identity is None or not identity.mapping:
-        found.problem(identity or body, f"{field}.metric is missing")
-        return None
-    parts = found.keys(identity, ("name", "selector"))
-    name = parts.get("name")
-    if name is None or not isinstance(name.value, str) or not name.value:
-        found.problem(name or identity, f"{field}.metric.name is missing")
-        return None
-    about = f"{name.value} of the {'pods' if metric == 'Pods' else 'outside world'}"
-    if metric == "Object":
-        described = keys.get("describedObject")
-        if described is None or not described.mapping:
-            found.problem(described or body, f"{field}.describedObject is missing")
-            return None
-        of = {key: one.plain() for key, one in found.keys(described, ("apiVersion", "kind", "name")).items()}
-        about = f"{name.value} of the {of.get('kind', 'object')} {of.get('name', '')}".rstrip()
-    selector = parts.get("selector")
-    if selector is not None and selector.value is not None:
-        chosen = canonical_json(selector.plain()).decode()
-        about += f", where {chosen}"
-        notes.append(f"the selector of {name.value} belongs into its signal's query: {chosen}")
-    return name.value, about
-
-
-def _free(name: str, taken: frozenset[str]) -> str:
-    """The metric's name as a signal's, another one than those that are used."""
-    made = _NO_NAME.sub("_", name)[:120]
-    made = made if made[:1].isalnum() else f"m{made}"
-    number, free = 2, made
-    while free in taken:
-        free, number = f"{made}_{number}", number + 1
-    return free
-
-
-def _signal(metric: str, target: str, value: float, name: str, signal: str, about: str) -> ImportedSignal:
-    if metric == "Resource":
-        kind, unit = _RESOURCES[name]
-        if target == "Utilization":
-            unit, about = "percent", f"{about}, in percent of what is requested, on average over the replicas"
-        else:
-            about = f"{about}, in {unit}, on average over the replicas"
-        total = False
+def add_metric(result: Conversion, label: str, node: Node) -> None:
+    kind = node.get("type") if node.mapping else None
+    if kind is None or kind.text not in _METRICS:
+        result.problem(kind or node, f"{label}.type: expected one of {', '.join(_METRICS)}")
+        return
+    key, required, allowed = _METRICS[kind.text]
+    outer, label = result.fields(label, node, ("type", key)), f"{label}.{key}"
+    keys = outer and result.fields(label, outer[key], required)
+    target = keys and result.fields(f"{label}.target", keys["target"], ("type",), _TARGETS.values())
+    if not target:
+        return
+    if (target_type := target["type"].text) not in allowed:
+        result.problem(target["type"], f"{label}.target.type: expected {' or '.join(allowed)} for {kind.text}")
+        return
+    if (value := target.get(_TARGETS[target_type])) is None:
+        result.problem(keys["target"], f"{label}.target.{_TARGETS[target_type]} is missing")
+        return
+    for other in sorted(target.keys() - {"type", _TARGETS[target_type]}):
+        result.notes.append(f"{label}.target.{other} is not used: the target's type is {target_type}")
+    if "metric" in keys:
+        _add_custom(result, label, keys, value, total=target_type == "AverageValue" and kind.text != "Pods")
     else:
-        kind, unit = SignalKind.REQUEST, "items"
-        total = target == "AverageValue" and metric != "Pods"
-        about += ": the whole of it" if total else ", on average over the pods" if metric == "Pods" else ": as it is"
-    return ImportedSignal(
-        name=signal,
-        kind=kind,
-        unit=unit,
-        aggregation=Aggregation.FLEET_TOTAL if total else Aggregation.PER_REPLICA,
-        target=value,
-        about=about,
+        add_resource(result, label, keys["name"], target_type, value, keys.get("container"))
+
+
+def add_resource(
+    result: Conversion, label: str, resource: Node, target_type: str, value: Node, container: Node | None = None
+) -> None:
+    """Whole pods are measured by built-in signals; a single container needs a signal of the user's."""
+    if resource.text not in _RESOURCES:
+        result.problem(resource, f"{label}.name: {quoted(resource)} is not supported; expected cpu or memory")
+        return
+    kind, unit, factor = _RESOURCES[resource.text]
+    name, scale = kind.value, "bytes" if unit == "bytes" else "percent of a core"
+    if target_type == "Utilization":
+        name, unit, factor, scale = f"{name}_utilization", "percent", 1, "percent of requests"
+    about = (
+        f"mean {resource.text} use of {'the pods' if container is None else f'container {container.text}'} in {scale}"
+    )
+    if container is not None:
+        name, kind = result.signal_name(f"{container.text}_{name}"), result.pushed_kind(container, kind)
+    else:
+        caveat = " unless signals.yml has a Prometheus source" if name == "cpu" else ""
+        result.notes.append(f"{name} is built in: {about}, from metrics.k8s.io{caveat}")
+    result.signals.append(
+        ImportedSignal(
+            name=name,
+            kind=kind,
+            unit=unit,
+            aggregation=Aggregation.PER_REPLICA,
+            target=result.quantity(f"{label} target", value, factor),
+            about=about,
+            source=LOCAL if container is None else PUSHED,
+        )
+    )
+
+
+def _add_custom(result: Conversion, label: str, keys: Mapping[str, Node], value: Node, *, total: bool) -> None:
+    if not (metric := result.fields(f"{label}.metric", keys["metric"], ("name",), ("selector",))):
+        return
+    name = about = metric["name"].text
+    if "describedObject" in keys:
+        subject = result.fields(f"{label}.describedObject", keys["describedObject"], ("kind", "name"), ("apiVersion",))
+        about += f" of {subject['kind'].text} {subject['name'].text}" if subject else ""
+    if "selector" in metric:
+        selector = json.dumps(metric["selector"].plain(), separators=(",", ":"))
+        result.notes.append(f"apply the selector of {name} when you measure it: {selector}")
+    result.signals.append(
+        ImportedSignal(
+            name=result.signal_name(name),
+            kind=result.pushed_kind(keys["metric"], SignalKind.REQUEST),
+            unit="items",
+            aggregation=Aggregation.FLEET_TOTAL if total else Aggregation.PER_REPLICA,
+            target=result.quantity(f"{label} target", value),
+            about=f"{about}, {'mean over the pods' if label.endswith('.pods') else 'not divided by the replicas'}",
+        )
     )

@@ -45,7 +45,7 @@ def effects_of(
     if kind == Kind.START and type(count) is int:
         declared = service.replicas if service.declared_replicas is None else service.declared_replicas
         usual = [total] if facts.get("presence") == Presence.STARTED else [last_count(), declared]
-        if count not in usual:
+        if count not in (*usual, facts.get("stopped_from")):
             direction = "up" if count > (usual[0] or usual[-1] or 0) else "down"
             scale = _restated(request, Kind.SCALE, {"replicas": count}, direction)
             yield Effect(request=scale, description=f"this start changes the count of {service.name}")

@@ -39,6 +39,7 @@ __all__ = [
     "identity",
     "in_service",
     "other_repairs",
+    "start_count",
     "still_needed",
     "undecidable",
     "with_edited_definition",
@@ -87,6 +88,9 @@ def converge(service: Service, observed: ObservedService | None) -> PlannedActio
     if observed.presence is not Presence.STARTED:
         return _towards_started(service, observed)
     bad = [one for one in observed.instances if one.status is InstanceStatus.DOWN]
+    fix_forward = bad and service.capabilities.async_rollout and not (service.rolled_back or service.quarantined)
+    if fix_forward and (differs := versions.differing(service, observed)) is not None:
+        return _rollout(service, differs)  # a restart would only bring the failing version back
     if observed.status is ServiceStatus.DOWN and not (bad and service.replicas == 0):
         return _repair(service, observed, bad)
     if observed.total != service.replicas and not service.count_as_found:
@@ -133,11 +137,16 @@ def _towards_started(service: Service, observed: ObservedService) -> PlannedActi
         why = f"{why}; {wish.words}"
     return PlannedAction(
         kind=Kind.START,
-        params={"replicas": service.replicas},
+        params={"replicas": start_count(service, observed)},
         direction="up",
         reason=why,
         by="" if wish is None else wish.person,
     )
+
+
+def start_count(service: Service, observed: ObservedService) -> int:
+    """The desired count or, if none is declared, the count before the stop."""
+    return (observed.stopped_from or observed.total or service.replicas) if service.count_as_found else service.replicas
 
 
 def _repair(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> PlannedAction | NoAction:
@@ -395,6 +404,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
         "version": observed.version,
         "detail": observed.detail[:DETAIL_MAX],
         "seen_by": observed.source,
+        **({"stopped_from": observed.stopped_from} if observed.stopped_from else {}),
         **({"generation": observed.generation, "precondition": observed.precondition} if observed.precondition else {}),
         "instances": [
             {

@@ -37,7 +37,7 @@ __all__ = ["OVERRIDABLE", "Entry", "Group", "build_service", "read_entry", "vers
 OVERRIDABLE = ("replicas", "desired", "version", "scaling")
 DECLARED = ("name", "group", "owner", "mode", "depends_on", *OVERRIDABLE, "unit", "match", "watch")
 REGISTRY_ONLY = frozenset(DECLARED) - {"name", *OVERRIDABLE}
-VERSION_CHARACTERS_MAX = 128
+VERSION_CHARACTERS_MAX = 512  # an image reference with its digest
 _MEANT = {
     **dict.fromkeys(("on", "yes", "true", "up", "start", "started", "run", "enabled"), "running"),
     **dict.fromkeys(("off", "no", "false", "down", "stop", "disabled"), "stopped"),

@@ -24,6 +24,7 @@ from fleetwarden.app.diagnostics.checks import Diagnosis
 from fleetwarden.app.diagnostics.metrics import Metrics
 from fleetwarden.app.events.operations import EventOperations
 from fleetwarden.app.fleet.explain import Explainer
+from fleetwarden.app.fleet.handover import HandoverOperations
 from fleetwarden.app.fleet.logs import ReplicaLogs
 from fleetwarden.app.fleet.overrides import OverrideOperations
 from fleetwarden.app.fleet.plan import PlanOperations
@@ -59,6 +60,7 @@ class ServedPlane(Protocol):
     logs: ReplicaLogs
     stopping: FleetShutdown
     wishes: OverrideOperations
+    handovers: HandoverOperations
     history: History
     planning: PlanOperations
     epochs: EpochOperations

@@ -35,6 +35,13 @@ class ServiceOverrideOrder(ClosedBody):
     reason: RequiredReason
 
 
+class HandoverRequest(ClosedBody):
+    """The controller that is to write the replica count."""
+
+    to: Literal["native", "external_hpa", "external_keda", "hpa", "keda"]
+    reason: Reason = None
+
+
 class ForeignOrder(ClosedBody):
     """The reason for adopting or reverting drift."""
 
@@ -88,6 +95,19 @@ def reassert_desired(
 ) -> Response:
     """Revert a service's drift to its desired state."""
     return answer(plane.wishes.reassert(caller, name, reason=body.reason or ""))
+
+
+@router.post(
+    "/services/{name}/handover",
+    response_model=schemas.Handover,
+    dependencies=[Depends(no_query)],
+    openapi_extra=documented(HandoverRequest),
+)
+def hand_over(
+    caller: AnyCaller, plane: Plane, name: Name, body: Annotated[HandoverRequest, json_body(HandoverRequest)]
+) -> Response:
+    """Change which controller writes a service's replica count."""
+    return answer(plane.handovers.hand_over(caller, name, to=body.to, reason=body.reason or ""))
 
 
 @router.get("/services/{name}/history", response_model=schemas.History, openapi_extra=history_parameters())

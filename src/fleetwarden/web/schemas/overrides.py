@@ -50,6 +50,16 @@ class ForeignChange(BaseModel):
     note: str
 
 
+class Handover(BaseModel):
+    """The controller modes before and after a handover, and the observed count."""
+
+    service: str
+    previous: str
+    mode: str
+    replicas: int
+    message: str
+
+
 class ForeignAnswer(BaseModel):
     """The result of adopting or reverting drift."""
 

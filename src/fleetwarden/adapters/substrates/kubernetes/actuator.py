@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 
 from fleetwarden.adapters.substrates.kubernetes import drain
+from fleetwarden.adapters.substrates.kubernetes.api import WRITE_TIMEOUT_S
 from fleetwarden.adapters.substrates.kubernetes.objects import ACTION, PODS, USED_VERSION, WORKLOADS, ZEROED, Workload
 from fleetwarden.adapters.substrates.kubernetes.readers import Clusters, Reader
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec, spec_of
@@ -32,7 +33,7 @@ from fleetwarden.ports.system import Clock
 __all__ = ["KubernetesActuator"]
 
 ATTEMPTS_MAX = 8
-DEADLINE_S = 30.0
+DEADLINE_S = 20.0
 CONTROLLER_WAIT_S = 10.0
 
 
@@ -42,7 +43,7 @@ class KubernetesActuator:
     substrate = KubernetesSpec.substrate
     kinds: frozenset[str] = frozenset(ACTUATED_KINDS)
     simulates = False
-    lateness_s: float | None = 60.0  # the API server's request timeout
+    lateness_s: float | None = WRITE_TIMEOUT_S + 5  # the API server abandons a write at the timeout that we send
     acknowledged_is_final = True
 
     def __init__(
@@ -219,7 +220,8 @@ def _patch(call: ActuationCall, workload: Workload) -> tuple[dict[str, Any], str
     annotations = {ACTION: call.key, USED_VERSION: spec.resource_version or None}
     change: dict[str, Any]
     if (count := _count(request, call.service)) is not None:
-        annotations[ZEROED] = None if count else f"{request.kind} {call.key}"
+        previous = workload.spec.replicas or (None if call.observed is None else call.observed.stopped_from) or 0
+        annotations[ZEROED] = None if count else f"{request.kind} {previous} {call.key}"
         change, detail = {"replicas": count}, f"scaled {spec} from {workload.spec.replicas} to {count}"
     elif request.kind == Kind.RESTART:
         change = {"template": {"metadata": {"annotations": {ACTION: call.key}}}}

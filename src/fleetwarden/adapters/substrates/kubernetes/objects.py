@@ -17,7 +17,7 @@ from fleetwarden.adapters.substrates.kubernetes.spec import DEPLOYMENT, STATEFUL
 
 FIELD_MANAGER = "fleetwarden"
 ACTION = "fleetwarden/action"  # annotation: the key of our last write; on the pod template, of our last restart
-ZEROED = "fleetwarden/zeroed"  # annotation: "KIND KEY" of our write of 0 replicas
+ZEROED = "fleetwarden/zeroed"  # annotation: "KIND PREVIOUS_COUNT KEY" of our write of 0 replicas
 USED_VERSION = "fleetwarden/resource-version"  # annotation: the declared resource_version that a write has used up
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from datetime import datetime
 
@@ -25,7 +26,7 @@ def observation(service: Service, workload: Workload, pods: Sequence[Pod], at: M
     spec, total = spec_of(service), workload.spec.replicas
     container, stalled = workload.container(spec.container), _stalled(workload)
     replicas = tuple(replica(pod, workload, container, stalled) for pod in pods)
-    presence, stop_key = _presence(service, workload)
+    presence, stop_key, stopped_from = _presence(service, workload)
     if total:
         status, detail = _status(workload, replicas, stalled)
     elif presence is Presence.STOPPED_BY_OTHER:
@@ -40,6 +41,7 @@ def observation(service: Service, workload: Workload, pods: Sequence[Pod], at: M
         detail=detail,
         presence=presence,
         stop_key=stop_key,
+        stopped_from=stopped_from or None,
         ready=min(total, sum(found.status is InstanceStatus.UP for found in replicas)),  # surge pods do not count
         existing=min(total, len(replicas)),
         total=total,
@@ -55,15 +57,17 @@ def observation(service: Service, workload: Workload, pods: Sequence[Pod], at: M
     )
 
 
-def _presence(service: Service, workload: Workload) -> tuple[Presence, str]:
+def _presence(service: Service, workload: Workload) -> tuple[Presence, str, int]:
     """Tell apart the meanings of 0 replicas.  Our annotation is outdated once another client has written the count."""
     if workload.spec.replicas or service.controller_mode == "external_keda":
-        return Presence.STARTED, ""
-    kind, _, key = workload.metadata.annotations.zeroed.partition(" ")
-    if kind and FIELD_MANAGER in workload.replica_managers:
-        return (Presence.STOPPED_BY_US, key) if kind == Kind.STOP else (Presence.STARTED, "")
+        return Presence.STARTED, "", 0
+    zeroed = re.fullmatch(r"(\w+) ([0-9]{1,6}) (.+)", workload.metadata.annotations.zeroed)
+    if zeroed and FIELD_MANAGER in workload.replica_managers:
+        return (
+            (Presence.STOPPED_BY_US, zeroed[3], int(zeroed[2])) if zeroed[1] == Kind.STOP else (Presence.STARTED, "", 0)
+        )
     idle = (service.replicas if service.scaling is None else service.scaling.min) == 0
-    return Presence.STARTED if idle else Presence.STOPPED_BY_OTHER, ""
+    return Presence.STARTED if idle else Presence.STOPPED_BY_OTHER, "", 0
 
 
 def _stalled(workload: Workload) -> str:

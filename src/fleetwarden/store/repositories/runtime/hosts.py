@@ -74,7 +74,16 @@ def _host(row: Row) -> Host:
 def _encoded(observed: ObservedService) -> str:
     """Planes of 0.1.0 on the same store reject unknown fields, so newer ones are written only when set."""
     body = msgspec.to_builtins(msgspec.structs.replace(observed, observed_at=0))
-    for field in ("uid", "generation", "precondition", "template", "action_key", "rolling_out", "scalers"):
+    for field in (
+        "uid",
+        "generation",
+        "precondition",
+        "template",
+        "action_key",
+        "rolling_out",
+        "scalers",
+        "stopped_from",
+    ):
         if body[field] in ("", None) or body[field] is False:
             del body[field]
     return document("sight", body)

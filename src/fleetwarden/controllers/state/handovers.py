@@ -1,0 +1,66 @@
+"""Stored handovers.  Each overrides a service's declared controller mode until the registry declares another one."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+import msgspec
+
+from fleetwarden.domain.fleet import Fleet, Service
+from fleetwarden.domain.reconciliation.handover import with_modes
+from fleetwarden.ports.configuration import Configuration
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["drop_outdated", "outdated", "record_handover", "with_handovers"]
+
+FACT = "handovers"  # by service: {"declared": the registry's mode at the time, "mode": the mode in force}
+
+
+def _stored(tx: Tx) -> dict[str, Mapping[str, str]]:
+    return dict(tx.facts.get(FACT) or {})
+
+
+def _possible(fleet: Fleet, names: Collection[str] | None) -> bool:
+    """Saves the query in fleets whose substrates have no external autoscalers."""
+    services = fleet.services.values() if names is None else filter(None, map(fleet.services.get, names))
+    return any((spec := service.spec) is not None and spec.capabilities.external_scaling for service in services)
+
+
+def with_handovers(tx: Tx, configuration: Configuration, only: Collection[str] | None = None) -> Configuration:
+    """Apply the handovers of all services, or of `only` these."""
+    fleet = configuration.last_good_fleet
+    modes = {
+        name: entry["mode"]
+        for name, entry in (_stored(tx).items() if _possible(fleet, only) else ())
+        if (only is None or name in only) and name in fleet.services and _applies(entry, fleet.services[name])
+    }
+    if not modes:
+        return configuration
+    changed = with_modes(fleet, modes)
+    current = changed if configuration.fleet is fleet else with_modes(configuration.fleet, modes)
+    return msgspec.structs.replace(configuration, fleet=current, last_good_fleet=changed)
+
+
+def _applies(entry: Mapping[str, str], service: Service) -> bool:
+    declared = service.scaling_error is not None or entry["declared"] == service.controller_mode
+    return declared and service.capabilities.external_scaling
+
+
+def record_handover(tx: Tx, declared: Service, mode: str) -> None:
+    entries = _stored(tx)
+    entries[declared.name] = {"declared": declared.controller_mode, "mode": mode}
+    tx.facts.put(FACT, {name: entry for name, entry in entries.items() if entry["declared"] != entry["mode"]})
+
+
+def outdated(tx: Tx, fleet: Fleet) -> list[str]:
+    """The services whose declared mode has changed since their handover, or that were removed."""
+    if fleet.error or fleet.problems or not _possible(fleet, None):
+        return []
+    services = fleet.services
+    return [name for name, entry in _stored(tx).items() if name not in services or not _applies(entry, services[name])]
+
+
+def drop_outdated(tx: Tx, fleet: Fleet) -> None:
+    """Delete outdated handovers, so that reverting the registry does not revive them."""
+    if names := outdated(tx, fleet):
+        tx.facts.put(FACT, {name: entry for name, entry in _stored(tx).items() if name not in names})
