@@ -30,7 +30,7 @@ def install(kube):
     kube.apply("Namespace", kube.name, metadata={"labels": {"pod-security.kubernetes.io/warn": "restricted"}})
 
     def run(*options, maximum=5):
-        values = (ROOT / "examples/05-kubernetes/values.yaml").read_text().replace("shop", kube.name)
+        values = (ROOT / "examples/06-kubernetes/values.yaml").read_text().replace("shop", kube.name)
         values = values.replace("max: 5,", f"max: {maximum},").replace("cooldown_s: 30", "cooldown_s: 0")
         options = ("-f", "-", "--set", "image.repository=localhost/fleetwarden", *options, "--wait", "--timeout=4m")
         done = kube.helm("upgrade", "--install", "fw", CHART, *options, input=values, check=False)
