@@ -1,8 +1,8 @@
-"""The fleet as declared and as seen: services, how they run, and what an observer reports of them.
+"""Models of declared services and their observed state.
 
-A desired count is what files (later overrides and intents) ask for; a wanted count is what the substrate is set to,
-observed as `total` (for processes: the instance slots that we made, dead ones included); ready is what answers.  The
-three are never mixed up here.  Missing evidence is a state of its own: it is never zero and never down.
+Three counts are kept distinct. The desired count comes from files, overrides and intents. The wanted count is the
+substrate's setting, observed as `total` (for processes, all slots including dead ones). The ready count is the healthy
+replicas. A missing observation is its own state, never zero or down.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class DesiredState(StrEnum):
 
 
 class Mode(StrEnum):
-    """How far we may go with a service: only look, decide and simulate, or act."""
+    """How a service is managed: observed only, simulated, or acted on."""
 
     OBSERVE = "observe"
     DRY_RUN = "dry_run"
@@ -66,11 +66,11 @@ class HealthKind(StrEnum):
 
 
 class HealthCheck(Record):
-    """How an instance shows that it is well.
+    """An instance's health check.
 
-    `http`: a URL that answers 200 to 399; `tcp`: a port on 127.0.0.1 that accepts; `command`: exit code 0;
-    `alive`: the process exists.  `timeout_s` (0.1 to 60) is for one probe; `failures` (1 to 10) in a row make an
-    instance that was up count as down; `start_grace_s` (0 to 3600) is how long a fresh instance counts as starting.
+    `http` needs status 200 to 399, `tcp` a connection on 127.0.0.1, `command` exit code 0, and `alive` only a running
+    process. `timeout_s` (0.1 to 60) is per probe. An instance that was up is down after `failures` (1 to 10)
+    consecutive failures. A new instance counts as starting for `start_grace_s` (0 to 3600).
     """
 
     kind: HealthKind = HealthKind.ALIVE
@@ -83,7 +83,7 @@ class HealthCheck(Record):
 
 
 class VersionSpec(Record):
-    """One version of a service.  `command` () is the block's own, `irreversible`: what it does cannot be undone."""
+    """A service version. An empty `command` inherits the block's. Deploying an `irreversible` one cannot be undone."""
 
     command: tuple[str, ...] = ()
     irreversible: bool = False
@@ -172,7 +172,7 @@ class ProcessSpec(Record):
 
 
 class ScalingError(Record):
-    """Why a `scaling:` block is not used: the field ("" = the block as a whole), the reason, and where it stands."""
+    """An error in a `scaling:` block, with its location. `field` is "" for the block as a whole."""
 
     field: str
     reason: str
@@ -181,7 +181,7 @@ class ScalingError(Record):
 
 
 class Wish(Record):
-    """What a value rests on if not on the files: words such as `override O-3 of ada`, and whose wish it is."""
+    """The origin of a value that is not from the files, such as `override O-3 of ada`, and its author."""
 
     words: str
     person: str = ""
@@ -197,7 +197,7 @@ class Service(Record):
 
     name: str
     group: str = ""
-    owner: str = ""  # the team that answers for it, and approves where a rule names no other
+    owner: str = ""  # the owning team and default approver
     mode: Mode = Mode.LIVE
     desired: DesiredState = DesiredState.RUNNING
     replicas: int = 1
@@ -210,21 +210,21 @@ class Service(Record):
     scaling_error: ScalingError | None = None
     removed_scaling: ScalingBlock | None = None  # the block that the last edit removed, unless by `scaling: null`
     source: str = ""
-    depends_on: tuple[str, ...] = ()  # services that have to be there before it is started or repaired
+    depends_on: tuple[str, ...] = ()  # must be up before it is started or repaired
     match: tuple[tuple[tuple[str, str], ...], ...] = ()  # labels of events about it, see `domain.events.matching`
-    watch: WatchBlock | None = None  # how its watches look, as far as the settings do not say
-    unit: UnitSpec | None = None  # its `unit:` as written; what follows from it is in the fleet's catalogue
+    watch: WatchBlock | None = None  # overrides the default watch settings
+    unit: UnitSpec | None = None  # its `unit:` block; derived records are in the fleet's catalogue
     # What follows is layered on at run time, never declared: see `domain.reconciliation.overrides`.
-    override: str = ""  # the id of the operator's override that holds
+    override: str = ""  # id of the active override
     declared_replicas: int | None = None  # the count underneath an override or held drift
-    count_wish: Wish | None = None  # somebody asked for this count: it outranks a scaling block
+    count_wish: Wish | None = None  # origin of a pinned count, which takes precedence over autoscaling
     state_wish: Wish | None = None
-    placed: bool = False  # its host is not declared: it is the one that the store has on record
-    held: str = ""  # what somebody else set and is held, with the commands that end that
+    placed: bool = False  # its host comes from a stored placement, not the files
+    held: str = ""  # describes held drift and the commands that resolve it
     paused: str = ""  # why nothing is proposed for it at all
     rolled_back: str = ""  # why the declared version is not deployed: it was rolled back from
     quarantined: str = ""  # why nothing deploys the declared version: it failed its watch
-    aside: Mapping[str, str] = {}  # every version of it that failed its watch, and why it is not started
+    aside: Mapping[str, str] = {}  # its quarantined versions, with reasons
 
     @property
     def substrate(self) -> str:
@@ -274,7 +274,7 @@ class Service(Record):
 
     @property
     def wanted(self) -> int:
-        """Replicas asked for: 0 where the service is to be stopped."""
+        """The desired replica count, or 0 if the service should be stopped."""
         return self.replicas if self.desired is DesiredState.RUNNING else 0
 
 
@@ -288,11 +288,11 @@ class Selector(Record):
 
 
 class Fleet(Record):
-    """All services of one reading of the files.
+    """All services of one configuration snapshot.
 
-    `error` set means that the registry could not be read: nothing may be reconciled from it.  `problems` are entries
-    that were rejected alone; their services are in `rejected` and are not acted upon.  `unit_problems` are services
-    whose elastic unit breaks the scaling contract: their counts are held, everything else about them goes on.
+    If `error` is set, the registry is unusable and nothing may be reconciled. `problems` covers individually rejected
+    entries, whose services are in `rejected` and are not acted on. Services in `unit_problems` violate the scaling
+    contract, so their counts are pinned but they are otherwise managed.
     """
 
     services: Mapping[str, Service] = {}
@@ -307,7 +307,7 @@ class Fleet(Record):
     outdated: bool = False  # newer files are invalid (see `problems`), and this is their last good content
     handovers: Mapping[str, str] = {}  # by service: the controller mode that replaces the declared one
     catalogue: Catalogue = Catalogue()  # the scaling contract of all elastic services
-    unit_problems: Mapping[str, str] = {}  # by service: why the contract lets its count grow no further; see there
+    unit_problems: Mapping[str, str] = {}  # contract violations by service
 
 
 class ServiceStatus(StrEnum):
@@ -325,17 +325,17 @@ class InstanceStatus(StrEnum):
 
 
 class Presence(StrEnum):
-    """Whether the service was started at all, which tells a start from a restart."""
+    """Whether the service has been started, which distinguishes a start from a restart."""
 
     STARTED = "started"
     NEVER_STARTED = "never_started"
     NOT_SINCE_BOOT = "not_since_boot"
     STOPPED_BY_US = "stopped_by_us"
-    STOPPED_BY_OTHER = "stopped_by_other"  # set so by somebody else; a crash or a kill is none
+    STOPPED_BY_OTHER = "stopped_by_other"  # stopped externally; not a crash or kill
 
 
-class ObservedInstance(Record, gc=False):  # ten thousand a pass, and nothing in one leads back to it
-    """One slot.  `key` is the outbox key of the action that made what runs in it: settling evidence."""
+class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a reference cycle
+    """One slot. `key` is the outbox key of the action that started its instance, used to settle outcomes."""
 
     id: str  # opaque, and stable across a restart of the replica: a slot index, a container name
     status: InstanceStatus
@@ -343,14 +343,14 @@ class ObservedInstance(Record, gc=False):  # ten thousand a pass, and nothing in
     port: int | None = None
     version: str = ""
     started_at: Micros | None = None
-    identity: str = ""  # what tells this very instance from any later one
+    identity: str = ""  # distinguishes this instance from its replacements
     key: str = ""
     definition: str = ""  # digest of the definition that it was started by, where known; see `domain.rollouts.versions`
     detail: str = ""  # e.g. "exited with code 1", "exit unknown", "HTTP 503"
 
 
 class ObservedService(Record, gc=False):
-    """What an observer saw of one service, from one read that began at `observed_at`."""
+    """An observation of one service, from a read that began at `observed_at`."""
 
     name: str
     observed_at: Micros

@@ -1,7 +1,6 @@
-"""Putting the autoscaler together: which provider answers, what its signals are declared as, and when it runs.
+"""Wiring for the autoscaler: its signal provider, definitions and schedule.
 
-One provider answers alone: what was injected, else what `signals.yml` and the settings name.  A failing one is never
-silently replaced by the next.
+An injected provider takes precedence over `signals.yml` and the settings. There is no failover between providers.
 """
 
 from __future__ import annotations
@@ -39,14 +38,14 @@ __all__ = ["Autoscaling", "approval_validity_of", "intent_limits"]
 
 
 def intent_limits(settings: Settings) -> IntentLimits:
-    """What an accepted intent is held against."""
+    """Read the time limits for accepted intents from the settings."""
     return IntentLimits(
         max_age_s=settings.intent_max_age_s, skew_s=settings.ledger_skew_s, patience=approval_validity_of(settings)
     )
 
 
 def approval_validity_of(settings: Settings) -> ApprovalValidity:
-    """How long a question lives without its evidence: three ticks at least, where ticks are rare."""
+    """Read the validity limits of pending scale approvals, allowing at least three ticks without data."""
     return ApprovalValidity(
         absent_s=settings.question_absent_s,
         silent_s=max(settings.question_silent_s, 3 * settings.fleet_autoscaler_interval),
@@ -55,7 +54,7 @@ def approval_validity_of(settings: Settings) -> ApprovalValidity:
 
 
 class Autoscaling:
-    """The autoscaler of one plane with everything around it."""
+    """A plane's autoscaler and its supporting parts."""
 
     def __init__(
         self,
@@ -109,11 +108,11 @@ class Autoscaling:
         )
 
     def operations(self) -> tuple[Signals, Lineages, ShadowReports]:
-        """What people and programs can ask."""
+        """Return the signal, lineage and shadow report operations."""
         return self.signals, self.lineages, self.shadows
 
     def subscriptions(self, stopping: Callable[[], bool], took_s: Callable[[str], float]) -> Sequence[Subscription]:
-        """What runs: nothing unless FLEET_AUTOSCALER says so.  `took_s`: how long a pass of that name took last."""
+        """Return the periodic passes, or none unless FLEET_AUTOSCALER is on. `took_s` gives a pass's last duration."""
         if not self.settings.fleet_autoscaler:
             return ()
 
@@ -135,7 +134,7 @@ class Autoscaling:
         )
 
     def standing(self, name: str) -> ServiceEvaluation | None:
-        """This plane's own evaluation of a service: None while another one ticks, whose row is stored."""
+        """Return this plane's live evaluation of a service, or None if it has run no tick."""
         return self.autoscaler.standing(name) if self.autoscaler.ticks else None
 
     def counters(self) -> Mapping[str, int]:

@@ -1,8 +1,7 @@
-"""What people ask for besides the files: overrides of services, and their answer to what somebody else changed.
+"""Operations for service overrides, and for adopting or reverting drift.
 
-A wish is a row that every pass goes by; nothing is done here, and policy decides every action that follows from it.
-Each is one transaction under the admission lock with a line in the journal that says who and why.  What would have no
-effect is refused, never kept and ignored.
+They only store desired state; policy still decides the resulting actions. Each is one transaction under the admission
+lock, with a journal entry that records who and why. A request that could have no effect is refused.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from fleetwarden.ports.stores import Store, Tx
 __all__ = ["OverrideOperations", "change_view", "notes", "override_view"]
 
 FOR_MAX_S = 366 * 86_400
-REASON_MAX = 500  # it stands wherever the override does
+REASON_MAX = 500  # shown wherever the override is
 RECONCILER = "fleet_reconciler"
 
 
@@ -65,7 +64,7 @@ def change_view(one: ForeignChange) -> serializers.Item:
 
 
 class OverrideOperations:
-    """Writes and ends wishes."""
+    """Sets and clears overrides, and resolves drift."""
 
     def __init__(self, store: Store, configuration: ConfigurationSource, wakes: Wakeups) -> None:
         self._store = store
@@ -82,11 +81,10 @@ class OverrideOperations:
         for_s: float | None,
         reason: str,
     ) -> serializers.Item:
-        """Ask for a count or a state until it is cleared, or for `for_s` seconds (1 s to 366 d); it replaces the
-        service's earlier one.
+        """Override a service's count or state, replacing any earlier override.
 
-        Raises Forbidden, NotFound (no such service), Misconfigured (nothing asked for, out of range, no reason),
-        Refused (it could have no effect, or the count is somebody else's to set).
+        It lasts for `for_s` seconds (1 s to 366 d) or until cleared. Raises Forbidden, NotFound, Misconfigured (empty,
+        out of range, no reason) or Refused (no possible effect, or another controller owns the count).
         """
         self._require(caller, name)
         service = self._service(name)
@@ -97,23 +95,23 @@ class OverrideOperations:
             tx.lock_admission(exclusive=True)
             self._refuse_over_quota(tx, service, replicas)
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
-            made = tx.service_overrides.put(
+            created = tx.service_overrides.put(
                 OverrideDraft(
                     service=name, replicas=replicas, state=wanted, reason=reason, by=caller.person, until=until
                 )
             )
-            ended = resolve_drift(tx, made)
-            note_override(tx, service, made)
-            told = "" if until is None else f" until {rfc3339(until)}"
+            ended = resolve_drift(tx, created)
+            note_override(tx, service, created)
+            expiry = "" if until is None else f" until {rfc3339(until)}"
             self._note(
                 tx,
                 "override",
                 caller,
                 name,
-                f"{caller.person} overrides {name}{told}: {made.words} ({made.id}): {reason}",
-                {"override": made.id, "reason": reason, "until": rfc3339(until), "replaces": ended},
+                f"{caller.person} overrides {name}{expiry}: {created.words} ({created.id}): {reason}",
+                {"override": created.id, "reason": reason, "until": rfc3339(until), "replaces": ended},
             )
-            return override_view(made)
+            return override_view(created)
 
         return self._store.transact("put_service_override", run)
 
@@ -130,32 +128,34 @@ class OverrideOperations:
             )
 
     def clear_override(self, caller: Caller, name: str, *, reason: str) -> serializers.Item:
-        """End a service's override: the files count again.  Raises Forbidden, NotFound."""
+        """Clear a service's override, restoring its declared state. Raises Forbidden or NotFound."""
         self._require(caller, name)
         _refuse_long(reason)
 
         def run(tx: Tx) -> serializers.Item:
             tx.lock_admission(exclusive=True)
-            known = [one for one in tx.service_overrides.standing() if one.service == name]
+            known = [override for override in tx.service_overrides.standing() if override.service == name]
             if not known:
                 raise NotFound(f"{name} has no override", hint="fleetwarden override list shows those that stand")
             ended = tx.service_overrides.end(known[0].seq, how="cleared", by=caller.person)
-            why = f": {reason}" if reason else ""
-            said = f"{caller.person} cleared override {ended.id} of {name} ({ended.words}){why}"
-            self._note(tx, "override", caller, name, said, {"override": ended.id, "how": "cleared", "reason": reason})
+            suffix = f": {reason}" if reason else ""
+            summary = f"{caller.person} cleared override {ended.id} of {name} ({ended.words}){suffix}"
+            self._note(
+                tx, "override", caller, name, summary, {"override": ended.id, "how": "cleared", "reason": reason}
+            )
             return override_view(ended)
 
         return self._store.transact("clear_service_override", run)
 
     def adopt(self, caller: Caller, name: str, *, reason: str) -> dict[str, JsonValue]:
-        """Keep what somebody else set: it is asked for from now on, until `reassert` or an override of the same field.
+        """Adopt drift as desired state, until `reassert` or an override of the same field.
 
-        Raises Forbidden, NotFound (nothing of the service is held).
+        Raises Forbidden, or NotFound if the service has no held drift.
         """
         return self._answer(caller, name, ForeignState.ADOPTED, reason)
 
     def reassert(self, caller: Caller, name: str, *, reason: str) -> dict[str, JsonValue]:
-        """Put back what is asked for: what was held or adopted counts no more.  Raises as `adopt`."""
+        """Discard held and adopted drift, so that it is reverted. Raises like `adopt`."""
         return self._answer(caller, name, ForeignState.REASSERTED, reason)
 
     def _answer(self, caller: Caller, name: str, to: ForeignState, reason: str) -> dict[str, JsonValue]:
@@ -165,29 +165,34 @@ class OverrideOperations:
 
         def run(tx: Tx) -> dict[str, JsonValue]:
             tx.lock_admission(exclusive=True)
-            mine = [one for one in tx.foreign.standing() if one.service == name]
-            chosen = [one for one in mine if one.status in ends]
+            active = [change for change in tx.foreign.standing() if change.service == name]
+            chosen = [change for change in active if change.status in ends]
             if not chosen:
                 raise NotFound(
                     f"nothing that somebody else changed in {name} is held",
                     hint=f"fleetwarden history {name} shows what was",
                 )
-            fields = {one.field for one in chosen}
-            for old in mine:
+            fields = {change.field for change in chosen}
+            for old in active:
                 if old not in chosen and old.field in fields:
                     tx.foreign.move(
                         old.seq, came_from=old.status, to=ForeignState.REPLACED, by=caller.person, note="adopted anew"
                     )
             moved = [
-                tx.foreign.move(one.seq, came_from=one.status, to=to, by=caller.person, note=reason) for one in chosen
+                tx.foreign.move(change.seq, came_from=change.status, to=to, by=caller.person, note=reason)
+                for change in chosen
             ]
-            did = "keeps" if to is ForeignState.ADOPTED else "has put back"
-            what = "; ".join(f"{one.words} ({one.id})" for one in moved)
-            why = f": {reason}" if reason else ""
-            said = f"{caller.person} {did} what was changed in {name}, {what}{why}"
-            detail: dict[str, JsonValue] = {"changes": [one.id for one in moved], "status": to.value, "reason": reason}
-            self._note(tx, "foreign_change", caller, name, said, detail)
-            return {"service": name, "changes": [change_view(one) for one in moved], "message": said}
+            verb = "keeps" if to is ForeignState.ADOPTED else "has put back"
+            description = "; ".join(f"{change.words} ({change.id})" for change in moved)
+            suffix = f": {reason}" if reason else ""
+            summary = f"{caller.person} {verb} what was changed in {name}, {description}{suffix}"
+            detail: dict[str, JsonValue] = {
+                "changes": [change.id for change in moved],
+                "status": to.value,
+                "reason": reason,
+            }
+            self._note(tx, "foreign_change", caller, name, summary, detail)
+            return {"service": name, "changes": [change_view(change) for change in moved], "message": summary}
 
         return self._store.transact(to.value, run)
 
@@ -198,7 +203,7 @@ class OverrideOperations:
         tx.after_commit(self._wakes.waker(RECONCILER))
 
     def _require(self, caller: Caller, name: str) -> None:
-        """Raises Forbidden; a role that is limited to a group is good for the services of that group."""
+        """Require the operator role for the service's group. Raises Forbidden."""
         service = self._configuration.current().last_good_fleet.services.get(name)
         require(caller, Role.OPERATOR, None if service is None else service.group)
 
@@ -214,12 +219,12 @@ class OverrideOperations:
 def _checked(
     service: Service, replicas: int | None, state: str | None, for_s: float | None, reason: str
 ) -> DesiredState | None:
-    """The state that is asked for.  Raises as `put_override`."""
-    name, most = service.name, service.capabilities.replicas_max
+    """Validate an override and return its state. Raises like `put_override`."""
+    name, replicas_max = service.name, service.capabilities.replicas_max
     if replicas is None and state is None:
         raise Misconfigured(f"an override of {name} has to ask for something", hint="give replicas, state, or both")
-    if replicas is not None and not 0 <= replicas <= most:
-        raise Misconfigured(f"{replicas} replicas of {name} are out of range", hint=f"0 to {most}")
+    if replicas is not None and not 0 <= replicas <= replicas_max:
+        raise Misconfigured(f"{replicas} replicas of {name} are out of range", hint=f"0 to {replicas_max}")
     if state is not None and state not in tuple(DesiredState):
         raise Misconfigured(f"{state!r} is no state to ask for", hint="running or stopped")
     if for_s is not None and not 1 <= for_s <= FOR_MAX_S:
@@ -249,16 +254,16 @@ def _refuse_long(reason: str) -> None:
 
 
 def notes(service: Service, override: serializers.Item | None) -> list[str]:
-    """What people have to know of a service that is not as the files say: one sentence each, times in UTC."""
-    told = []
+    """Describe how a service's desired state differs from the files, one sentence each, with times in UTC."""
+    messages = []
     if override is not None:
-        asks = [] if override["state"] is None else [str(override["state"])]
-        asks += [] if override["replicas"] is None else [f"replicas {override['replicas']}"]
+        parts = [] if override["state"] is None else [str(override["state"])]
+        parts += [] if override["replicas"] is None else [f"replicas {override['replicas']}"]
         until = "until it is cleared" if override["until"] is None else f"until {override['until']}"
-        told.append(
-            f"{service.name}: override {override['id']} of {override['by']}, {', '.join(asks)}, {until}:"
+        messages.append(
+            f"{service.name}: override {override['id']} of {override['by']}, {', '.join(parts)}, {until}:"
             f" {override['reason']} (fleetwarden override clear {service.name})"
         )
     if service.paused or service.held:
-        told.append(f"{service.name}: {service.paused or service.held}")
-    return told
+        messages.append(f"{service.name}: {service.paused or service.held}")
+    return messages

@@ -1,8 +1,8 @@
 """Drift detection: record changes made outside the plane, notify once, and keep them for a hold period.
 
-What the substrate is set to is compared with what our last settled action, or the first look, left.  While an action of
-ours is open, or its effect may still land, nothing is judged: what is not certainly somebody else's is never called
-so.  Nothing is put back here; a held change is layered over what is asked for, and the next pass goes by that.
+The substrate's configured state is compared with the baseline from the last settled action or first observation. A
+service is skipped while one of our actions is open or may still take effect, to avoid false positives. Nothing is
+reverted here: held drift is layered over the desired state for the next pass.
 """
 
 from __future__ import annotations
@@ -48,17 +48,17 @@ REMOVED_BLOCK = "its removed scaling block"
 
 
 class _Finding(Record):
-    """What one look says of one service: the baseline to keep from now on, and what somebody else changed."""
+    """A service's new baseline and any drift found in one observation."""
 
     service: Service
     observed: ObservedService
     baseline: Baseline
     changes: tuple[Change, ...] = ()
-    resumed: bool = False  # it runs again, and we did not start it
+    resumed: bool = False  # started externally
 
 
 class DriftDetector:
-    """Finds, holds and ends.  `hold_s`: how long a count that somebody else set is not put back."""
+    """Detects, holds and expires drift. Replica drift is not reverted for `hold_s`."""
 
     def __init__(self, store: Store, *, hold_s: float) -> None:
         self._store = store
@@ -66,7 +66,7 @@ class DriftDetector:
         self._removals: dict[str, ScalingBlock] = {}  # by service: the removed block that was last handled
 
     def expire(self, fence: LeaseFence) -> int:
-        """End what is past its end, visibly; returns how many.  Raises Fenced, StoreUnavailable."""
+        """End expired overrides and holds, with notices, and return the count. Raises Fenced or StoreUnavailable."""
 
         def run(tx: Tx) -> int:
             tx.lock_admission(exclusive=True)
@@ -77,9 +77,9 @@ class DriftDetector:
         return self._store.transact("end_wishes", run) if overdue else 0
 
     def run(self, configuration: Configuration, seen: Mapping[str, ObservedService], fence: LeaseFence) -> int:
-        """Judge one look; returns how much of what is asked for changed by it.  `configuration` is not layered yet.
+        """Check an observation for drift and return the number of changes to desired state.
 
-        Raises Fenced, StoreUnavailable.
+        `configuration` must not have overrides applied. Raises Fenced or StoreUnavailable.
         """
 
         def write(tx: Tx) -> int:
@@ -99,22 +99,27 @@ class DriftDetector:
         return self._store.transact("foreign", write)
 
     def foreseen(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> Configuration:
-        """What would be asked for after a pass with this look.  For a rehearsal: it writes like a pass."""
+        """Return the desired state after this observation.
+
+        It writes like a pass, so use it in a preview transaction.
+        """
         tx.lock_admission(exclusive=True)
         expire_overrides(tx)
         self.judge(tx, configuration, seen)
         return effective_configuration(tx, configuration)
 
     def judge(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> int:
-        """Find and write down, in the caller's transaction; returns as `run`."""
+        """Like `run`, in the caller's transaction."""
         found = self._find(tx, effective_configuration(tx, configuration), seen)
-        for one in found:
-            tx.baselines.put(one.baseline)
-            if one.resumed:
-                _resumed(tx, one.service.name)
-            if one.changes:
-                self._record(tx, one)
-        return sum(len(one.changes) + one.resumed for one in found) + self._hold_counts(tx, configuration, seen)
+        for finding in found:
+            tx.baselines.put(finding.baseline)
+            if finding.resumed:
+                _resumed(tx, finding.service.name)
+            if finding.changes:
+                self._record(tx, finding)
+        return sum(len(finding.changes) + finding.resumed for finding in found) + self._hold_counts(
+            tx, configuration, seen
+        )
 
     def _block_edits(
         self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]
@@ -182,7 +187,7 @@ class DriftDetector:
 
     def _record(self, tx: Tx, finding: _Finding) -> None:
         name = finding.service.name
-        held = [one for one in tx.foreign.standing() if one.service == name and one.status is ForeignState.HELD]
+        held = [drift for drift in tx.foreign.standing() if drift.service == name and drift.status is ForeignState.HELD]
         for change in finding.changes:
             agreed = asked_for(finding.service, change)
             second = bool(held) and not agreed
@@ -191,7 +196,7 @@ class DriftDetector:
                 for old in held:
                     if old.field is change.field:
                         _end(tx, old, ForeignState.REPLACED, "somebody else changed it again")
-            made = tx.foreign.add(
+            recorded = tx.foreign.add(
                 ForeignDraft(
                     service=name,
                     field=change.field,
@@ -203,11 +208,11 @@ class DriftDetector:
                     status=ForeignState.AGREED if agreed else ForeignState.HELD,
                 )
             )
-            _tell(tx, made)
+            _tell(tx, recorded)
 
 
 def _as_left(before: Baseline, observed: ObservedService) -> bool:
-    """Whether a look shows just what we left: nearly always, so it costs nothing more."""
+    """Whether the observation matches the baseline. This is the fast path."""
     return (
         before.stopped is False
         and observed.presence is Presence.STARTED
@@ -217,10 +222,10 @@ def _as_left(before: Baseline, observed: ObservedService) -> bool:
 
 
 def _compare(service: Service, observed: ObservedService, before: Baseline | None) -> _Finding | None:
-    """What is to be written down after this look, or None."""
+    """Return the finding to record for this observation, or None."""
     if before is not None and observed.observed_at <= before.at:
         return None
-    # Where we only look, or would only pretend, everything is somebody else's and nothing is held.
+    # In observe and dry-run modes all changes are external, so none is held.
     ours = before is not None and service.mode is Mode.LIVE
     changes = _foreign(service, before, observed) if ours and before is not None else ()
     baseline = baseline_of(service, observed, before)
@@ -242,9 +247,9 @@ def _foreign(service: Service, before: Baseline, observed: ObservedService) -> t
 
 
 def _resumed(tx: Tx, name: str) -> None:
-    for one in tx.foreign.standing():
-        if one.service == name and one.field is ForeignField.STATE and one.status is ForeignState.HELD:
-            _end(tx, one, ForeignState.REPLACED, "somebody else started it again")
+    for drift in tx.foreign.standing():
+        if drift.service == name and drift.field is ForeignField.STATE and drift.status is ForeignState.HELD:
+            _end(tx, drift, ForeignState.REPLACED, "somebody else started it again")
 
 
 def _end(tx: Tx, change: ForeignChange, to: ForeignState, why: str) -> None:
@@ -259,7 +264,7 @@ def _end(tx: Tx, change: ForeignChange, to: ForeignState, why: str) -> None:
 
 
 def _tell(tx: Tx, change: ForeignChange) -> None:
-    """The ledger's entry, and one notice; the second change within a hold pages."""
+    """Journal the drift and notify once. A second change during a hold pages."""
     name = change.service
     agreed = change.status is ForeignState.AGREED
     detail = {
@@ -271,36 +276,36 @@ def _tell(tx: Tx, change: ForeignChange) -> None:
         "hold_until": rfc3339(change.hold_until),
         "status": change.status.value,
     }
-    said = f"{name} was {change.words} ({change.id})"
+    summary = f"{name} was {change.words} ({change.id})"
     severity = "info" if agreed else "critical" if change.pauses else "warning"
     tx.journal.write(
         topic="foreign_change",
         actor=change.writer or "somebody else",
         subject=name,
         severity=severity,
-        summary=said,
+        summary=summary,
         detail=detail,
     )
     if agreed:
-        what = "that is what is asked for"
+        consequence = "that is what is asked for"
     elif change.pauses:
-        what = "it is the second change by somebody else, so nothing more is done to it"
+        consequence = "it is the second change by somebody else, so nothing more is done to it"
     else:
-        what = "it is held" + ("" if change.hold_until is None else f" until {rfc3339(change.hold_until)}")
+        consequence = "it is held" + ("" if change.hold_until is None else f" until {rfc3339(change.hold_until)}")
     release = "" if agreed else f"; keep it: fleetwarden adopt {name}; put it back: fleetwarden reassert {name}"
     tx.journal.write(
         topic="notice",
         actor=ACTOR,
         subject=name,
         severity=severity,
-        summary=f"{said}: {what}{release}",
+        summary=f"{summary}: {consequence}{release}",
         detail=detail,
     )
     log.warning("foreign change", service=name, field=change.field.value, before=change.before, after=change.after)
 
 
 def expire_overrides(tx: Tx) -> int:
-    """End overrides and holds whose end has come; part of the caller's transaction."""
+    """End expired overrides and holds, in the caller's transaction."""
     ended = 0
     for override in tx.service_overrides.due():
         tx.service_overrides.end(override.seq, how="expired", by=ACTOR)
@@ -326,31 +331,32 @@ def expire_overrides(tx: Tx) -> int:
 
 
 def _notice_end(tx: Tx, topic: str, subject: str, summary: str, detail: Mapping[str, str]) -> None:
-    for each in (topic, "notice"):
-        tx.journal.write(topic=each, actor=ACTOR, subject=subject, severity="warning", summary=summary, detail=detail)
+    for journal_topic in (topic, "notice"):
+        tx.journal.write(
+            topic=journal_topic, actor=ACTOR, subject=subject, severity="warning", summary=summary, detail=detail
+        )
 
 
 def drift_reason(tx: Tx, service: Service, observed: ObservedService) -> str | None:
-    """Why a controller's action must not begin on this look: somebody else changed the service since we left it, and
-    no pass has judged that yet.  None if nobody did."""
+    """Return a reason to block a controller's action if the observation shows unprocessed drift, else None."""
     before = tx.baselines.of(service.name)
     if before is None or service.capabilities.sole_writer or service.mode is not Mode.LIVE:
         return None
     changes = _foreign(service, before, observed)
     if not changes:
         return None
-    told = ", ".join(f"{one.field} {one.before} → {one.after}" for one in changes)
-    return f"somebody else changed {service.name} a moment ago: {told}"
+    description = ", ".join(f"{change.field} {change.before} → {change.after}" for change in changes)
+    return f"somebody else changed {service.name} a moment ago: {description}"
 
 
 def record_baseline(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, *, settled_by: str) -> None:
-    """Keep what an action of ours left, so that what differs later is somebody else's.  Part of commit 2.
+    """Update the drift baseline after an action, as part of commit 2.
 
-    Where the outcome does not say, the next look tells.
+    Fields that the outcome does not determine are filled in by the next observation.
     """
     request = record.request
-    begun = to is OutboxState.SUCCEEDED or (to is OutboxState.FAILED and outcome.code != "not_called")
-    if not begun or outcome.evidence.get("written") is False or request.dry_run or executed_externally(request):
+    called = to is OutboxState.SUCCEEDED or (to is OutboxState.FAILED and outcome.code != "not_called")
+    if not called or outcome.evidence.get("written") is False or request.dry_run or executed_externally(request):
         return
     if to is OutboxState.SUCCEEDED and not settled_by:
         before = tx.baselines.of(request.target)

@@ -1,9 +1,8 @@
-"""The autoscaler: one tick over all elastic services, from evidence to intents.
+"""The autoscaler: one tick over all elastic services, from signals to intents.
 
-It reads observations, signals, cooldowns and the latest intents, evaluates the whole fleet in columns, and puts an
-intent for what wants to move.  It holds no actuator, cannot reach one, and never takes a count that it observed for one
-that is wanted.  A service that is not scaled has a reason, whatever the reason is; one service's fault never ends the
-tick for another.
+It reads observations, signals, cooldowns and the latest intents, evaluates the fleet in columns, and writes an intent
+for each service that should scale. It has no access to an actuator, and never treats an observed count as a desired
+one. Every unscaled service gets a reason, and one service's fault does not affect the others.
 """
 
 from __future__ import annotations
@@ -45,16 +44,19 @@ __all__ = ["CADENCE", "Autoscaler"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "fleet_autoscaler"
-CHUNK = 64  # proposals that are put in one transaction
-LIST_MAX = 1_000  # under a raised budget; commit 1 waits behind a list, and its start window is short
-CHUNKS_MAX = 16  # and how many of these a tick tries, so that a fleet that all waits costs a bounded time
+CHUNK = 64  # proposals per transaction
+LIST_MAX = 1_000  # batch limit with a raised budget; commit 1 waits behind a batch, and its start window is short
+CHUNKS_MAX = 16  # batches per tick, to bound the time spent when all services are blocked
 SIGNALS = "signals"
 
 
 class Autoscaler:
-    """Runs ticks.  `acting`: substrates that may act; elsewhere intents are dry runs.  `declared`: what each signal of
-    a service is declared as; `max_age_s`: how long an accepted intent may wait; `skew_s`: how far ahead a ledger's
-    time may lie before a cooldown counts as unknown."""
+    """Runs autoscaler ticks.
+
+    `acting` lists the substrates with actuation enabled; the others get dry runs. `declared` looks up a signal's
+    definition. `max_age_s` bounds an accepted intent's wait. A ledger time more than `skew_s` in the future makes the
+    cooldown unknown.
+    """
 
     def __init__(
         self,
@@ -91,9 +93,9 @@ class Autoscaler:
         self._table: BlockTable = compile_blocks([])
         self._pairs: tuple[Pair, ...] = ()
         self._memory: TrackingState = new_memory(self._table)
-        self._unbegun: set[int] = set()  # rows whose window has not begun
-        self._token = 0  # of the lease under which what is remembered was counted
-        self._after = ""  # fairness: the next tick begins behind the last service that was served
+        self._unbegun: set[int] = set()  # rows whose window has not been seeded
+        self._token = 0  # fencing token under which the tracking state was built
+        self._after = ""  # round-robin cursor: the last service handled
         self._since: Micros = 0  # executions up to here have consumed their streaks
         self._status = ""
         self._why = ""  # why the last tick evaluated nothing
@@ -104,60 +106,70 @@ class Autoscaler:
         self.counts: Counter[str] = Counter()  # services by reason, over all ticks: a metric
 
     def standing(self, name: str) -> ServiceEvaluation | None:
-        """Where that service stood at the end of the last tick of this plane; None if it was not evaluated."""
+        """Return the service's evaluation from this plane's last tick, or None."""
         with self._lock:
-            told, why = self._rows.told, self._why
-        one = None if told is None else told.of(name)
-        return one if one is None or not why else msgspec.structs.replace(one, code="not_ready", reason=why)
+            snapshot, blocked = self._rows.told, self._why
+        evaluation = None if snapshot is None else snapshot.of(name)
+        return (
+            evaluation
+            if evaluation is None or not blocked
+            else msgspec.structs.replace(evaluation, code="not_ready", reason=blocked)
+        )
 
     def run(self, fence: LeaseFence) -> AutoscaleEvaluation:
         """One tick under the autoscaler's lease.  Raises Fenced, StoreUnavailable."""
         self.ticks += 1
         envelopes = self._supervision.envelopes()
-        if self.paused or (why := envelopes.autoscaling_blocked()):
-            told = "this plane is stopping" if self.paused else why
-            return self._not_ready(envelopes.whole.generated_at, told, plain(envelopes.whole), fence)
+        if self.paused or (blocked := envelopes.autoscaling_blocked()):
+            reason = "this plane is stopping" if self.paused else blocked
+            return self._not_ready(envelopes.whole.generated_at, reason, plain(envelopes.whole), fence)
         files = self._configuration.current()
-        asked, rollouts, watched = self._store.read(
+        effective, rollouts, watched = self._store.read(
             lambda tx: (effective_configuration(tx, files), rollouts_under_way(tx), rollouts_watched(tx))
         )
         self._taken_over(fence)
-        self._compile(files.fleet, asked.fleet)
-        self._desk.expire(fence, max_age_s=self._max_age_s)  # also where nothing follows load any more
+        self._compile(files.fleet, effective.fleet)
+        self._desk.expire(fence, max_age_s=self._max_age_s)  # even if no service is autoscaled now
         if not len(self._table):
             return self._keep(AutoscaleEvaluation(at=envelopes.whole.generated_at), fence)
-        services = {name: one for name in self._table.names if (one := asked.fleet.services.get(name)) is not None}
-        look = self._sightings.look(list(services.values()))
-        seen = {name: one for name, one in look.seen.items() if not trouble(envelopes.of(services[name].substrate))}
-        self._consume(look.at)
-        answers = self._signals(look.at)
-        sight = collect_inputs(
+        services = {
+            name: service for name in self._table.names if (service := effective.fleet.services.get(name)) is not None
+        }
+        observation = self._sightings.look(list(services.values()))
+        seen = {
+            name: observed
+            for name, observed in observation.seen.items()
+            if not trouble(envelopes.of(services[name].substrate))
+        }
+        self._consume(observation.at)
+        readings = self._signals(observation.at)
+        inputs = collect_inputs(
             self._table,
             self._pairs,
             services,
             seen,
-            answers,
+            readings,
             self._declared,
             rollouts,
             self._memory,
-            look.at,
+            observation.at,
             watched,
         )
-        self._begin_windows(sight, look.at)
-        verdicts = evaluate(self._table, sight.columns, self._memory, look.at)
-        for row in sight.standing:
+        self._begin_windows(inputs, observation.at)
+        verdicts = evaluate(self._table, inputs.columns, self._memory, observation.at)
+        for row in inputs.standing:
             if verdicts.reason[row] in (Reason.BLOCKED_DOWN, Reason.SCALE_DOWN):  # only watched rows get this far
-                verdicts.reason[row], verdicts.desired[row] = Reason.SKIP_ROLLOUT, sight.columns.current[row]
-        self.shadowing.note(self._table, services, sight.columns, verdicts, look.at, fence)
-        self._missing.note(self._table, services, sight.columns, look.at, fence)
-        self._questions.look(self._table, sight.columns, verdicts, look.at, fence)
-        movers, puts, waiting = self._put(services, look, sight, verdicts, fence)
-        return self._keep(self._report(look, sight, verdicts, movers, puts, waiting, fence), fence)
+                verdicts.reason[row], verdicts.desired[row] = Reason.SKIP_ROLLOUT, inputs.columns.current[row]
+        self.shadowing.note(self._table, services, inputs.columns, verdicts, observation.at, fence)
+        self._missing.note(self._table, services, inputs.columns, observation.at, fence)
+        self._questions.look(self._table, inputs.columns, verdicts, observation.at, fence)
+        movers, results, waiting = self._put(services, observation, inputs, verdicts, fence)
+        return self._keep(self._report(observation, inputs, verdicts, movers, results, waiting, fence), fence)
 
     def _taken_over(self, fence: LeaseFence) -> None:
-        """Forget what another plane knows better by now: who took the lease meanwhile counted samples of its own.
+        """Discard tracking state if another plane has held the lease, since it consumed samples of its own.
 
-        A token that is higher by one is our own lease, lapsed and taken again, with nobody in between.
+        A token that is higher by exactly one means that we reacquired our own expired lease.
         """
         if fence.token > self._token + 1:
             self._fleet, self._since = None, 0
@@ -166,9 +178,10 @@ class Autoscaler:
         self._token = fence.token
 
     def _begin_windows(self, sight: TickInputs, now: Micros) -> None:
-        """A stabilization window of which nothing is remembered begins with the count that is there, as HPA's does:
-        after a restart it can hold a count longer, and never let it go earlier.  So does one after an outage, in which
-        ticks were not ready or failed."""
+        """Seed empty stabilization windows with the current count, as HPA does.
+
+        After a restart, or after failed or not-ready ticks, a window may then hold a count longer but never shorter.
+        """
         (number, at), self._evaluated = self._evaluated, (self.ticks, now)
         if self.ticks > number + 1:
             windows = self._table.window_us
@@ -180,11 +193,15 @@ class Autoscaler:
             self._unbegun -= seen.keys()
 
     def _compile(self, fleet: Fleet, effective: Fleet) -> None:
-        """The table of this configuration; what is remembered is carried over by name."""
+        """Compile the table for this configuration, carrying state over by service name."""
         if (fleet is self._fleet and effective.handovers == self._handovers) or fleet.error:
             return
         self._handovers = effective.handovers
-        chosen = [(name, one.scaling) for name, one in sorted(effective.services.items()) if one.scaling is not None]
+        chosen = [
+            (name, service.scaling)
+            for name, service in sorted(effective.services.items())
+            if service.scaling is not None
+        ]
         table = compile_blocks(chosen)
         memory = new_memory(table)
         pairs = tuple(
@@ -199,15 +216,15 @@ class Autoscaler:
             moved = {number: places[pair] for number, pair in enumerate(self._pairs) if pair in places}
             memory.carry_over(self._memory, rows, moved, self._since)
         windowed = {table.names[int(row)] for row in memory.windowed}
-        if self._fleet is not None:  # what was carried over goes on
-            begun = {self._table.names[int(row)] for row in self._memory.windowed if int(row) not in self._unbegun}
-            windowed -= begun
+        if self._fleet is not None:  # keep windows that were carried over
+            seeded = {self._table.names[int(row)] for row in self._memory.windowed if int(row) not in self._unbegun}
+            windowed -= seeded
         self._unbegun = {table.index[name] for name in windowed}
         self._rows.forget_others(table.names)
         self._fleet, self._table, self._pairs, self._memory = fleet, table, pairs, memory
 
     def _consume(self, now: Micros) -> None:
-        """A change that was really made consumes its streak, whoever asked for it."""
+        """Reset the streaks of services that were scaled since the last tick, by any requester."""
         since = self._since
         self._since = now
         if since == 0:
@@ -219,18 +236,18 @@ class Autoscaler:
             self._memory.changed_at[row] = max(at, int(self._memory.changed_at[row]))
 
     def _signals(self, now: Micros) -> Mapping[Pair, Reading]:
-        """One batch for the whole table.  A provider that fails leaves every pair without a sample, and says why."""
+        """Read all signals in one batch. If the provider fails, every pair gets a NoSample with the reason."""
         try:
-            answers = self.provider.signal_values(self._pairs, now)
+            readings = self.provider.signal_values(self._pairs, now)
         except FleetError as error:
             self._supervision.signals(now, str(error), error_class=type(error).__name__)
             return self._unanswered(str(error))
-        except Exception as error:  # a provider may be anybody's code, and must not end the tick
+        except Exception as error:  # a third-party provider must not end the tick
             log.exception("signal provider failed", provider=self.provider.name)
             self._supervision.signals(now, f"{type(error).__name__}: {error}", error_class=type(error).__name__)
             return self._unanswered(f"{type(error).__name__}: {error}"[:300])
-        self._supervision.signals(now, _failed_sources(answers.values()))
-        return answers
+        self._supervision.signals(now, _failed_sources(readings.values()))
+        return readings
 
     def _unanswered(self, why: str) -> Mapping[Pair, Reading]:
         return {
@@ -252,30 +269,30 @@ class Autoscaler:
         verdicts: Verdicts,
         fence: LeaseFence,
     ) -> tuple[dict[str, ScaleCandidate], dict[str, WriteResult], set[str]]:
-        """Intents for what wants to move, in fair order, as far as this tick's budget goes; and who has to wait.
+        """Write intents in round-robin order, up to the tick's budget. Also return the deferred services.
 
-        Cooldowns and revisions are read as far as this comes: a fleet that moves as a whole costs no more than it may.
+        Cooldowns and revisions are read batch by batch, which bounds the cost when the whole fleet scales.
         """
         table, names = self._table, self._table.names
         rows = self._movers.ours(table, services, sight, verdicts)
         rows.sort(key=lambda row: (names[row] <= self._after, names[row]))
         movers: dict[str, ScaleCandidate] = {}
-        puts: dict[str, WriteResult] = {}
+        results: dict[str, WriteResult] = {}
         left, number = self._actions_max, 0
-        most = max(CHUNK * CHUNKS_MAX, left)  # a raised budget is used up
-        while left > 0 and number < len(rows) and len(puts) < most:
+        limit = max(CHUNK * CHUNKS_MAX, left)  # allow a raised budget to be used in full
+        while left > 0 and number < len(rows) and len(results) < limit:
             size = min(max(CHUNK, left), LIST_MAX)
             chunk, number = rows[number : number + size], number + size
             found = self._movers.find(table, services, look, sight, verdicts, chunk)
             movers |= found
             proposals = self._movers.proposals(list(found.values()), look)
             for put in self._desk.put(proposals, fence=fence, most=left):
-                puts[put.service] = put
-                if put.answer is not WriteStatus.DEFERRED:  # whatever the answer was, it has had its turn
+                results[put.service] = put
+                if put.answer is not WriteStatus.DEFERRED:  # any other result counts as its turn
                     self._after = put.service
                 left -= put.answer in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED)
-        waiting = {*movers, *(names[row] for row in rows[number:])} - puts.keys()
-        return movers, puts, waiting
+        waiting = {*movers, *(names[row] for row in rows[number:])} - results.keys()
+        return movers, results, waiting
 
     def _report(
         self,
@@ -287,22 +304,22 @@ class Autoscaler:
         waiting: Collection[str],
         fence: LeaseFence,
     ) -> AutoscaleEvaluation:
-        told = TickSnapshot(self._table, sight, verdicts, puts, self._movers.cooling, waiting, look.at)
+        snapshot = TickSnapshot(self._table, sight, verdicts, puts, self._movers.cooling, waiting, look.at)
         with self._lock:
             self._why = ""
-        self._rows.note(told, verdicts, fence)
-        reasons = self._rows.counted(told, verdicts)
+        self._rows.note(snapshot, verdicts, fence)
+        reasons = self._rows.counted(snapshot, verdicts)
         self.counts.update(reasons)
         acted = (WriteStatus.ACCEPTED, WriteStatus.PROPOSED, WriteStatus.DENIED, WriteStatus.STALE)
-        unasked = int((verdicts.reason == Reason.NOT_ASKED).sum())
+        unqueried = int((verdicts.reason == Reason.NOT_ASKED).sum())
         idle = ("prevented", Reason.NO_NEWS.code)
         skipped = sum(number for code, number in reasons.items() if code.startswith("skip_") or code in idle)
         return AutoscaleEvaluation(
             at=look.at,
             services=len(self._table),
-            evaluated=len(self._table) - skipped - unasked,
+            evaluated=len(self._table) - skipped - unqueried,
             skipped=skipped,
-            not_asked=unasked,
+            not_asked=unqueried,
             reasons=reasons,
             verdicts=tuple(
                 AutoscaleVerdict(
@@ -318,19 +335,19 @@ class Autoscaler:
                 for name, put in puts.items()
                 if put.answer in acted
             ),
-            deferred=len(waiting) + sum(one.answer is WriteStatus.DEFERRED for one in puts.values()),
+            deferred=len(waiting) + sum(result.answer is WriteStatus.DEFERRED for result in puts.values()),
         )
 
     def _not_ready(
         self, at: Micros, why: str, evidence: Mapping[str, object], fence: LeaseFence
     ) -> AutoscaleEvaluation:
-        """Zero evaluations; every service says why."""
+        """Record a tick that evaluated nothing, with the reason that every service will show."""
         with self._lock:
             self._why = why
         return self._keep(AutoscaleEvaluation(at=at, status="not_ready", evidence=evidence, problems=(why,)), fence)
 
     def _keep(self, report: AutoscaleEvaluation, fence: LeaseFence) -> AutoscaleEvaluation:
-        """Store a report that says something new; a quiet tick writes nothing."""
+        """Store the report, unless it is quiet and the status is unchanged."""
         self.last = report
         if report.quiet and report.status == self._status:
             return report
@@ -348,20 +365,24 @@ class Autoscaler:
 
 
 def _failed_sources(readings: Collection[Reading]) -> str:
-    """Why sources failed without giving a single sample, also where others answer; "" if none did."""
-    failed = {one.source: one.reason for one in readings if isinstance(one, NoSample) and one.fault in OF_THE_SOURCE}
-    answered = {one.source for one in readings if isinstance(one, Sample)} if failed else set()
-    return "; ".join(f"{source}: {why}" for source, why in failed.items() if source not in answered)[:300]
+    """Describe the sources that failed without returning any sample, or return ""."""
+    failed = {
+        reading.source: reading.reason
+        for reading in readings
+        if isinstance(reading, NoSample) and reading.fault in OF_THE_SOURCE
+    }
+    answered = {reading.source for reading in readings if isinstance(reading, Sample)} if failed else set()
+    return "; ".join(f"{source}: {reason}" for source, reason in failed.items() if source not in answered)[:300]
 
 
 def _scaled_since(tx: Tx, since: Micros) -> dict[str, Micros]:
-    """Whose count was really changed since then, and when last, however many there are."""
+    """Return the latest scale time of every service scaled since `since`."""
     found: dict[str, Micros] = {}
     page = Page(kind="scale_service", since=since, limit=500)
     while done := tx.executions.list(page):
-        for one in done:  # newest first
-            if one.ok and not one.dry_run:
-                found.setdefault(one.target, one.at)
+        for execution in done:  # newest first
+            if execution.ok and not execution.dry_run:
+                found.setdefault(execution.target, execution.at)
         if len(done) < page.limit:
             break
         page = msgspec.structs.replace(page, before=done[-1].seq)

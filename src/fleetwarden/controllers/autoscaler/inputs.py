@@ -1,7 +1,6 @@
-"""What one tick of the autoscaler sees, as columns: observations, standing reasons, and samples that are believed.
+"""Converts a tick's observations, skip reasons and validated samples into columns.
 
-The one place where records become columns.  A service that nobody saw is unobserved, a sample that is not believed is
-missing, and each has its reason kept beside the columns for people to read; nothing here decides about a count.
+Unobserved services and rejected samples are marked, and their reasons are kept alongside for display.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ from fleetwarden.domain.signals.validation import (
 
 __all__ = ["OF_THE_SOURCE", "Declared", "TickInputs", "collect_inputs"]
 
-Declared = Callable[[str, str], Definition | None]  # what a signal of a service is declared as
+Declared = Callable[[str, str], Definition | None]  # looks up a definition by service and signal
 _STATUS = {
     ServiceStatus.UP: Words.UP,
     ServiceStatus.DEGRADED: Words.DEGRADED,
@@ -49,9 +48,11 @@ OF_THE_SOURCE = (SampleFault.SOURCE_FAILED, SampleFault.TIMED_OUT, SampleFault.W
 
 
 class TickInputs:
-    """The columns, and what is told of them: by pair the reading that was judged and when the newest one that was ever
-    used was measured, by row why it is not evaluated.  `thin`: by pair, why a sample that is believed shrinks
-    nothing."""
+    """A tick's columns, with the details needed for display.
+
+    Per pair, `readings` is the validated reading, `used` the last consumed sample's time, and `thin` why a valid sample
+    cannot justify scaling down. Per row, `standing` is why it was skipped.
+    """
 
     __slots__ = ("columns", "readings", "standing", "thin", "used")
 
@@ -74,7 +75,7 @@ class TickInputs:
         return list(self.readings[table.pairs_of(row)])
 
     def used_of(self, table: BlockTable, row: int) -> dict[str, Micros]:
-        """By signal of the row, when the newest sample that was ever used of it was measured."""
+        """Return the time of the last consumed sample of each of the row's signals."""
         pairs = table.pairs_of(row)
         names = table.pair_signal[pairs]
         return {name: int(at) for name, at in zip(names, self.used[pairs], strict=True) if at}
@@ -94,13 +95,13 @@ def collect_inputs(
 ) -> TickInputs:
     """Fill the columns.  `rollouts`: by service, the rollout that is under way; samples used are noted in `memory`."""
     columns = Seen.blank(table)
-    standing: dict[int, str] = {}
+    skip_reasons: dict[int, str] = {}
     for row, name in enumerate(table.names):
         service = services.get(name)
-        held = _standing(service, observed.get(name), rollouts, watched)
-        if held is not None:
-            columns.reason[row], standing[row] = held
-            columns.no_down[table.pairs_of(row)] = held[0] == _OPEN
+        skip = _standing(service, observed.get(name), rollouts, watched)
+        if skip is not None:
+            columns.reason[row], skip_reasons[row] = skip
+            columns.no_down[table.pairs_of(row)] = skip[0] == _OPEN
         _observe(columns, row, service, observed.get(name), now, warmup=bool(table.warmup_us[row]))
         _fewer(table, memory, row, observed.get(name), now)
     readings: list[Reading] = []
@@ -114,9 +115,9 @@ def collect_inputs(
             reading = _repeated(reading, float(memory.last_value[number]))
         if isinstance(reading, Sample) and definition is None:
             reading = _same_unit(reading, memory)
-        doubt = ""
+        warning = ""
         if isinstance(reading, Sample) and reading.unit in UTILISATION:
-            reading, doubt = _unit(table, memory, number, reading, int(columns.current[table.pair_row[number]]))
+            reading, warning = _unit(table, memory, number, reading, int(columns.current[table.pair_row[number]]))
         readings.append(reading)
         if isinstance(reading, Sample):
             average = reading.aggregation is Aggregation.PER_REPLICA
@@ -138,14 +139,14 @@ def collect_inputs(
             memory.last_value[number] = reading.value
             counted = definition is None or not definition.series_vary
             lost = memory.series.note(number, reading.series, reading.observed_at) if counted else ""
-            if lost := _incomplete(reading, observed.get(pair.service)) or lost or doubt or overlap:
+            if lost := _incomplete(reading, observed.get(pair.service)) or lost or warning or overlap:
                 columns.no_down[number], thin[number] = True, f"{pair.signal}: {lost}"
         elif reading.fault is SampleFault.NOT_ASKED:
             columns.fault[number] = 2
         elif reading.fault in OF_THE_SOURCE:
             failed.add(int(table.pair_row[number]))
     _hold(table, columns, failed, now)
-    return TickInputs(columns, readings, standing, memory.last_used.copy(), thin)
+    return TickInputs(columns, readings, skip_reasons, memory.last_used.copy(), thin)
 
 
 def _hold(table: BlockTable, columns: Seen, failed: set[int], now: Micros) -> None:
@@ -188,25 +189,25 @@ def _same_unit(sample: Sample, memory: TrackingState) -> Reading:
 
 
 def _unit(table: BlockTable, memory: TrackingState, number: int, sample: Sample, current: int) -> tuple[Reading, str]:
-    """The sample, or none if its unit cannot be right; and why it may not be."""
+    """Reject a sample whose unit is implausible. Also return a warning if the unit is merely doubtful."""
     target = float(table.pair_target[number])
-    each = sample.value if sample.aggregation is Aggregation.PER_REPLICA else sample.value / max(current, 1)
-    wrong = declared_problem(sample.unit, target) or looks_like_percent(sample.unit, each)
-    if wrong:
+    per_replica = sample.value if sample.aggregation is Aggregation.PER_REPLICA else sample.value / max(current, 1)
+    problem = declared_problem(sample.unit, target) or looks_like_percent(sample.unit, per_replica)
+    if problem:
         none = NoSample(
             service=sample.service,
             signal=sample.signal,
             fault=SampleFault.MISMATCH,
-            reason=wrong,
+            reason=problem,
             source=sample.source,
         )
         return none, ""
-    memory.above_one[number] |= each > 1 or sample.source == LOCAL  # the plane knows its own units
-    return sample, "" if memory.above_one[number] else looks_like_a_fraction(sample.unit, target, each)
+    memory.above_one[number] |= per_replica > 1 or sample.source == LOCAL  # the plane knows its own units
+    return sample, "" if memory.above_one[number] else looks_like_a_fraction(sample.unit, target, per_replica)
 
 
 def _repeated(sample: Sample, used: float) -> Reading:
-    """A sample with the time of the one that was used last: that very one, or none at all."""
+    """Accept a sample with the last used timestamp only if its value is also the same."""
     if sample.value == used:
         return sample
     return NoSample(
@@ -226,8 +227,10 @@ def _standing(
         return Reason.SKIP_INVALID, "it is not declared any more"
     block = service.scaling
     if block is None or service.scaling_error is not None:
-        why = "" if service.scaling_error is None else f"{service.scaling_error.field}: {service.scaling_error.reason}"
-        return Reason.SKIP_INVALID, f"its scaling block is invalid ({why}): the count is held"
+        detail = (
+            "" if service.scaling_error is None else f"{service.scaling_error.field}: {service.scaling_error.reason}"
+        )
+        return Reason.SKIP_INVALID, f"its scaling block is invalid ({detail}): the count is held"
     if service.desired is DesiredState.STOPPED:
         return Reason.SKIP_STOPPED, "it is to be stopped"
     if service.count_wish is not None:
@@ -262,15 +265,15 @@ def _observe(
         crashed = sum(replica.status is InstanceStatus.DOWN for replica in seen.instances)
         columns.crashed[row] = crashed if 2 * crashed < seen.total else 0
     if warmup:
-        born = [one.started_at for one in seen.instances if one.started_at is not None]
-        if born:
-            columns.youngest_us[row] = max(0, now - max(born))
+        start_times = [instance.started_at for instance in seen.instances if instance.started_at is not None]
+        if start_times:
+            columns.youngest_us[row] = max(0, now - max(start_times))
         elif seen.ready < seen.total:
             columns.youngest_us[row] = 0
 
 
 def _fewer(table: BlockTable, memory: TrackingState, row: int, seen: ObservedService | None, now: Micros) -> None:
-    """Remember how many replicas there are; fewer than before explain fewer series."""
+    """Record the replica count, so that a scale-down explains a drop in series."""
     if seen is None:
         return
     if seen.total < (before := int(memory.total[row])):
@@ -279,14 +282,14 @@ def _fewer(table: BlockTable, memory: TrackingState, row: int, seen: ObservedSer
 
 
 def _incomplete(sample: Sample, seen: ObservedService | None) -> str:
-    """Why a sample by itself is no reason to have fewer replicas, "" if nothing speaks against it."""
+    """Return why this sample cannot justify scaling down, or ""."""
     if sample.confidence < CONFIDENT:
         return f"its source is {sample.confidence:.0%} sure of it, {CONFIDENT:.0%} are needed for fewer"
     return "it leaves replicas out, or is of another version than runs" if _too_thin(sample, seen) else ""
 
 
 def _too_thin(sample: Sample, seen: ObservedService | None) -> bool:
-    """Whether the sample leaves out some of the replicas, or is of another version: no reason to have fewer."""
+    """Whether the sample omits some replicas or comes from another version."""
     if seen is None:
         return True
     if sample.version and seen.version and sample.version != seen.version:

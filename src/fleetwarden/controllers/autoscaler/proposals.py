@@ -1,7 +1,7 @@
-"""From verdicts to proposals: the services that want another count, held by their cooldowns, as requests.
+"""Builds scale proposals from a tick's verdicts, applying cooldowns.
 
-Only what wants to move is looked at here, so that a quiet fleet costs nothing.  What follows load is asked for in the
-autoscaler's name, bound to the service as it is declared and to what was seen and measured.
+Only services that should scale are examined, so a stable fleet costs nothing. Each request is attributed to the
+autoscaler and bound to the service's declaration, observation and signal values.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ Refusal = Callable[[ActionRequest, Service], str | None]
 
 
 class ScaleCandidate(Record):
-    """One service that wants another count."""
+    """A service that should scale."""
 
     service: Service
     row: int
@@ -47,7 +47,7 @@ class ScaleCandidate(Record):
 
 
 class ProposalBuilder:
-    """Finds what moves, and makes proposals of it.  `declared`: what each signal of a service is declared as."""
+    """Selects scale candidates and builds their proposals. `declared` looks up a signal's definition."""
 
     def __init__(
         self,
@@ -63,12 +63,12 @@ class ProposalBuilder:
         self._acting = acting
         self._declared = declared
         self._skew_s = skew_s
-        self.cooling: dict[str, CooldownView] = {}  # of the last tick, for people
+        self.cooling: dict[str, CooldownView] = {}  # from the last tick, for display
 
     def ours(
         self, table: BlockTable, services: Mapping[str, Service], sight: TickInputs, verdicts: Verdicts
     ) -> list[int]:
-        """The rows that want another count, of services whose count is ours to write; the others' reasons are set."""
+        """Return the rows that should scale and that this plane controls. Set a reason on the others."""
         self.cooling = {}
         chosen = []
         for row in map(int, verdicts.moving()):
@@ -76,8 +76,8 @@ class ProposalBuilder:
             if service.mode is Mode.OBSERVE or service.controller_mode != NATIVE:
                 _hold(verdicts, sight, row, Reason.EXTERNAL)
                 mode = service.controller_mode
-                why = "its mode is observe" if mode == NATIVE else f"{mode} writes its count"
-                sight.standing[row] = f"evaluated only: {why}"
+                reason = "its mode is observe" if mode == NATIVE else f"{mode} writes its count"
+                sight.standing[row] = f"evaluated only: {reason}"
             else:
                 chosen.append(row)
         return chosen
@@ -91,12 +91,12 @@ class ProposalBuilder:
         verdicts: Verdicts,
         chosen: Sequence[int],
     ) -> dict[str, ScaleCandidate]:
-        """Of these rows the services that may have another count by their own rules; the others' reasons are set."""
+        """Return the candidates that their own scaling rules allow now. Set a reason on the others."""
         if not chosen:
             return {}
         names = [table.names[row] for row in chosen]
-        behaved = [table.names[row] for row in chosen if table.with_behavior[row]]
-        last, unsettled, changes = self._store.read(lambda tx: _ledger(tx, names, behaved, look.at))
+        with_behavior = [table.names[row] for row in chosen if table.with_behavior[row]]
+        last, unsettled, changes = self._store.read(lambda tx: _ledger(tx, names, with_behavior, look.at))
         floors = table.floors(look.at)
         found: dict[str, ScaleCandidate] = {}
         for row in chosen:
@@ -130,7 +130,7 @@ class ProposalBuilder:
                 desired=desired,
                 reason=reason.code,
                 readings=tuple(sight.of(table, row)),
-                targets=tuple(one.target for one in block.signals),
+                targets=tuple(signal.target for signal in block.signals),
             )
         return found
 
@@ -154,14 +154,14 @@ class ProposalBuilder:
 
     def proposals(self, movers: Sequence[ScaleCandidate], look: Observation) -> list[ScaleProposal]:
         """The proposals of these services, each on the revision that is the latest now."""
-        names = [one.service.name for one in movers]
+        names = [mover.service.name for mover in movers]
         latest = self._store.read(lambda tx: tx.intents.latest_of(names))
         evidences = EvidenceBuilder(self._declared, look.at)
         return [
             self._proposal(
-                one, look, evidences, 0 if (row := latest.get(one.service.name)) is None else row.intent.revision
+                mover, look, evidences, 0 if (row := latest.get(mover.service.name)) is None else row.intent.revision
             )
-            for one in movers
+            for mover in movers
         ]
 
     def _proposal(
@@ -171,7 +171,7 @@ class ProposalBuilder:
         summary = _summary(mover)
         block = service.scaling
         assert block is not None
-        told = _reason(mover)
+        reason = _reason(mover)
         seen = look.seen[service.name]
         summary_digest = digest(summary)
         evidence = evidences.of(service.name, mover.readings, summary_digest)
@@ -187,16 +187,16 @@ class ProposalBuilder:
             params={"replicas": mover.desired},
             source=Source.AUTOSCALER,
             requested_by="autoscaler",
-            reason=told,
+            reason=reason,
             key="",
             group=service.group,
             substrate=service.substrate,
             direction="up" if up else "down",
             identity=identity(service, seen),
             dry_run=service.mode is Mode.DRY_RUN or service.substrate not in self._acting,
-            evidence=Evidence(observed_at=seen.observed_at, reason=told, facts={**facts(seen), "scaling": scaling}),
+            evidence=Evidence(observed_at=seen.observed_at, reason=reason, facts={**facts(seen), "scaling": scaling}),
         )
-        times = [one.observed_at for one in mover.readings if isinstance(one, Sample)] or [look.at]
+        times = [reading.observed_at for reading in mover.readings if isinstance(reading, Sample)] or [look.at]
         return ScaleProposal(
             service=service,
             expected_revision=revision,
@@ -214,20 +214,20 @@ class ProposalBuilder:
 def _ledger(
     tx: Tx, names: Sequence[str], behaved: Sequence[str], now: Micros
 ) -> tuple[Mapping[str, Micros], Mapping[str, str], Mapping[str, list[tuple[float, int]]]]:
-    """Cooldowns' times, unsettled actions, and for `behavior` the changes of its longest period."""
+    """Read last scale times, unsettled actions and, for `behavior`, the changes within its longest period."""
     unknown = {
-        one.request.target: one.id
-        for one in tx.outbox.in_state(OutboxState.RECOVERY_PENDING)
-        if one.request.kind == Kind.SCALE
+        record.request.target: record.id
+        for record in tx.outbox.in_state(OutboxState.RECOVERY_PENDING)
+        if record.request.kind == Kind.SCALE
     }
     changes: dict[str, list[tuple[float, int]]] = {}
     for name in behaved:
         done = tx.executions.list(Page(kind=Kind.SCALE, target=name, since=now - PERIOD_MAX, limit=500))
-        made = {one.action_seq: one.at for one in done if one.ok and not one.dry_run}
+        applied = {execution.action_seq: execution.at for execution in done if execution.ok and not execution.dry_run}
         changes[name] = [
             (seconds(now - at), row.intent.desired_replicas - row.intent.observed_replicas)
-            for action, at in made.items()
-            if (row := tx.intents.by_action(action)) is not None  # whatever became of it: the change was made
+            for action, at in applied.items()
+            if (row := tx.intents.by_action(action)) is not None  # in any state: the change was applied
         ]
     return tx.cooldowns.last_scales(names), unknown, changes
 
@@ -238,28 +238,28 @@ def _hold(verdicts: Verdicts, sight: TickInputs, row: int, reason: Reason) -> No
 
 
 def _summary(mover: ScaleCandidate) -> list[dict[str, JsonValue]]:
-    """What the signals said, bounded: values and times, never a query."""
+    """Summarise the signals' values and times, without query text."""
     return [
         {
-            "signal": one.signal,
-            "value": one.value,
+            "signal": reading.signal,
+            "value": reading.value,
             "target": target,
-            "aggregation": one.aggregation.value,
-            "unit": one.unit,
-            "observed_at": one.observed_at,
-            "source": one.source,
+            "aggregation": reading.aggregation.value,
+            "unit": reading.unit,
+            "observed_at": reading.observed_at,
+            "source": reading.source,
         }
-        for one, target in zip(mover.readings, mover.targets, strict=True)
-        if isinstance(one, Sample)
+        for reading, target in zip(mover.readings, mover.targets, strict=True)
+        if isinstance(reading, Sample)
     ]
 
 
 def _reason(mover: ScaleCandidate) -> str:
-    told = [
-        f"{one.signal} {one.value:g} {one.unit} ({one.aggregation.value}, target {target:g})"
-        for one, target in zip(mover.readings, mover.targets, strict=True)
-        if isinstance(one, Sample)
+    parts = [
+        f"{reading.signal} {reading.value:g} {reading.unit} ({reading.aggregation.value}, target {target:g})"
+        for reading, target in zip(mover.readings, mover.targets, strict=True)
+        if isinstance(reading, Sample)
     ]
     bound = "below its minimum or a scheduled floor" if mover.desired > mover.current else "above its maximum"
-    why = ", ".join(told) or f"the count is {bound}; no sample is usable"
-    return f"{mover.current} → {mover.desired} replicas: {why}"
+    detail = ", ".join(parts) or f"the count is {bound}; no sample is usable"
+    return f"{mover.current} → {mover.desired} replicas: {detail}"

@@ -46,17 +46,17 @@ __all__ = [
 ]
 
 LISTED_MAX = 20
-DETAIL_MAX = 300  # characters of an observer's own words: evidence is bounded, whatever was seen
+DETAIL_MAX = 300  # limit on observer detail in evidence
 
 
 class PlannedAction(Record):
-    """What a service needs: an action and its parameters, with the reason in words."""
+    """An action that a service needs, with its parameters and reason."""
 
     kind: Kind
     params: Mapping[str, JsonValue]
     reason: str
     direction: str = ""
-    by: str = ""  # the person whose wish it is, if it is one's own: who asked cannot approve it
+    by: str = ""  # author of the override behind it, who cannot approve it
 
 
 class NoAction(Record):
@@ -72,7 +72,7 @@ def identity(service: Service, observed: ObservedService | None = None) -> Mappi
 
 
 def converge(service: Service, observed: ObservedService | None) -> PlannedAction | NoAction:
-    """The one thing that this service needs now."""
+    """Plan the service's next action."""
     if service.mode is Mode.OBSERVE:
         return NoAction(code="observe_only", reason="mode is observe: it is looked at and left alone")
     if service.paused:
@@ -87,7 +87,7 @@ def converge(service: Service, observed: ObservedService | None) -> PlannedActio
         return _towards_stopped(service, observed)
     if observed.presence is not Presence.STARTED:
         return _towards_started(service, observed)
-    bad = [one for one in observed.instances if one.status is InstanceStatus.DOWN]
+    bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
     fix_forward = bad and service.capabilities.async_rollout and not (service.rolled_back or service.quarantined)
     if fix_forward and (differs := versions.differing(service, observed)) is not None:
         return _rollout(service, differs)  # a restart would only bring the failing version back
@@ -101,20 +101,20 @@ def converge(service: Service, observed: ObservedService | None) -> PlannedActio
 
 
 def _towards_stopped(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
-    wish = service.state_wish
-    drift = bool(service.held) and wish is not None and not wish.person  # tolerated, but not enforced until adopted
+    origin = service.state_wish
+    drift = bool(service.held) and origin is not None and not origin.person  # tolerated, but not enforced until adopted
     if observed.existing > 0 and not drift:
-        if (why := not_ours(service, Kind.STOP)) is not None:
-            return NoAction(code="count_not_ours", reason=why)
-        how = "declared stopped" if wish is None else f"stopped by {wish.words}"
+        if (reason := not_ours(service, Kind.STOP)) is not None:
+            return NoAction(code="count_not_ours", reason=reason)
+        description = "declared stopped" if origin is None else f"stopped by {origin.words}"
         return PlannedAction(
             kind=Kind.STOP,
             params={},
             direction="down",
-            reason=f"{how}, {observed.existing} still running",
-            by="" if wish is None else wish.person,
+            reason=f"{description}, {observed.existing} still running",
+            by="" if origin is None else origin.person,
         )
-    return _settled(service, "stopped", "stopped", wish)
+    return _settled(service, "stopped", "stopped", origin)
 
 
 def _towards_started(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
@@ -124,23 +124,23 @@ def _towards_started(service: Service, observed: ObservedService) -> PlannedActi
         return NoAction(code="stopped", reason="stopped outside fleetwarden, and no replica count is declared")
     if (owned := not_ours(service, Kind.START)) is not None:
         return NoAction(code="count_not_ours", reason=owned)
-    if held := versions.kept_from_start(service, versions.ran_last(observed), service.aside):
-        return NoAction(code="version_quarantined", reason=held)
-    why = {
+    if blocked := versions.kept_from_start(service, versions.ran_last(observed), service.aside):
+        return NoAction(code="version_quarantined", reason=blocked)
+    reason = {
         Presence.NEVER_STARTED: "never started",
         Presence.NOT_SINCE_BOOT: "not started since the machine booted",
         Presence.STOPPED_BY_US: "stopped earlier, and declared running",
         Presence.STOPPED_BY_OTHER: "stopped by somebody else, and declared running",
     }[observed.presence]
-    wish = service.state_wish or service.count_wish
-    if wish is not None:
-        why = f"{why}; {wish.words}"
+    origin = service.state_wish or service.count_wish
+    if origin is not None:
+        reason = f"{reason}; {origin.words}"
     return PlannedAction(
         kind=Kind.START,
         params={"replicas": start_count(service, observed)},
         direction="up",
-        reason=why,
-        by="" if wish is None else wish.person,
+        reason=reason,
+        by="" if origin is None else origin.person,
     )
 
 
@@ -174,12 +174,12 @@ def _restart(service: Service, replica: ObservedInstance) -> PlannedAction:
 
 
 def _count(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> PlannedAction | NoAction:
-    wish = service.count_wish
-    if service.scaling is not None and wish is None:
+    origin = service.count_wish
+    if service.scaling is not None and origin is None:
         if bad:
             return _repair(service, observed, bad)
         if versions.differing(service, observed) is not None:
-            return _at_rest(service, observed)  # the count is not the files' to say, the version is
+            return _at_rest(service, observed)  # the files control the version but not the count
         owner = service.scaling.controller_mode
         if owner != "native":
             return NoAction(code="count_not_ours", reason=f"its count is written by {owner}, not here")
@@ -188,23 +188,23 @@ def _count(service: Service, observed: ObservedService, bad: list[ObservedInstan
         kind=Kind.SCALE,
         params={"replicas": service.replicas},
         direction="up" if service.replicas > observed.total else "down",
-        reason=f"{service.replicas} {'declared' if wish is None else f'asked for by {wish.words}'},"
+        reason=f"{service.replicas} {'declared' if origin is None else f'asked for by {origin.words}'},"
         f" {observed.total} there (dead ones included)",
-        by="" if wish is None else wish.person,
+        by="" if origin is None else origin.person,
     )
 
 
 _STARTING = NoAction(code="starting", reason="still starting")
-_AS_DECLARED = NoAction(code="as_declared", reason="as declared")  # nearly everything nearly always: made once
+_AS_DECLARED = NoAction(code="as_declared", reason="as declared")  # shared instance for the common case
 
 
 def _at_rest(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
-    for one in observed.instances:
-        if one.status is InstanceStatus.STARTING:
+    for instance in observed.instances:
+        if instance.status is InstanceStatus.STARTING:
             return _STARTING
     if observed.status is ServiceStatus.DEGRADED:
         return NoAction(code="degraded", reason=f"{observed.ready} of {observed.total} ready{_because(observed)}")
-    if service.quarantined and service.version:  # also where it runs: people have to see that
+    if service.quarantined and service.version:  # report it even if that version is running
         return NoAction(code="version_quarantined", reason=service.quarantined)
     if (differs := versions.differing(service, observed)) is not None:
         if service.rolled_back:
@@ -214,16 +214,16 @@ def _at_rest(service: Service, observed: ObservedService) -> PlannedAction | NoA
         return _settled(service, "scaled_to_zero", "0 replicas", service.count_wish)
     if (older := versions.older_definition(service, observed)) is not None:
         return NoAction(code="older_definition", reason=older)
-    wish = service.count_wish or service.state_wish
-    return _AS_DECLARED if wish is None and not service.held else _settled(service, "as_declared", "", wish)
+    origin = service.count_wish or service.state_wish
+    return _AS_DECLARED if origin is None and not service.held else _settled(service, "as_declared", "", origin)
 
 
 def _settled(service: Service, code: str, what: str, wish: Wish | None) -> NoAction:
-    """At rest, as asked for: by the files, by a person, or because what somebody else set is held."""
+    """Describe a service that is in sync with the files, an override or held drift."""
     if service.held:
         return NoAction(code="foreign_held", reason=service.held)
-    told = "as declared" if wish is None else f"as {wish.words} asks"
-    return NoAction(code=code if wish is None else "as_asked", reason=f"{what}, {told}" if what else told)
+    description = "as declared" if wish is None else f"as {wish.words} asks"
+    return NoAction(code=code if wish is None else "as_asked", reason=f"{what}, {description}" if what else description)
 
 
 def _rollout(service: Service, differs: str) -> PlannedAction:
@@ -234,13 +234,13 @@ def _rollout(service: Service, differs: str) -> PlannedAction:
 
 
 def beside(need: PlannedAction, service: Service, observed: ObservedService) -> PlannedAction | None:
-    """What is needed just as well, where the first need may not be met.
+    """Return a fallback action in case `need` is not admitted.
 
-    What is down is restarted first, in the version that it had.  Where policy no longer allows that, the version may be
-    what ails it, and the declared one is deployed.  A count that waits for a person, or is denied, holds up no repair.
+    A failed replica is first restarted in its current version. If policy no longer allows that, the version may be at
+    fault, so the declared one is deployed. A scale that is denied or pending approval does not block a repair.
     """
     if need.kind is Kind.SCALE:
-        bad = [one for one in observed.instances if one.status is InstanceStatus.DOWN]
+        bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
         repair = _repair(service, observed, bad) if bad and service.replicas else None
         return repair if isinstance(repair, PlannedAction) else None
     differs = versions.differing(service, observed) if need.kind is Kind.RESTART else None
@@ -263,9 +263,9 @@ def _because(observed: ObservedService) -> str:
 
 
 def undecidable(request: ActionRequest, observed: ObservedService | None) -> str | None:
-    """Why nobody can tell now whether a request still must be carried out, or None.
+    """Return why it cannot be determined whether the request is still needed, or None.
 
-    A reason to wait for a better look, never one to end it.
+    This only defers a request and never ends it.
     """
     if observed is None:
         return f"{request.target} cannot be observed now"
@@ -289,10 +289,10 @@ def _same_identity(request: ActionRequest, service: Service, observed: ObservedS
 
 
 def still_needed(request: ActionRequest, service: Service, observed: ObservedService | None) -> str | None:
-    """Why a request that was right once must not be carried out now, or None if it still must.
+    """Return why an earlier request is now obsolete, or None if it is still needed.
 
-    Asked of every request right before its side effect, and of a grant before it becomes work.  A person's own request
-    is a wish, not a repair: only a controller's is measured against the fleet.
+    Checked just before every side effect, and before a grant is enqueued. Only controller requests are compared with
+    the fleet's state, since a manual request is not a repair.
     """
     if not _same_identity(request, service, observed):
         recreated = "was recreated or " if observed is not None and observed.uid else ""
@@ -333,7 +333,7 @@ def in_service(service: Service, observed: ObservedService) -> bool:
 
 
 def _scale_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
-    """What follows load is needed while its service still follows load, and the way to its count is the same."""
+    """An autoscaling request stays valid while the service is autoscaled and the direction is unchanged."""
     if service.scaling is None or service.scaling.controller_mode != "native":
         return f"the count of {service.name} does not follow load here any more"
     if service.scaling.paused:
@@ -366,7 +366,7 @@ def _rollout_still_needed(request: ActionRequest, service: Service, observed: Ob
 
 
 def _rollback_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
-    """What a failed watch asks for is needed while anything else than the version to go back to runs."""
+    """A watch's rollback stays valid while any version other than its target is running."""
     wanted = request.params.get("version")
     if observed.presence is not Presence.STARTED:
         return f"{observed.name} is not running by now"
@@ -384,14 +384,18 @@ def _restart_still_needed(request: ActionRequest, service: Service, observed: Ob
         return None
     if replica is None:
         return None if observed.status is ServiceStatus.DOWN else f"{service.name} is {observed.status.value} by now"
-    one = next((i for i in observed.instances if i.id == str(replica)), None)
-    if one is None:
+    instance = next((i for i in observed.instances if i.id == str(replica)), None)
+    if instance is None:
         return f"{service.name}#{replica} is gone"
-    return None if one.status is InstanceStatus.DOWN else f"{service.name}#{replica} is {one.status.value} by now"
+    return (
+        None
+        if instance.status is InstanceStatus.DOWN
+        else f"{service.name}#{replica} is {instance.status.value} by now"
+    )
 
 
 def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
-    """The evidence that travels beside a request: small, JSON-ready, never digested."""
+    """Return a request's evidence: small, JSON-compatible and excluded from its digest."""
     listed = observed.instances
     if len(listed) > LISTED_MAX:  # keep the replicas that a repair is about; the counts cover all
         listed = tuple(sorted(listed, key=lambda replica: replica.status is not InstanceStatus.DOWN)[:LISTED_MAX])
@@ -427,8 +431,8 @@ OTHERS_MAX = 20
 
 def other_repairs(request: ActionRequest, service: Service, observed: ObservedService) -> list[PlannedAction]:
     """Restarts of the other instances that are down, in their order; none unless one replica's restart is held."""
-    held = request.params.get("replica")
-    if request.kind != Kind.RESTART or held is None:
+    deferred = request.params.get("replica")
+    if request.kind != Kind.RESTART or deferred is None:
         return []
     restarts = [_restart(service, replica) for replica in observed.instances if replica.status is InstanceStatus.DOWN]
-    return [restart for restart in restarts if restart.params.get("replica", held) != held][:OTHERS_MAX]
+    return [restart for restart in restarts if restart.params.get("replica", deferred) != deferred][:OTHERS_MAX]
