@@ -117,15 +117,25 @@ class KnownVersions(TypedDict):
     verdicts: Sequence[DeployWatch]
     quarantined: frozenset[str]
     complete: Mapping[str, bool]
+    found_healthy: str
 
 
 def known_versions(tx: Tx, service: str) -> KnownVersions:
     """Read the service's latest 200 watch verdicts and 200 rollouts, and its active quarantines."""
     complete: dict[str, bool] = {}
-    for ran in tx.versions.of_service(service, HISTORY_MAX):
+    found_healthy = ""
+    history = tx.versions.of_service(service, HISTORY_MAX)
+    deploys = [ran for ran in history if ran.kind == Kind.DEPLOY]
+    deployed = {ran.version for ran in deploys}  # these have to pass their watch
+    for ran in deploys:
+        if ran.before and ran.before not in deployed and SEPARATOR not in ran.before and not found_healthy:
+            facts = tx.outbox.get(ran.action_seq).request.evidence.facts
+            found_healthy = ran.before if facts.get("status") == "up" else ""
+    for ran in history:
         complete.setdefault(ran.version, ran.complete)
     return {
         "verdicts": tx.watches.of_versions(service, VERDICTS_MAX),
         "quarantined": frozenset(row.version for row in tx.quarantines.standing() if row.service == service),
         "complete": complete,
+        "found_healthy": found_healthy,
     }

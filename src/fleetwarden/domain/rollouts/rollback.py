@@ -34,11 +34,13 @@ def rollback_target(
     verdicts: Sequence[DeployWatch],
     quarantined: Collection[str],
     complete: Mapping[str, bool],
+    found_healthy: str = "",
 ) -> Target:
     """Select the rollback target for a failed watch.
 
     `verdicts` are the service's watches that proved or failed a version, newest first. `complete` maps each version to
-    whether its latest rollout finished.
+    whether its latest rollout finished. `found_healthy` is the version that was fully up before a deploy. It is the
+    last resort for an adopted workload, whose first version no watch has seen.
     """
     if watch.kind == Kind.ROLLBACK:
         return Target(version="", reason="what failed is a rollback itself, and a rollback is not rolled back")
@@ -49,6 +51,7 @@ def rollback_target(
         verdicts=verdicts,
         quarantined=quarantined,
         complete=complete,
+        found_healthy=found_healthy,
     )
 
 
@@ -60,6 +63,7 @@ def verified_before(
     verdicts: Sequence[DeployWatch],
     quarantined: Collection[str],
     complete: Mapping[str, bool],
+    found_healthy: str = "",
 ) -> Target:
     """Return the latest verified version not in `leaving`. Other arguments are as in `rollback_target`."""
     for version in leaving:
@@ -77,6 +81,12 @@ def verified_before(
                 version=watch.version, reason=f"version {watch.version} passed watch {show_id('V', watch.seq)}"
             )
         passed.append(reason)
+    if (
+        service.capabilities.adopts
+        and found_healthy not in {"", *judged, *quarantined}
+        and set(running) != {found_healthy}
+    ):
+        return Target(version=found_healthy, reason=f"version {found_healthy} was healthy before the deploy")
     detail = f" ({'; '.join(passed[:5])})" if passed else ""
     return Target(version="", reason=f"no other version of {service.name} was verified healthy here{detail}")
 
@@ -90,6 +100,7 @@ def way_back(
     verdicts: Sequence[DeployWatch],
     quarantined: Collection[str],
     complete: Mapping[str, bool],
+    found_healthy: str = "",
 ) -> Target:
     """Select the default target of a manual rollback.
 
@@ -105,6 +116,7 @@ def way_back(
         verdicts=verdicts,
         quarantined=quarantined,
         complete=complete,
+        found_healthy=found_healthy,
     )
 
 
