@@ -62,9 +62,10 @@ def test_a_bad_release(scenario):
     scenario.start()
     scenario.watches_end()
     scenario.release("bad")
-    scenario.until(lambda: "rollback web" in scenario.actions())
+    actions = ["deploy web"] if scenario.stage.reverts else ["deploy web", "rollback web"]
+    scenario.until(lambda: actions[-1] in scenario.actions())
     scenario.serves("1")
-    expect(scenario, ["deploy web", "rollback web"], pages=1)
+    expect(scenario, actions, pages=1)
     assert [entry["version"] for entry in scenario.items("/quarantines")] == [scenario.stage.version("bad")]
 
 

@@ -97,6 +97,7 @@ class Capabilities(Record):
     replica_restart: bool = False  # a restart can name any replica id; otherwise only a numeric one
     self_healing_s: float = 0.0  # it replaces failed replicas itself: repairs wait this long after `observed.since`
     async_rollout: bool = False  # a deploy succeeds once accepted, and `observed.version` is the version that is set
+    progress_deadline_s: float = 0.0  # a watch outlasts a rollout that has started a replica this recently
     external_scaling: bool = False  # another autoscaler, such as HPA or KEDA, can own the count
     replicas_max: int = 100_000
 

@@ -100,8 +100,6 @@ class WatchFollowUp:
         )
         if newer is not None:
             return Step.done(f"left to watch {newer.id}, of a later change of version")
-        if service.capabilities.adopts and watch.from_version and seen.version == watch.from_version:
-            return self._told(watch, "warning", f"no rollback is needed, version {watch.from_version} is in place")
         if not target.version:
             return self._escalated(watch, target.reason)
         if key is None:

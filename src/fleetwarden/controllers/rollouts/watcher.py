@@ -50,6 +50,7 @@ CADENCE = "deploy_watch"
 BATCH_MAX = 1_000  # steps per observation and transaction
 ROUNDS_MAX = 20  # batches of one pass: the next pass goes on
 _AS_DECLARED = WatchBlock()
+PROBES_AFTER_ROLLOUT = 4
 SEVERAL = ", "  # between the versions of a mixture
 
 FollowUp = Callable[[DeployWatch, LeaseFence], Step]
@@ -266,6 +267,9 @@ class _Batch:
         last = adopted.probes[-1] if adopted.probes else None
         new = last is None or not _same(last, probe) or judged != adopted.judged
         after = _counted(adopted, probe, judged, changed=last is None or not _same(last, probe))
+        earliest_end = now + PROBES_AFTER_ROLLOUT * after.poll
+        if after.deadline < earliest_end and _progressing(service, self._seen.get(watch.service)):
+            after, new = msgspec.structs.replace(after, deadline=earliest_end), True
         ends = verdict(after, now, checks)
         if ends is not None:
             ended = end_watch(self._tx, after, ends)
@@ -317,6 +321,14 @@ def _of_version(watch: DeployWatch, service: Service | None, version: str) -> De
     """Adopt the first observed version, for an action that did not specify one."""
     made_from = "" if service is None else versions.definition(service, version)
     return msgspec.structs.replace(watch, version=version, definition=made_from)
+
+
+def _progressing(service: Service | None, observed: ObservedService | None) -> bool:
+    """Whether an orchestrator is still replacing replicas. A slow rollout must not count against its version."""
+    if service is None or observed is None or not observed.rolling_out:
+        return False
+    newest = max((replica.started_at or 0 for replica in observed.instances), default=0)
+    return max(0, observed.observed_at - newest) < service.capabilities.progress_deadline_s * SECOND
 
 
 def _watch_seq(item: WorkItem) -> int | None:

@@ -114,8 +114,9 @@ class DockerActuator:
         if swarm is None and not replicas:
             raise Refused(endpoint.not_found(spec), code="no_such_replica")
         count = len(replicas if swarm is None else swarm.slots)
-        wanted = operation.start_count(count) if request.kind == Kind.START else request.params.get("replicas", -1)
-        if wanted < count:  # every action but growth takes a replica down
+        if (
+            request.kind not in (Kind.START, Kind.SCALE) or operation.count < count
+        ):  # every action but growth takes a replica down
             check_not_self(endpoint, spec, swarm, self._store_url)
         if swarm is not None:
             guards.check_swarm(request, spec, swarm)

@@ -42,10 +42,8 @@ class ContainerActions:
                 self._replicas[index] = self._inspect(replica.name, replica.name)
         if kind == Kind.STOP:
             self._stop()
-        elif kind == Kind.START:
-            self._scale(operation.start_count(len(self._replicas)), start_all=True)
-        elif kind == Kind.SCALE:
-            self._scale(int(operation.params["replicas"]), start_all=False)
+        elif kind in (Kind.START, Kind.SCALE):
+            self._scale(operation.count, start_all=kind == Kind.START)
         else:
             self._deploy()
 

@@ -42,10 +42,10 @@ class Operation:
         """The image reference of a deploy or rollback."""
         return str(self.params["version"])
 
-    def start_count(self, before_stop: int) -> int:
-        """A service without a declared count gets back the replicas that it had."""
-        count = int(self.params.get("replicas", self.call.service.replicas))
-        return max(count, before_stop) if self.call.service.count_as_found else count
+    @property
+    def count(self) -> int:
+        """The replica count of a start or scale."""
+        return int(self.params.get("replicas", self.call.service.replicas))
 
     def check_deadline(self) -> None:
         if self.left_s <= 0:

@@ -72,6 +72,7 @@ def observe_containers(service: Service, found: Sequence[Replica], state: Endpoi
         version=versions.pop() if len(versions) == 1 else "",
         instances=instances,
         stop_key=stop_key,
+        stopped_from=len(found) if presence is Presence.STOPPED_BY_US else None,
         detail=detail,
         uid=found[0].container.id,  # a recreate changes it, added replicas do not
     )

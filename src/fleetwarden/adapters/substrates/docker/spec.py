@@ -125,7 +125,11 @@ def _capabilities(findings: Findings, keys: Mapping[str, Node]) -> Capabilities:
         return CONTAINERS
     seconds = None if node is None else number(findings, "self_healing_s", node, 1, 86_400)
     return msgspec.structs.replace(
-        CONTAINERS, replica_restart=False, async_rollout=True, self_healing_s=seconds or SWARM_HEALING_S
+        CONTAINERS,
+        replica_restart=False,
+        async_rollout=True,
+        progress_deadline_s=600,
+        self_healing_s=seconds or SWARM_HEALING_S,
     )
 
 

@@ -42,7 +42,7 @@ class DockerSubstrate:
         if request.dry_run or not observed.uid:  # no uid: unreachable or not found
             return judge(record, None)
         if observed.precondition and "replica" not in request.params:
-            if observed.precondition.partition(" ")[2] == record.key:
+            if observed.action_key == record.key:
                 return Judgement(done=True, reason="the Swarm service carries this action's key")
             return _failed(record, observed, "not_done", "the Swarm service does not carry this action's key")
         targets = [seen for seen in observed.instances if str(request.params.get("replica", seen.id)) == seen.id]

@@ -43,8 +43,13 @@ class SwarmService:
 
     @property
     def precondition(self) -> str:
-        """The specification's digest and the last action's key.  Swarm's version also moves as an update progresses."""
-        return f"{digest([self.body['ID'], self.spec])} {self.labels.get(labels.ACTION, '')}"
+        """The specification's digest.  Swarm's version also moves as an update progresses."""
+        return digest([self.body["ID"], self.spec])
+
+    @property
+    def stopped_from(self) -> int:
+        count = self.labels.get(labels.STOPPED, "")
+        return int(count) if count.isdecimal() and self.replicas == 0 else 0
 
     def version(self, image: str) -> str:
         """The reference as its user wrote it: the CLI appends a digest to a tag."""
@@ -99,6 +104,9 @@ class SwarmService:
             instances=instances,
             stop_key=self.labels.get(labels.ACTION, "") if presence is Presence.STOPPED_BY_US else "",
             detail=detail,
+            stopped_from=self.stopped_from or None,
+            rolling_out=self.update_state == "updating",
+            action_key=self.labels.get(labels.ACTION, ""),
             since=failing_since if any(instance.status is InstanceStatus.DOWN for instance in instances) else None,
             writer="Swarm's rollback" if self.update_state.startswith("rollback") else "",
             uid=self.body["ID"],

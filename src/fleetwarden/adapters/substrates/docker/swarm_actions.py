@@ -49,9 +49,9 @@ def _set_image(operation: Operation, service: SwarmService, spec: Json) -> str:
 
 
 def _set_count(operation: Operation, service: SwarmService, spec: Json) -> str:
-    kind, stopped = operation.call.request.kind, spec["Labels"].pop(labels.STOPPED, "")
-    before = service.replicas or (int(stopped) if stopped.isdecimal() else 0)
-    count = operation.start_count(before) if kind == Kind.START else int(operation.params.get("replicas", 0))
+    kind, before = operation.call.request.kind, service.replicas or service.stopped_from
+    count = 0 if kind == Kind.STOP else operation.count
+    spec["Labels"].pop(labels.STOPPED, None)
     if count == 0:
         spec["Labels"][labels.STOPPED] = str(max(before, 1) if kind == Kind.STOP else 0)
     for port in spec.get("EndpointSpec", {}).get("Ports", ()) if count > before else ():
