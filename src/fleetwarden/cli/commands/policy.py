@@ -32,7 +32,7 @@ def check(
         typer.Argument(metavar="[FILE|DIR]", help="Policy file or configuration folder. Default: the current one."),
     ] = None,
 ) -> None:
-    """Validate the policy. Problems in fleet.yml are reported as warnings."""
+    """Validate the policy against the services in fleet.yml."""
     from fleetwarden.app.config.check import PolicyFindings, check_policy
 
     file, folder = policy_test.chosen(call, path)
