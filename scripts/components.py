@@ -120,6 +120,13 @@ COMPONENTS = {
             find=lambda: _on_path("gunicorn"),
         ),
         Component(
+            name="chromium",
+            used_for="the console in a real browser",
+            packages=("chromium", "fonts-dejavu-core"),
+            elsewhere="chromium on PATH",
+            find=lambda: _on_path("chromium"),
+        ),
+        Component(
             name="nginx",
             used_for="healing a forking server",
             packages=("nginx",),

@@ -41,6 +41,7 @@ from fleetwarden.app.fleet.overrides import OverrideOperations
 from fleetwarden.app.fleet.plan import PlanOperations
 from fleetwarden.app.fleet.shutdown import FleetShutdown
 from fleetwarden.app.fleet.status import FleetViews, PlaneFacts
+from fleetwarden.app.fleet.trends import Trends
 from fleetwarden.app.fleet.versions import VersionViews
 from fleetwarden.app.ledger.export import LedgerExport
 from fleetwarden.app.ledger.history import History
@@ -407,6 +408,7 @@ class Plane:
     def _supervise(self, _: LeaseFence | None) -> list[str]:
         """What health rests on besides the fleet itself, also where no reconciler looks."""
         self.supervision.configured(self.store.read(lambda tx: tx.now()), self.configuration.current())
+        self.trends.sample()
         return self.loop.watch_over()
 
     def _dispatch(self, job: Callable[[], None]) -> None:
@@ -471,6 +473,7 @@ class Plane:
         self.diagnosis = Diagnosis(
             self.store, self.clock, self.supervision, self.loop.states, self.loop.leased, facts.fallbacks, silent
         )
+        self.trends = Trends(self.clock, self.configuration, self.fleet, self.autoscaling.standing)
         self.versions = VersionViews(self.store, self.configuration, self.fleet)
         self.logs = ReplicaLogs(self.configuration, self._capturing, shared)
         self.explaining = Explainer(self.store, self.configuration, self.fleet, self.restraint)

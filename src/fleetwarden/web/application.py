@@ -16,7 +16,7 @@ from fleetwarden.web.api.auth import caller_of
 from fleetwarden.web.api.context import BODY_LIMIT_BYTES, BODY_TIMEOUT_S, ServedPlane, Serving
 from fleetwarden.web.api.errors import answer_to_error, answer_to_http_exception, answer_to_invalid_parameter
 from fleetwarden.web.api.event_batcher import EventDesk
-from fleetwarden.web.console import routes
+from fleetwarden.web.console import live, pages, routes
 from fleetwarden.web.console.sessions import Sessions
 from fleetwarden.web.openapi import document
 from fleetwarden.web.routes import (
@@ -108,7 +108,8 @@ def create_app(
     app.include_router(external.gates, prefix=PREFIX)  # a body may carry the token
     app.include_router(probes.router)
     app.include_router(metrics.router)
-    app.include_router(routes.router)
+    for console in (routes, pages, live):
+        app.include_router(console.router)
     app.add_exception_handler(FleetError, answer_to_error)
     app.add_exception_handler(HTTPException, answer_to_http_exception)
     app.add_exception_handler(RequestValidationError, answer_to_invalid_parameter)

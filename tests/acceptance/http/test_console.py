@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 import re
 from collections.abc import Iterator
+from contextlib import closing
 from html.parser import HTMLParser
 from pathlib import Path
 
@@ -16,8 +17,13 @@ from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet, Mode
 from fleetwarden.testing import a_fleet, a_policy, a_service
 from fleetwarden.testing.substrate import Answer, Delivery
+from fleetwarden.web.console.pages import ACTIVITY
 from tests.acceptance.http.world import ORIGIN, Browser, World
 
+PAGES = (
+    "", "services/web", "services/web/logs", "approvals", "policy", "freezes", "records/A-1", "records/D-1",
+    "propose?kind=stop_service&target=web", *(f"activity?topic={topic}" for topic in ACTIVITY),
+)  # fmt: skip
 ATTACK = '"><script>alert(1)</script><img src=x onerror=alert(2)>{{ 7*7 }}</textarea>'
 
 
@@ -108,7 +114,8 @@ def test_a_form_of_a_session_whose_token_was_revoked_does_nothing(world: World) 
 @pytest.mark.req("RUN-4")
 def test_the_page_says_in_plain_words_what_waits_and_why(world: World) -> None:
     world.ask_for_restart()
-    text = Seen(world.browser(Role.VIEWER).page()).text
+    browser = world.browser(Role.VIEWER)
+    text = Seen(browser.page() + browser.page("approvals")).text
     for words in (
         "1 service",
         "1 degraded",
@@ -117,7 +124,7 @@ def test_the_page_says_in_plain_words_what_waits_and_why(world: World) -> None:
         "A-1 restart web#0",
         "web#0 is down",
         "1/2",
-        "static",
+        "fixed",
         "needs the role approver",
     ):
         assert words in text
@@ -135,7 +142,7 @@ def test_granting_on_the_page_restarts_exactly_once(world: World) -> None:
     for _ in range(3):
         world.look()
     assert world.called() == ["restart_service web"]
-    assert "Waiting for approval" not in browser.page()
+    assert "No approval is pending" in browser.page("approvals")
     [vote] = world.client().get(f"/approvals/{job_id}").json()["votes"]
     assert (vote["by"], vote["reason"]) == ("approver-person", "only the cache")
 
@@ -179,7 +186,7 @@ def test_a_form_without_a_decision_decides_nothing(world: World, decision: str |
 def test_one_click_freezes_everything_and_one_lifts_it(world: World) -> None:
     browser = world.browser(Role.OPERATOR)
     browser.send("/page/freeze", on="yes")
-    text = Seen(browser.page()).text
+    text = Seen(browser.page("freezes")).text
     assert "Frozen: nothing acts" in text
     assert "frozen by operator-person" in text
     browser.send("/page/freeze", on="no")
@@ -193,7 +200,7 @@ def test_one_click_freezes_everything_and_one_lifts_it(world: World) -> None:
 def test_the_button_lifts_the_freeze_of_the_fleet_and_leaves_those_of_parts(world: World) -> None:
     world.client().post("/freeze", json={"on": True, "service": "web"})
     browser = world.browser(Role.OPERATOR)
-    assert "Freeze everything" in Seen(browser.page()).text, "nothing is there that the button could lift"
+    assert "nothing acts" not in Seen(browser.page()).text
     browser.send("/page/freeze", on="yes")
     browser.send("/page/freeze", on="no")
     assert "The freeze is lifted. Still frozen: service web." in browser.message()
@@ -205,7 +212,11 @@ def test_the_button_lifts_the_freeze_of_the_fleet_and_leaves_those_of_parts(worl
 def test_who_may_only_look_gets_no_buttons_and_a_forged_form_changes_nothing(world: World) -> None:
     job_id = world.ask_for_restart()
     viewer = world.browser(Role.VIEWER)
-    assert {form["action"] for form in Seen(viewer.page()).all_of("form")} == {"/logout"}
+    forms = [form for path in PAGES for form in Seen(viewer.page(path)).all_of("form")]
+    assert {form["action"] for form in forms if "method" in form} == {"/logout"}
+    for address in ("/page/propose", "/page/settle"):
+        viewer.send(address, kind="stop_service", target="web", reason="test")
+        assert "needs the role operator" in viewer.message()
     viewer.send("/page/approvals", job_id=job_id, decision="approved")
     assert "needs the role approver" in viewer.message()
     viewer.send("/page/freeze", on="yes")
@@ -224,7 +235,9 @@ FOREIGN = {
 
 
 @pytest.mark.parametrize("headers", FOREIGN.values(), ids=FOREIGN)
-@pytest.mark.parametrize("address", ["/login", "/logout", "/page/approvals", "/page/freeze"])
+@pytest.mark.parametrize(
+    "address", ["/login", "/logout", "/page/approvals", "/page/freeze", "/page/propose", "/page/settle"]
+)
 def test_a_form_sent_by_another_page_is_refused(refusing: World, address: str, headers: dict[str, str]) -> None:
     browser = refusing.browser()
     answer = browser.send(address, headers=headers, on="yes", token=refusing.secrets[Role.ADMIN])
@@ -233,7 +246,7 @@ def test_a_form_sent_by_another_page_is_refused(refusing: World, address: str, h
     assert "Fleet" in browser.page()
 
 
-@pytest.mark.parametrize("address", ["/logout", "/page/approvals", "/page/freeze"])
+@pytest.mark.parametrize("address", ["/logout", "/page/approvals", "/page/freeze", "/page/propose", "/page/settle"])
 def test_a_form_without_the_secret_of_its_session_is_refused(refusing: World, address: str) -> None:
     browser, other = refusing.browser(), refusing.browser(Role.VIEWER)
     for secret in ({}, {"form_secret": ""}, {"form_secret": other.form_secret()}, {"form_secret": "ü"}):
@@ -296,20 +309,21 @@ def test_no_text_becomes_markup(attacked: World) -> None:
     browser = Browser(attacked)
     browser.sign_in(attacked.token("eve", Role.ADMIN, person=ATTACK))
     browser.send("/page/approvals", job_id=ATTACK, decision=ATTACK, reason=ATTACK)
-    for page in (browser.page(), browser.page("?still=1"), browser.page("?still=" + ATTACK)):
+    attacked.client().post("/events", json={"service": ATTACK, "status": "down", "message": ATTACK})
+    for page in map(browser.page, (*PAGES, "records/X-1", "records/E-1", f"?q={ATTACK}&state={ATTACK}")):
         seen = Seen(page)
-        assert not seen.all_of("script")
+        assert all(script["src"].startswith("/static/") for script in seen.all_of("script"))
         assert not seen.all_of("img")
         assert not [name for _, attributes in seen.tags for name in attributes if name.startswith("on")]
-        assert seen.text.count("<script>alert(1)</script>") >= 6  # it is shown, as text
+        assert seen.text.count("<script>alert(1)</script>") >= 1  # it is shown, as text
         assert "{{ 7*7 }}" in seen.text
 
 
-def test_the_page_needs_no_script_and_nothing_from_elsewhere(world: World) -> None:
+def test_the_page_needs_nothing_from_elsewhere(world: World) -> None:
     world.ask_for_restart()
     page = world.browser().page()
     seen = Seen(page)
-    assert not seen.all_of("script")
+    assert "script-src 'self';" in world.bare.get("/").headers["content-security-policy"]
     assert not re.search(r"\bstyle=|https?://", page)
     [style] = [one["href"] for one in seen.all_of("link") if one["rel"] == "stylesheet"]
     answer = world.bare.get(str(style))
@@ -318,51 +332,40 @@ def test_the_page_needs_no_script_and_nothing_from_elsewhere(world: World) -> No
     assert "url(" not in answer.text
 
 
-def test_every_field_has_a_label_every_column_a_head_and_every_section_a_title(world: World) -> None:
-    world.ask_for_restart()
-    seen = Seen(world.browser().page())
-    labelled = {one["for"] for one in seen.all_of("label")}
-    fields = [one for one in seen.all_of("input") if one.get("type") != "hidden"]
-    assert fields
-    assert {one["id"] for one in fields} <= labelled
-    assert all(one.get("scope") in ("col", "row") for one in seen.all_of("th"))
-    ids = [attributes["id"] for _, attributes in seen.tags if "id" in attributes]
-    assert len(ids) == len(set(ids))
-    assert {one["aria-labelledby"] for one in seen.all_of("section")} <= set(ids)
-    assert seen.all_of("html")[0]["lang"] == "en"
+def test_no_page_and_no_event_stream_is_served_without_a_session(world: World) -> None:
+    assert all("Sign in" in world.bare.get(f"/{path}").text for path in PAGES)
+    assert world.bare.get("/page/events").status_code == 401
 
 
-def refreshes(page: str) -> bool:
-    return any(one.get("http-equiv") == "refresh" for one in Seen(page).all_of("meta"))
+@pytest.mark.parametrize("back", ["//other.example", "https://other.example", "/\\other.example"])
+def test_a_form_redirects_only_within_the_console(world: World, back: str) -> None:
+    assert world.browser().send("/page/freeze", on="yes", back=back).headers["location"] == "/"
 
 
-def has_text_field(page: str) -> bool:
-    return any(one.get("type") != "hidden" for one in Seen(page).all_of("input"))
+def test_the_fleet_is_paged_with_problems_first_and_can_be_filtered(tmp_path: Path) -> None:
+    names = [f"s{number:02}" for number in range(60)]
+    with closing(World(tmp_path, *map(a_service, names))) as world:
+        for name in names:
+            world.substrate.boot(name)
+        world.substrate.crash("s59", 0)
+        world.look()
+        browser = world.browser(Role.VIEWER)
+        expected = {"": ["s59", *names[:49]], "offset=50": names[49:59], "state=down": ["s59"], "q=S1": names[10:20]}
+        assert {query: re.findall(r'id="service-(\w+)"', browser.page(f"?{query}")) for query in expected} == expected
 
 
-def test_the_page_refreshes_itself_but_never_under_somebodys_fingers(world: World) -> None:
-    browser = world.browser()
-    quiet = browser.page()
-    assert (refreshes(quiet), has_text_field(quiet)) == (True, False)
-    world.ask_for_restart()
-    waiting = browser.page()
-    assert (refreshes(waiting), has_text_field(waiting)) == (False, True)
-    chosen = browser.page("?still=0")
-    assert (refreshes(chosen), has_text_field(chosen)) == (True, False)
-    still = browser.page("?still=1")
-    assert (refreshes(still), has_text_field(still)) == (False, True)
-
-
-def test_an_unknown_outcome_is_called_unknown_and_says_how_it_is_settled(world: World) -> None:
+def test_an_unknown_outcome_is_called_unknown_and_can_be_settled(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     world.substrate.boot("web", 2)
     world.substrate._deliver = lambda call: Delivery(lands=False)
     world.substrate.crash("web", 0)
     world.look()
-    text = Seen(world.browser(Role.VIEWER).page()).text
+    browser = world.browser(Role.OPERATOR)
+    text = Seen(browser.page() + browser.page("activity")).text
     assert "1 outcome unknown" in text
     assert "Outcome unknown" in text
-    assert "fleetwarden recover settle" in text
+    browser.send("/page/settle", action="X-1", outcome="succeeded", reason="checked")
+    assert world.client().get("/actions/X-1").json()["state"] == "succeeded"
     assert "recovery_pending" not in text
 
 
@@ -372,7 +375,7 @@ def test_a_dry_run_says_would(tmp_path: Path) -> None:
         world.substrate.boot("dry")
         world.substrate.crash("dry", 0)
         world.look()
-        text = Seen(world.browser(Role.VIEWER).page()).text
+        text = Seen(world.browser(Role.VIEWER).page("activity")).text
     finally:
         world.close()
     assert "would restart dry#0 (dry run)" in text

@@ -118,7 +118,18 @@ def test_the_matrix_names_every_route_that_asks_for_a_token(world: World) -> Non
 def test_beside_these_there_are_the_probes_the_document_and_the_page(world: World) -> None:
     asked = {f"{API}{path}" for _, path in MATRIX}
     open_to_all = {one.path for one in iter_route_contexts(world.app.routes)} - asked
-    pages = {"/", "/login", "/logout", "/page/approvals", "/page/freeze", "/static/page.css"}
+    pages = {
+        "/",
+        "/login",
+        "/logout",
+        "/page/approvals",
+        "/page/freeze",
+        "/page/propose",
+        "/page/settle",
+        "/page/events",
+    }
+    pages |= {"/services/{name}", "/services/{name}/logs", "/records/{id}", "/static/{name}", "/propose"}
+    pages |= {"/approvals", "/activity", "/policy", "/freezes"}
     assert open_to_all == {"/livez", "/readyz", "/metrics", "/api/openapi.json", *pages}
 
 

@@ -103,6 +103,32 @@ class ProposalOperations:
         [admission] = self._gate.admit([request], fence=None)
         return self._admitted(admission)
 
+    def preview(
+        self, caller: Caller, *, kind: str, target: str, params: Mapping[str, JsonValue]
+    ) -> dict[str, JsonValue]:
+        """The policy's verdict on a proposal, without making it.  Raises like `propose`."""
+        require(caller, Role.VIEWER)
+        _check(kind)
+        service, key = self._service(target), self._ids.new()
+        request = self._request(caller, service, kind, self._completed(kind, params, service), "preview", key, False)
+        files, freeze_file = self._configuration.current(), self._configuration.freeze_file()
+        ruling = self._store.read(lambda tx: evaluate_policy(tx, files, freeze_file, request))
+        return {
+            "kind": kind,
+            "target": target,
+            "group": service.group,
+            "params": dict(request.params),
+            "evidence": dict(request.evidence.facts),
+            "dry_run": request.dry_run,
+            "held": describe_pin(request),
+            "key": key,
+            "verdict": ruling.verdict.value,
+            "reason": ruling.reason,
+            "rule": ruling.rule,
+            "rule_source": ruling.rule_source,
+            "numbers": dict(ruling.numbers),
+        }
+
     def _completed(self, kind: str, params: Mapping[str, JsonValue], service: Service) -> Mapping[str, JsonValue]:
         """Fill in defaults: the desired replica count for a start, the last verified version for a rollback."""
         if kind == Kind.START and "replicas" not in params:

@@ -22,7 +22,7 @@ from fleetwarden.controllers.runtime.scheduler import TickState
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Kind
 from fleetwarden.domain.errors import NotFound
-from fleetwarden.domain.fleet import Mode, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.health import HealthStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
@@ -35,6 +35,7 @@ from fleetwarden.ports.system import Clock
 
 __all__ = ["FleetViews", "PlaneFacts"]
 
+STATES = ("down", "degraded", "unknown", "up", "stopped")  # most urgent first
 APPROVALS_TOLD = 3  # additional approvals listed per service; the rest are counted
 
 
@@ -135,19 +136,21 @@ class FleetViews:
     def service(self, caller: Caller, name: str) -> serializers.Item:
         """One service.  Raises NotFound."""
         require(caller, Role.VIEWER)
-        services, rows = self._rows()
+        services, rows = self._rows([name])
         if name not in services:
             raise NotFound(
-                f"no service {name!r} in the registry", hint=f"known: {', '.join(sorted(services)) or 'none'}"
+                f"no service {name!r} in the registry",
+                hint=f"known: {', '.join(sorted(self._configuration.current().last_good_fleet.services)) or 'none'}",
             )
         return self._service(services[name], rows)
 
-    def _rows(self) -> tuple[dict[str, Service], _Rows]:
+    def _rows(self, names: Sequence[str] | None = None) -> tuple[dict[str, Service], _Rows]:
         files = self._configuration.current()
         file = self._configuration.freeze_file()  # no file I/O inside a transaction
 
         def read(tx: Tx) -> tuple[dict[str, Service], _Rows]:
-            services = dict(sorted(effective_configuration(tx, files).last_good_fleet.services.items()))
+            fleet = effective_configuration(tx, files, names).last_good_fleet.services
+            services = {name: fleet[name] for name in (sorted(fleet) if names is None else names) if name in fleet}
             return services, _Rows(tx, list(services), file)
 
         return self._store.read(read)
@@ -196,6 +199,8 @@ class FleetViews:
             "freeze": _freezes_of(service, rows) or None,
             "at": rfc3339(rows.now),
         }
+        if waiting is not None and (waiting.request.kind, waiting.status) == (Kind.ROLLBACK, ApprovalState.PENDING):
+            item["reason"] = f"waiting for approval {waiting.id} of the rollback"
         if service.scaling_error is not None:
             item["scaling_error"] = plain(service.scaling_error)
         self._scaling.add(item, service, rows.scaling, rows.intents.get(service.name))
@@ -220,7 +225,7 @@ class FleetViews:
             return ReconcileStatus(code="host_silent", reason=message)
         tick = self._ticks.get(LEADING)
         if tick is None or tick.leader or tick.last_ended is None:
-            return self._reconciler.standings().get(service.name)
+            return self._reconciler.standing(service.name)
         now = converge(service, seen)
         if isinstance(now, NoAction):
             return ReconcileStatus(code=now.code, reason=now.reason)
@@ -230,14 +235,44 @@ class FleetViews:
 
     def seen(self, name: str, now: Micros) -> ObservedService | None:
         """Return the service's last observation, unless it is stale."""
-        last = self._sightings.last().get(name)
+        last = self._sightings.last_of(name)
         bound = int(self.facts.evidence_age_s * SECOND)
         return None if last is None or now - last.observed_at > bound else last
 
     def status(self, caller: Caller) -> dict[str, JsonValue]:
         """The first line of `status`, its warnings, and all services."""
         require(caller, Role.VIEWER)
-        services, rows = self._rows()
+        return self._status(None)
+
+    def overview(
+        self, caller: Caller, *, search: str = "", state: str = "", offset: int = 0, limit: int = 50
+    ) -> serializers.Item:
+        """`status` with one page of services, problems first.  `matching` counts those that pass the filters."""
+        require(caller, Role.VIEWER)
+        services = self._configuration.current().last_good_fleet.services
+        now, overrides = self._store.read(lambda tx: (tx.now(), tx.service_overrides.standing()))
+        desired = {override.service: override.state for override in overrides}
+        oldest, last = now - int(self.facts.evidence_age_s * SECOND), self._sightings.last()
+        by_state: dict[str, list[str]] = {name: [] for name in STATES}
+        for name, service in services.items():
+            seen = last.get(name)
+            if seen is None or seen.observed_at < oldest:
+                by_state["unknown"].append(name)
+            elif not seen.existing and (desired.get(name) or service.desired) is DesiredState.STOPPED:
+                by_state["stopped"].append(name)
+            else:
+                by_state[seen.status].append(name)
+        names = [name for key, members in by_state.items() if state in ("", key) for name in sorted(members)]
+        if words := search.casefold().split():
+            names = [name for name in names if _matches(services[name], words)]
+        return self._status(names[offset : offset + limit]) | {
+            "services_total": len(services),
+            "services_by_status": {key: len(members) for key, members in by_state.items()},
+            "matching": len(names),
+        }
+
+    def _status(self, names: Sequence[str] | None) -> dict[str, JsonValue]:
+        services, rows = self._rows(names)
         items = [self._service(service, rows) for service in services.values()]
         counts = {state: sum(1 for item in items if item["status"] == state) for state in map(str, ServiceStatus)}
         return {
@@ -357,6 +392,11 @@ class FleetViews:
         return self._supervision.evidence().ready
 
 
+def _matches(service: Service, words: Sequence[str]) -> bool:
+    text = f"{service.name} {service.group} {service.owner} {service.substrate} {service.version}".casefold()
+    return all(word in text for word in words)
+
+
 def _counts(decision: ActionDecision | None, execution: ActionExecution | None) -> list[JsonValue] | None:
     """From and to how many replicas the last action scaled, while its decision is the newest."""
     if decision is None or execution is None or execution.decision_seq != decision.seq:
@@ -366,9 +406,13 @@ def _counts(decision: ActionDecision | None, execution: ActionExecution | None) 
 
 
 def _foremost(asked: Sequence[ActionApproval], standing: ReconcileStatus | None) -> ActionApproval | None:
-    """Return the latest approval for the action that the service needs, or else the latest of all."""
-    needed = [approval for approval in asked if standing is not None and approval.request.kind == standing.kind]
-    return max(needed or asked, key=lambda approval: approval.seq, default=None)
+    """The approval to show first: a rollback, else one for the action that is needed now, else the newest."""
+    needed = "" if standing is None else standing.kind
+    return max(
+        asked,
+        key=lambda approval: (approval.request.kind == Kind.ROLLBACK, approval.request.kind == needed, approval.seq),
+        default=None,
+    )
 
 
 def _also_waiting(service: Service, others: Sequence[ActionApproval]) -> list[str]:

@@ -225,3 +225,7 @@ class ObservationCollector:
         """Return each service's cached observation, for display. It may be stale."""
         with self._lock:
             return dict(self._last)
+
+    def last_of(self, name: str) -> ObservedService | None:
+        """One entry of `last`, without copying the rest."""
+        return self._last.get(name)

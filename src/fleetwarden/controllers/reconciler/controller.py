@@ -167,6 +167,10 @@ class Reconciler:
         with self._lock:
             return dict(self._standings)
 
+    def standing(self, name: str) -> ReconcileStatus | None:
+        """One entry of `standings`, without copying the rest."""
+        return self._standings.get(name)
+
     def take_due(self, now: Micros) -> set[str]:
         """The services whose backoff has ended; each is returned once."""
         with self._lock:

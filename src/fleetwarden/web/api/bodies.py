@@ -27,7 +27,7 @@ __all__ = ["ClosedBody", "body_of", "documented", "form_of", "json_body", "parse
 
 DEPTH_MAX = 32
 WHOLE_MAX = 2**63 - 1
-FORM_FIELDS_MAX = 16
+FORM_FIELDS_MAX = 32
 
 B = TypeVar("B", bound="ClosedBody")
 

@@ -30,6 +30,7 @@ from fleetwarden.app.fleet.overrides import OverrideOperations
 from fleetwarden.app.fleet.plan import PlanOperations
 from fleetwarden.app.fleet.shutdown import FleetShutdown
 from fleetwarden.app.fleet.status import FleetViews
+from fleetwarden.app.fleet.trends import Trends
 from fleetwarden.app.fleet.versions import VersionViews
 from fleetwarden.app.ledger.export import LedgerExport
 from fleetwarden.app.ledger.history import History
@@ -56,6 +57,7 @@ class ServedPlane(Protocol):
     proposing: ProposalOperations
     fleet: FleetViews
     explaining: Explainer
+    trends: Trends
     versions: VersionViews
     logs: ReplicaLogs
     stopping: FleetShutdown

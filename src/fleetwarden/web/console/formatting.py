@@ -2,31 +2,60 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
+from markupsafe import Markup
+
 from fleetwarden.presentation import times
-from fleetwarden.presentation.labels import acting_on, asked_for, counted, done_words, state_counts, state_of
+from fleetwarden.presentation.labels import (
+    acting_on,
+    asked_for,
+    counted,
+    done_words,
+    state_counts,
+    state_of,
+    status_word,
+)
 from fleetwarden.presentation.times import spelled
 
 __all__ = [
+    "RECORD_TOPICS",
     "ago",
     "approval_facts",
+    "budget",
+    "change",
     "clock_time",
     "freeze_in_words",
     "last_action",
+    "linked",
     "load_in_words",
     "localised",
     "outcome_in_words",
     "ready",
     "seen_in_words",
     "service_state",
+    "state_label",
     "status_facts",
+    "summary",
+    "tone",
 ]
 
 Item = Mapping[str, Any]
 STOPPED = "stopped, as declared"
+RECORD_TOPICS = {
+    "A": "approvals", "C": "foreign", "D": "decisions", "E": "events", "I": "intents", "N": "journal",
+    "Q": "quarantines", "V": "watches", "X": "actions",
+}  # fmt: skip
+_RECORD_ID = re.compile(rf"(?<![\w-])([{''.join(RECORD_TOPICS)}]-[0-9]{{1,18}})(?![\w-])")
+_TONES = {
+    **dict.fromkeys(("up", "succeeded", "success", "allow", "allow_notify", "auto", "auto_notify", "resolved"), "good"),
+    **dict.fromkeys(("down", "failed", "deny", "forbidden", "critical", "error", "firing"), "bad"),
+    **dict.fromkeys(("degraded", "unknown", "starting", "recovery_pending", "unobserved", "held", "warning"), "warn"),
+    **dict.fromkeys(("queue_approval", "approval_required", "pending"), "warn"),
+}
 _OUTCOMES = {
     "prepared": "about to begin",
     "running": "running",
@@ -161,3 +190,58 @@ def approval_facts(approval: Item, now: str) -> list[str]:
     if approval["votes"]:
         facts.append("answered so far: " + ", ".join(f"{vote['by']} {vote['decision']}" for vote in approval["votes"]))
     return facts
+
+
+def linked(text: object, now: str) -> Markup:
+    """Escaped text with local times, in which record ids link to their pages."""
+    parts, link = _RECORD_ID.split(localised(str(text), now)), Markup('<a href="/records/{0}">{0}</a>')
+    return Markup().join(link.format(part) if index % 2 else part for index, part in enumerate(parts))
+
+
+def tone(state: str) -> str:
+    """The CSS class of a state, verdict, tier or severity."""
+    return _TONES.get(state, "quiet")
+
+
+def change(request: Item) -> str:
+    """Before and after, such as `2 → 5 replicas`."""
+    before, params = request["evidence"], request["params"]
+    if "version" in params:
+        running = dict.fromkeys(replica["version"] for replica in before.get("instances", ()) if replica.get("version"))
+        return f"version {', '.join(running) or before.get('version') or 'unknown'} → {params['version']}"
+    if "replicas" in params or request["kind"] == "stop_service":
+        return f"{before.get('total', '?')} → {params.get('replicas', 0)} replicas"
+    return "count and version stay as they are" if request["kind"] == "restart_service" else ""
+
+
+def budget(numbers: Item) -> str:
+    """The use of the rate limit and the blast radius at the time of a decision."""
+    limits = ((numbers.get("rate"), "used", "used"), (numbers.get("blast"), "targets", "targets"))
+    return "; ".join(
+        f"{limit[key]} of {limit['max']} {noun} in {spelled(limit['window_s'])}" for limit, key, noun in limits if limit
+    )
+
+
+def summary(topic: str, record: Item) -> tuple[str, str, str]:
+    """Title, state and detail of a record of any list."""
+    match topic:
+        case "actions":
+            return asked_for(record), record["state"], record["detail"] or record["note"]
+        case "decisions":
+            return asked_for(record), record["verdict"], record["reason"]
+        case "approvals":
+            return asked_for(record), record["status"], record["note"] or record["reason"]
+        case "events":
+            actions = dict.fromkeys(step["action"] for step in record["remediation_log"] if "action" in step)
+            return record["summary"], record["state"], " ".join([record["remediation_status"] or "", *actions])
+        case "watches":
+            return f"watch after {record['kind'].removesuffix('_service')}", record["state"], record["reason"]
+        case "foreign":
+            return f"{record['field']} {record['before']} → {record['after']}", record["state"], record["note"]
+        case "journal":
+            return record["kind"], record["severity"], record["summary"]
+    return topic.removesuffix("s"), record.get("state", ""), record.get("reason", "")
+
+
+def state_label(state: str) -> str:
+    return _OUTCOMES.get(state) or status_word(state).replace("_", " ")

@@ -1,18 +1,16 @@
-"""Console routes: fleet status, pending approvals and the freeze button, without JavaScript.
+"""The console's forms.  They work without JavaScript.
 
 A token opens a session, whose random id is kept in an HttpOnly, SameSite cookie. Forms need the session's CSRF secret
-and a same-origin request. A form's result or error appears on the next page. If data cannot be read, the page reports
-that instead of showing a partial view.
+and a same-origin request. A form's result or error appears on the next page.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
-from importlib.resources import files
-from typing import Any, TypeAlias
+from typing import TypeAlias
 from urllib.parse import urlsplit
 
-import jinja2
 from fastapi import APIRouter, Depends, Request
 from starlette.concurrency import run_in_threadpool
 from starlette.responses import RedirectResponse, Response
@@ -25,53 +23,20 @@ from fleetwarden.web.api.bodies import form_of
 from fleetwarden.web.api.context import plane_of
 from fleetwarden.web.api.errors import Malformed, status_of
 from fleetwarden.web.api.fields import REASON_MAX
-from fleetwarden.web.console.sessions import Session, Sessions
-from fleetwarden.web.console.view_models import read_page
+from fleetwarden.web.console.browser import caller_of, cookie_name, describe_error, render, session_of, sessions_of
+from fleetwarden.web.console.pages import action_of
+from fleetwarden.web.console.sessions import Session
 
 __all__ = ["router"]
 
 Act: TypeAlias = Callable[[Request, Caller, dict[str, str]], str]  # handles a form and returns a message
-_TEMPLATES = jinja2.Environment(
-    loader=jinja2.PackageLoader("fleetwarden.web"),
-    autoescape=True,
-    undefined=jinja2.StrictUndefined,
-    trim_blocks=True,
-    lstrip_blocks=True,
-)
-_STYLE = files("fleetwarden.web").joinpath("static/page.css").read_bytes()
 
 router = APIRouter(include_in_schema=False)
 
 
-def _html(template: str, status: int = 200, **shown: Any) -> Response:
-    return Response(_TEMPLATES.get_template(template).render(**shown), status, media_type="text/html")
-
-
-def _sessions(request: Request) -> Sessions:
-    found = request.app.state.sessions
-    assert isinstance(found, Sessions)
-    return found
-
-
-def _cookie_name(request: Request) -> str:
-    """Include the port in the cookie name, since cookies would otherwise be shared by planes on one host."""
-    server = request.scope.get("server")
-    return f"fleetwarden_{server[1] if server else 0}"
-
-
-def _session(request: Request) -> Session | None:
-    session_id = request.cookies.get(_cookie_name(request), "")
-    return _sessions(request).find(session_id) if session_id else None
-
-
-def _caller(request: Request, session: Session) -> Caller:
-    """Re-authenticate the session's token. Raises Unauthenticated or StoreUnavailable."""
-    return plane_of(request).recognise(session.token_digest)
-
-
-def _back() -> Response:
-    """Redirect to the page (POST/redirect/GET), so that a reload does not resubmit."""
-    return RedirectResponse("/", 303)
+def _back(path: str = "/") -> Response:
+    """Redirect to a page of this console (POST/redirect/GET), so that a reload does not resubmit."""
+    return RedirectResponse(path if re.fullmatch(r"(/[\w.-]+)+", path, re.ASCII) else "/", 303)
 
 
 def same_origin(request: Request) -> None:
@@ -84,45 +49,27 @@ def same_origin(request: Request) -> None:
         raise Forbidden("this form was sent from another page", hint="open the page itself and send it from there")
 
 
-@router.get("/")
-def show_page(request: Request) -> Response:
-    """Show the fleet page or the login form."""
-    session = _session(request)
-    if session is None:
-        return _html("login.html", refusal="")
-    try:
-        caller = _caller(request, session)
-        still = {"0": False, "1": True}.get(request.query_params.get("still", ""))
-        shown = read_page(plane_of(request), caller, still=still)
-    except Unauthenticated:
-        return _html("login.html", refusal="The token of this session has ended.")
-    except FleetError as error:
-        return _html("refused.html", status_of(error), refusal=_told(error))
-    message = _sessions(request).message_of(session)
-    return _html("fleet.html", page=shown, form_secret=session.form_secret, message=message)
-
-
 @router.post("/login", dependencies=[Depends(same_origin)])
 async def log_in(request: Request) -> Response:
     """Open a session for a token with read access."""
     form = await form_of(request)
-    return await run_in_threadpool(_log_in, request, form.get("token", "").strip())
+    return await run_in_threadpool(_log_in, request, form.get("token", "").strip(), form.get("back", ""))
 
 
-def _log_in(request: Request, secret: str) -> Response:
+def _log_in(request: Request, secret: str, back: str) -> Response:
     try:
         if len(secret) > SECRET_LENGTH_MAX:
             raise Unauthenticated("no valid token")
         caller = plane_of(request).authenticate(secret)
         require(caller, Role.VIEWER)
     except Unauthenticated:
-        return _html("login.html", 401, refusal="That is no valid token.")
+        return render("login.html", 401, back=back, refusal="That is no valid token.")
     except FleetError as error:
-        return _html("login.html", status_of(error), refusal=_told(error))
-    session_id = _sessions(request).open(secret_digest(secret))
-    response = _back()
+        return render("login.html", status_of(error), back=back, refusal=describe_error(error))
+    session_id = sessions_of(request).open(secret_digest(secret))
+    response = _back(back)
     response.set_cookie(
-        _cookie_name(request), session_id, httponly=True, samesite="strict", secure=request.url.scheme == "https"
+        cookie_name(request), session_id, httponly=True, samesite="strict", secure=request.url.scheme == "https"
     )
     return response
 
@@ -130,13 +77,13 @@ def _log_in(request: Request, secret: str) -> Response:
 @router.post("/logout", dependencies=[Depends(same_origin)])
 async def log_out(request: Request) -> Response:
     """End the session."""
-    session = _session(request)
+    session = session_of(request)
     if session is not None:
         if not session.sent_form((await form_of(request)).get("form_secret", "")):
             return _foreign_form()
-        _sessions(request).end(request.cookies[_cookie_name(request)])
+        sessions_of(request).end(request.cookies[cookie_name(request)])
     response = _back()
-    response.delete_cookie(_cookie_name(request), httponly=True, samesite="strict")
+    response.delete_cookie(cookie_name(request), httponly=True, samesite="strict")
     return response
 
 
@@ -147,15 +94,54 @@ async def answer_approval(request: Request) -> Response:
 
 
 def _answer_approval(request: Request, caller: Caller, form: dict[str, str]) -> str:
-    answered = plane_of(request).approving.answer(
-        caller, form.get("job_id", ""), decision=form.get("decision"), reason=form.get("reason", "")
+    """Answer `job_id` or every ticked approval.  One that fails does not stop the others."""
+    messages, failed = [], False
+    for job in [value for name, value in form.items() if name.startswith("job_id")]:
+        try:
+            answer = plane_of(request).approving.answer(
+                caller, job, decision=form.get("decision"), reason=form.get("reason", "")
+            )
+            messages.append(f"{answer['message']}.")
+        except FleetError as error:
+            messages.append(describe_error(error))
+            failed = True
+    if failed or not messages:
+        raise FleetError(" ".join(messages).removesuffix(".") or "No approval is selected")
+    return " ".join(messages)
+
+
+@router.post("/page/propose", dependencies=[Depends(same_origin)])
+async def propose(request: Request) -> Response:
+    """Propose the action that was previewed."""
+    return await _act(request, _propose)
+
+
+def _propose(request: Request, caller: Caller, form: dict[str, str]) -> str:
+    result = plane_of(request).proposing.propose(
+        caller, **action_of(form), reason=form.get("reason", ""), key=form.get("key")
     )
-    return str(answered["message"])
+    if result["decision"] == "deny":
+        raise FleetError(f"{result['decision_id']}: {result['reason']}")
+    if result["action_id"] is None:
+        return f"Pending approval: {result['approval_id']}."
+    return f"Allowed{' as a dry run' if result['dry_run'] else ''}: {result['action_id']}."
+
+
+@router.post("/page/settle", dependencies=[Depends(same_origin)])
+async def settle(request: Request) -> Response:
+    """Settle an unknown outcome."""
+    return await _act(request, _settle)
+
+
+def _settle(request: Request, caller: Caller, form: dict[str, str]) -> str:
+    action, outcome = form.get("action", ""), form.get("outcome", "")
+    plane_of(request).administration.settle(caller, action, outcome=outcome, reason=form.get("reason", "")[:REASON_MAX])
+    return f"{action} is settled as {outcome}."
 
 
 @router.post("/page/freeze", dependencies=[Depends(same_origin)])
 async def set_freeze(request: Request) -> Response:
-    """Set or lift the fleet-wide freeze."""
+    """Set or lift a freeze."""
     return await _act(request, _set_freeze)
 
 
@@ -163,18 +149,21 @@ def _set_freeze(request: Request, caller: Caller, form: dict[str, str]) -> str:
     administration, reason = plane_of(request).administration, form.get("reason", "")
     if len(reason) > REASON_MAX:
         raise Malformed(f"a reason is text of at most {REASON_MAX} characters")
+    scope, value = form.get("scope") or "all", form.get("value", "").strip()
     if form.get("on") == "yes":
-        in_flight = administration.freeze(caller, reason=reason, for_s=None)["in_flight"]
-        return "Frozen: nothing further begins." + (f" In flight: {', '.join(in_flight)}." if in_flight else "")
+        in_flight = administration.freeze(caller, reason=reason, for_s=None, scope=scope, value=value)["in_flight"]
+        return f"Frozen: {freezes.describe_freeze(scope, value)}." + (
+            f" In flight: {', '.join(in_flight)}." if in_flight else ""
+        )
     if form.get("on") != "no":
         raise Malformed("the form says neither freeze nor lift", hint="nothing was changed")
-    left = administration.thaw(caller, reason=reason, scope="all")
+    left = administration.thaw(caller, reason=reason, scope=scope, value=value)
     if left["freeze_file"]:
         return f"Still frozen by the file {left['freeze_file']}."
     parts = [
         freezes.describe_freeze(freeze["scope"], freeze["value"])
         for freeze in left["freezes"]
-        if freeze["scope"] != "all"
+        if freeze["scope"] != "all" or scope != "all"
     ]
     if len(parts) < len(left["freezes"]):
         return "Still frozen: an administrator has to release the restored store."
@@ -183,7 +172,7 @@ def _set_freeze(request: Request, caller: Caller, form: dict[str, str]) -> str:
 
 async def _act(request: Request, act: Act) -> Response:
     """Validate and handle a form, keeping its result for the next page."""
-    session = _session(request)
+    session = session_of(request)
     if session is None:
         return _back()
     form = await form_of(request)
@@ -194,26 +183,15 @@ async def _act(request: Request, act: Act) -> Response:
 
 def _told_act(request: Request, session: Session, form: dict[str, str], act: Act) -> Response:
     try:
-        message, good = act(request, _caller(request, session), form), True
+        message, good = act(request, caller_of(request, session), form), True
     except Unauthenticated:
-        return _html("login.html", 401, refusal="The token of this session has ended; nothing was done.")
+        return render("login.html", 401, refusal="The token of this session has ended; nothing was done.")
     except FleetError as error:
-        message, good = _told(error), False
-    _sessions(request).tell(session, message, good=good)
-    return _back()
+        message, good = describe_error(error), False
+    sessions_of(request).tell(session, message, good=good)
+    return _back(form.get("back", ""))
 
 
 def _foreign_form() -> Response:
     message = "This form does not belong to this session: nothing was done. Load the page again and send it from there."
-    return _html("refused.html", 403, refusal=message)
-
-
-def _told(error: FleetError) -> str:
-    """Format an error and its hint."""
-    return f"{error.message}. What would help: {error.hint}." if error.hint else f"{error.message}."
-
-
-@router.get("/static/page.css")
-def show_style() -> Response:
-    """Serve the style sheet."""
-    return Response(_STYLE, media_type="text/css")
+    return render("refused.html", 403, refusal=message)

@@ -18,7 +18,7 @@ __all__ = ["Message", "Session", "Sessions"]
 
 SESSIONS_MAX = 1000
 LIFETIME_S = 12 * 3600.0
-MESSAGE_S = 60.0
+MESSAGE_S = 20.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

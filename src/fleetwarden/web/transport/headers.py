@@ -1,6 +1,6 @@
 """Outermost middleware: security headers, HEAD support and last-resort error handling.
 
-The headers forbid caching, MIME sniffing, framing and scripts. Tracebacks never reach the client.
+The headers forbid caching, MIME sniffing, framing, and inline or foreign scripts. Tracebacks never reach the client.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ __all__ = ["HEADERS", "Guard"]
 HEADERS = {
     "Cache-Control": "no-store",
     "Content-Security-Policy": "default-src 'none'; style-src 'self'; img-src data:; form-action 'self'; "
-    "base-uri 'none'; frame-ancestors 'none'",
+    "script-src 'self'; connect-src 'self'; base-uri 'none'; frame-ancestors 'none'",
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
     "Referrer-Policy": "same-origin",  # not no-referrer: a form would then name its origin as "null"

@@ -1,0 +1,69 @@
+// The service chart: replicas on the left axis, the first signal on the right, and a line for each action or drift.
+;(() => {
+  const target = document.getElementById("plot");
+  const colour = (name) => () => getComputedStyle(target).getPropertyValue(name);
+  const axis = { stroke: colour("--soft"), grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false } };
+  const fromZero = { range: (_, low, high) => [0, (high || 1) * 1.3] };
+  const size = () => ({ width: target.clientWidth, height: 200 });
+  let plot, marks, drawnSignals;
+
+  function drawMarks({ ctx, bbox, valToPos }) {
+    ctx.save();
+    ctx.fillStyle = ctx.strokeStyle = colour("--warn")();
+    ctx.textAlign = "right";
+    ctx.textBaseline = "top";
+    ctx.lineWidth = devicePixelRatio;
+    ctx.setLineDash([4, 4]);
+    let free = Infinity; // labels that would overlap are left out
+    for (const [at, label] of marks.sort().reverse()) {
+      const x = valToPos(Date.parse(at) / 1000, "x", true);
+      if (x < bbox.left) continue;
+      ctx.stroke(new Path2D(`M${x} ${bbox.top}v${bbox.height}`));
+      if (x > free) continue;
+      ctx.fillText(label, x - 4, bbox.top);
+      free = x - ctx.measureText(label).width - 8;
+    }
+    ctx.restore();
+  }
+
+  function options(signals) {
+    const steps = { paths: uPlot.paths.stepped({ align: 1 }), width: 2, points: { show: false } };
+    const line = (label, index) => ({ label, scale: `signal${index}`, stroke: colour(index ? "--bad" : "--link"), width: 2 });
+    return {
+      ...size(),
+      hooks: { draw: [drawMarks] },
+      cursor: { drag: { x: false } },
+      scales: { x: { range: (_, first, last) => [Math.min(first, last - 60), last + 1] }, y: fromZero, signal0: fromZero },
+      axes: [
+        { ...axis, space: 90, size: 30, values: "{HH}:{mm}:{ss}" },
+        { ...axis, size: 36, incrs: [1, 2, 5, 10, 50, 100, 1000, 10000] },
+        { ...axis, show: signals.length > 0, scale: "signal0", side: 1, stroke: colour("--link"), grid: { show: false },
+          values: (_, ticks) => ticks.map((tick) => tick.toLocaleString("en", { notation: "compact" })) },
+      ],
+      series: [
+        {},
+        { ...steps, label: "ready", stroke: colour("--good"), fill: colour("--good-ground") },
+        { ...steps, label: "replicas", stroke: colour("--soft"), dash: [6, 4] },
+        ...signals.map(line),
+      ],
+    };
+  }
+
+  function draw() {
+    const chart = JSON.parse(document.getElementById("chart").dataset.chart);
+    const signals = Object.keys(chart.points.at(-1).signals);
+    const data = [
+      ...["at", "ready", "replicas"].map((key) => chart.points.map((point) => point[key])),
+      ...signals.map((key) => chart.points.map((point) => point.signals[key] ?? null)),
+    ];
+    marks = chart.marks;
+    if (drawnSignals === signals.join()) return plot.setData(data);
+    plot?.destroy();
+    drawnSignals = signals.join();
+    plot = new uPlot(options(signals), data, target);
+  }
+
+  draw();
+  document.addEventListener("htmx:afterSettle", draw);
+  addEventListener("resize", () => plot.setSize(size()));
+})();

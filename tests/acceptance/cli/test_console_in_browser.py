@@ -1,0 +1,127 @@
+"""An incident, run from the console in Chromium.  FLEETWARDEN_SCREENSHOTS names a folder for pictures of every page."""
+
+import os
+import re
+import shutil
+import signal
+from contextlib import closing
+
+import pytest
+from axe_playwright_python.sync_playwright import Axe
+from playwright.sync_api import expect, sync_playwright
+
+from tests.acceptance.cli.world import AUTO, eventually
+
+pytestmark = pytest.mark.needs("chromium")
+MARKUP = "<img src=x onerror=alert(1)>"
+REGISTRY = f"""\
+version: 1
+services:
+  - {{name: api, process: {{command: [sleep, "900"]}}}}
+  - {{name: batch, desired: stopped, process: {{command: [sleep, "900"]}}}}
+  - name: web
+    replicas: 2
+    version: "%s"
+    scaling: {{min: 2, max: 4, signal: ram, target: 1000000000}}
+    process: {{command: [sh, -c, "echo 'listening {MARKUP}'; exec sleep 900"], versions: {{"1.0": {{}}, "1.1": {{}}}}}}
+"""
+
+
+@pytest.fixture
+def page(world):
+    world.write("fleet.yml", REGISTRY % "1.0")
+    world.write("policy.yml", AUTO + '  - {kind: restart_service, target: "*", tier: approval_required}')
+    plane = world.up(until="Try:", DEPLOY_WATCH_WINDOW="1", FLEET_AUTOSCALER="1", FLEET_AUTOSCALER_INTERVAL="1")
+    world.write("fleet.yml", REGISTRY % "1.1")
+    expect.set_options(timeout=60_000)
+    with (
+        sync_playwright() as playwright,
+        closing(playwright.chromium.launch(executable_path=shutil.which("chromium"))) as browser,
+    ):
+        page, errors = browser.new_page(base_url=plane.url), []
+        page.set_default_timeout(60_000)
+        page.on("pageerror", lambda error: errors.append(error))
+        page.on("console", lambda message: "Content Security Policy" in message.text and errors.append(message.text))
+        page.goto("/services/web")  # as from a notification
+        page.get_by_label("Token").fill((world.data / "admin.token").read_text().strip())
+        page.keyboard.press("Enter")
+        eventually(
+            lambda: any(watch["proven"] and watch["version"] == "1.1" for watch in world.ask("/watches")["items"])
+        )
+        yield page
+        assert errors == []
+
+
+def check_every_page(page):
+    paths = ("", "services/web", "services/web/logs", "approvals", "activity", "records/X-3", "policy", "freezes")
+    for path in (*paths, "propose?kind=scale_service&target=web&replicas=3"):
+        page.goto(f"/{path}")
+        assert (
+            page.evaluate("performance.getEntries().reduce((sum, entry) => sum + (entry.decodedBodySize ?? 0), 0)")
+            < 200_000
+        )
+        for width, scheme in ((1440, "light"), (390, "dark"), (1440, "dark"), (390, "light")):
+            page.set_viewport_size({"width": width, "height": 800})
+            page.emulate_media(color_scheme=scheme)
+            assert page.evaluate("document.documentElement.scrollWidth") <= width, path
+            if (width == 1440) == (scheme == "light"):
+                found = Axe().run(page).response["violations"]
+                assert [
+                    (path, each["id"], each["nodes"][0]["html"])
+                    for each in found
+                    if each["impact"] in ("serious", "critical")
+                ] == []
+            if folder := os.environ.get("FLEETWARDEN_SCREENSHOTS"):
+                page.screenshot(path=f"{folder}/{width}-{scheme}-{re.sub(r'[^a-z]', '', path)[:16]}.png")
+
+
+@pytest.mark.req("RUN-4")
+def test_an_incident(world, page):
+    def click(name, role="button"):
+        page.get_by_role(role, name=name).first.click()
+
+    expect(page.locator("#plot canvas")).to_be_visible()
+    page.get_by_label("Replicas", exact=True).fill("7")
+    os.kill(world.pids("web")[0], signal.SIGKILL)
+    expect(page.locator("h1")).to_contain_text("degraded")
+    expect(page.get_by_label("Replicas", exact=True)).to_have_value("7")
+    expect(page.locator("#plot canvas")).to_be_visible()
+    click("Logs", "link")
+    expect(page.locator("pre").first).to_contain_text(MARKUP)
+
+    click("Approvals", "link")
+    page.locator("#reason-A-1").fill("half a sentence")
+    page.keyboard.press("Enter")
+    os.kill(world.pids("api")[0], signal.SIGKILL)
+    expect(page.locator("article")).to_have_count(2)
+    expect(page.locator("#reason-A-1")).to_have_value("half a sentence")
+    expect(page.locator("#reason-A-1")).to_be_focused()
+    for number in (1, 2):  # each form still answers the approval that it shows
+        expect(page.locator(f"#A-{number} [name=job_id]")).to_have_value(f"action_approval:{number}")
+    check_every_page(page)
+    page.goto("/approvals")
+    click("Select all")
+    click("Approve selected")
+    expect(page.get_by_role("status")).to_contain_text("A-1 is granted")
+    page.goto("/services/web")
+    expect(page.locator("h1 .badge")).to_have_text("up")
+    eventually(lambda: (len(world.pids("web")), len(world.pids("api"))) == (2, 1))
+
+    page.get_by_label("Version to roll back to").select_option("1.0")
+    click("Roll back")
+    expect(page.locator("main")).to_contain_text("version 1.1 → 1.0")
+    page.get_by_label("Reason").fill("crashes")
+    click("Confirm")
+    eventually(lambda: world.ask("/services/web/versions")["running"] == ["1.0"])
+
+    click("Freezes", "link")
+    page.get_by_label("Name").fill("web")
+    click("Freeze this part")
+    expect(page.locator("#banners")).to_contain_text("Partly frozen: service web")
+    click("Unfreeze service web")
+    expect(page.locator("main")).to_contain_text("Nothing is frozen")
+    click("Freeze everything")
+    expect(page.locator("#banners")).to_contain_text("Frozen: nothing acts")
+    assert [freeze["scope"] for freeze in world.ask("/freeze")["freezes"]] == ["all"]
+    world.planes[-1].ends(signal.SIGTERM)
+    expect(page.locator("#offline")).to_be_visible()
