@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import AsyncIterator
 from importlib.resources import files
 
+import anyio
 from fastapi import APIRouter, Request, Response
 from fastapi.responses import StreamingResponse
 from starlette.concurrency import run_in_threadpool
