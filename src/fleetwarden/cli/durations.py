@@ -7,27 +7,25 @@ from datetime import UTC
 
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, rfc3339
+from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.presentation.times import parsed
 
 __all__ = ["since_of", "span_s"]
 
-_UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
-_FORM = re.compile(r"(?P<number>\d{1,9}(?:\.\d{1,6})?)(?P<unit>[smhd])", re.ASCII)
 _EXPECTED = "write a number and a unit, such as 90s, 10m, 2h or 7d"
 
 
 def span_s(text: str) -> float:
     """Parse a positive duration into seconds. Raises ValueError with the expected format."""
     stripped = text.strip()
-    found = _FORM.fullmatch(stripped)
-    if found is None:
+    seconds = parse_duration(stripped)
+    if seconds is None:
         if re.fullmatch(r"\d+(?:\.\d+)?", stripped, re.ASCII):
             raise ValueError(f"{text!r} has no unit: {_EXPECTED}")
         raise ValueError(f"{text!r} is no duration: {_EXPECTED}")
-    seconds = float(found["number"]) * _UNITS[found["unit"]]
     if seconds <= 0:
         raise ValueError(f"{text!r} is no time at all: {_EXPECTED}")
-    return seconds
+    return float(seconds)
 
 
 def since_of(text: object, now_micros: int) -> str | None:

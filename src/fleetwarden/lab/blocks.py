@@ -9,7 +9,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from fleetwarden.adapters.files import yaml_tree
-from fleetwarden.adapters.files.documents import read_document, read_tree
+from fleetwarden.adapters.files.documents import find_yaml, read_document, read_tree
+from fleetwarden.adapters.files.registry import load_fleet
 from fleetwarden.adapters.files.reloading import SIGNALS
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.domain.autoscaling.parser import read_block
@@ -17,7 +18,6 @@ from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet, ScalingError
 from fleetwarden.domain.parsing.nodes import Node, located
 from fleetwarden.domain.parsing.values import close
-from fleetwarden.domain.registry import parser
 from fleetwarden.domain.signals.parser import SignalsDocument, read_signals_file
 from fleetwarden.domain.specs.scaling import ScalingBlock
 
@@ -31,8 +31,7 @@ def declared_block(registry_file: Path, override_file: Path | None, folder: Path
 
     Raises Misconfigured for an invalid file or block, or an unknown service.
     """
-    layer = read_tree(override_file) if override_file is not None and override_file.exists() else None
-    fleet = parser.read_fleet(read_tree(registry_file), layer, str(folder.absolute()), "", parsers=providers())
+    fleet = load_fleet(folder, providers(), registry=registry_file, override=override_file)
     if fleet.error:
         raise Misconfigured(fleet.error, fleet.problems)
     found = fleet.services.get(service)
@@ -51,7 +50,8 @@ def _near(service: str, fleet: Fleet) -> str:
 
 def declared_signals(folder: Path, default_url: str) -> SignalsDocument:
     """`signals.yml` of the folder; an empty document where there is none.  Raises Misconfigured."""
-    document = read_document(folder / SIGNALS, SIGNALS)
+    path = find_yaml(folder / SIGNALS)
+    document = read_document(path, path.name)
     if not document.exists:
         return SignalsDocument()
     return read_signals_file(document.tree(), digest=document.fingerprint, default_url=default_url)

@@ -1,8 +1,8 @@
-"""A recording from a CSV file.  Every line that cannot be used is named with its number; none is skipped or guessed.
+"""Reads a recording from CSV, as Grafana and spreadsheets save it. Unusable lines are reported, never skipped.
 
-time,jobs_waiting            or  time,value  where there is one signal; also without a header
-2026-12-01T08:00:00Z,120     or seconds since 1970
-2026-12-01T08:00:15Z,        an empty cell: nothing was measured
+time,jobs_waiting            any heading if there is one signal and one value column; also without a header
+2026-12-01T08:00:00Z,120     or seconds or milliseconds since 1970
+2026-12-01T08:00:15Z,        an empty cell or null: nothing was measured
 """
 
 from __future__ import annotations
@@ -10,8 +10,10 @@ from __future__ import annotations
 import csv
 import io
 import math
+import re
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, tzinfo
+from functools import partial
 from pathlib import Path
 
 from fleetwarden.domain.errors import Misconfigured, Problem
@@ -26,14 +28,22 @@ SECONDS_MAX = 1e11  # larger timestamps are milliseconds or invalid
 TIME_HEADS = ("time", "timestamp", "at", "date", "ts")
 REPLICAS = "replicas"
 COUNT_MAX = 1e9
-_WORDS = {"nan": math.nan, "inf": math.inf, "+inf": math.inf, "-inf": -math.inf}
+_SEP_LINE = re.compile(r'"?sep=([,;|\t])"?(?=[\r\n])')
+_THOUSANDS = re.compile(r"[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?")
+_UNFORMATTED = "export unformatted data (in Grafana, turn off 'Formatted data')"
+_WORDS = {
+    **dict.fromkeys(("nan", "null", "undefined", "#n/a"), math.nan),
+    "inf": math.inf,
+    "+inf": math.inf,
+    "-inf": -math.inf,
+}
 
 
 class _BadCell(Exception):
     """An invalid CSV cell."""
 
 
-def read_csv(path: Path, signals: Sequence[str]) -> Recording:
+def read_csv(path: Path, signals: Sequence[str], zone: tzinfo = UTC) -> Recording:
     """The recording in that file.  Raises Misconfigured naming each bad line."""
     name = str(path)
     try:
@@ -46,19 +56,24 @@ def read_csv(path: Path, signals: Sequence[str]) -> Recording:
         raise Misconfigured(f"{name} cannot be read", [Problem(name, 0, error.strerror or str(error))]) from error
     if len(data) > BYTES_MAX:
         raise Misconfigured(f"{name} cannot be read", [Problem(name, 0, f"it is larger than {BYTES_MAX:,} bytes")])
+    encoding = "UTF-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "UTF-8"
     try:
-        text = data.decode("utf-8-sig")
+        text = data.decode(encoding).removeprefix("\ufeff")
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
-        problem = Problem(name, line, f"byte 0x{data[error.start]:02x} is not UTF-8")
+        problem = Problem(name, line, f"byte 0x{data[error.start]:02x} is not {encoding}")
         raise Misconfigured(f"{name} cannot be read", [problem]) from error
-    return parse_csv(text, name, signals)
+    return parse_csv(text, name, signals, zone)
 
 
-def parse_csv(text: str, name: str, signals: Sequence[str]) -> Recording:
+def parse_csv(text: str, name: str, signals: Sequence[str], zone: tzinfo = UTC) -> Recording:
     """The recording in that text.  `signals`: which columns are wanted.  Raises Misconfigured naming each bad line."""
-    rows = csv.reader(io.StringIO(text, newline=""), strict=True)
-    reader = _Reading(name, signals)
+    if declared := _SEP_LINE.match(text):
+        delimiter, text = declared[1], text[declared.end() :]
+    else:
+        delimiter = next(iter(re.findall("[,;\t]", text[:1000].lstrip())), ",")  # the time column contains none
+    rows = csv.reader(io.StringIO(text, newline=""), strict=True, delimiter=delimiter)
+    reader = _Reading(name, signals, zone, decimal_comma=delimiter != ",")
     try:
         for row in rows:
             if any(map(str.strip, row)):
@@ -71,7 +86,10 @@ def parse_csv(text: str, name: str, signals: Sequence[str]) -> Recording:
 class _Reading:
     """Accumulates CSV rows into a recording and collects errors."""
 
-    def __init__(self, name: str, signals: Sequence[str]) -> None:
+    def __init__(self, name: str, signals: Sequence[str], zone: tzinfo, *, decimal_comma: bool) -> None:
+        self._zone, self._decimal_comma = zone, decimal_comma
+        self._notes: list[str] = []
+        self._descending = False
         self._name = name
         self._signals = tuple(signals)
         self._problems: list[Problem] = []
@@ -99,9 +117,7 @@ class _Reading:
             self.problem(line, f"{len(row)} cells where the first line has {self._width}")
             return
         try:
-            at = _time(row[0])
-            if at <= self._last:
-                raise _BadCell(f"{row[0].strip()} is not later than the line before: rows go from old to new")
+            at = self._next_time(row[0])
             self._last = at
             cells = [read(row[place]) for place, _, read in self._columns]
         except _BadCell as error:
@@ -126,7 +142,29 @@ class _Reading:
             raise Misconfigured(
                 f"{self._name} has no samples", hint=f"a header such as time,{','.join(self._signals)}, then rows"
             )
-        return Recording(name=self._name, times=self._times, values=self._values, replicas=self._replicas)
+        if self._descending:
+            self._times.reverse()
+            for _, column, _ in self._columns:
+                column.reverse()
+        if kind := _mistaken_dates(self._times):
+            self._refuse(0, f"the times look like {kind}: export them in the form 2026-12-01 08:00:00")
+        return Recording(self._name, self._times, self._values, self._replicas, tuple(self._notes))
+
+    def _next_time(self, cell: str) -> Micros:
+        """The first two rows set the order. It also resolves the hour that repeats when summer time ends."""
+        earlier = _time(cell, self._zone)
+        if self._last < 0:
+            if _number(cell) is None and datetime.fromisoformat(cell.strip()).tzinfo is None:
+                self._notes.append(f"times without a zone are read as {self._zone}; --timezone selects another")
+            return earlier
+        if len(self._times) == 1 and not self._bad:
+            self._descending = earlier < self._last
+        later = earlier if self._zone is UTC else _time(cell, self._zone, fold=1)
+        for at in (later, earlier) if self._descending else (earlier, later):
+            if at != self._last and (at < self._last) == self._descending:
+                return at
+        order = "earlier" if self._descending else "later"
+        raise _BadCell(f"{cell.strip()} is not {order} than the line before: sort the rows by time")
 
     def _headless(self, row: list[str]) -> bool:
         """Whether the first row is data (a time and the only signal's value) instead of a header."""
@@ -146,11 +184,17 @@ class _Reading:
         doubled = sorted({heading for heading in heads if heads.count(heading) > 1})
         if doubled:
             self._refuse(line, f"column {doubled[0]!r} stands here twice")
+        others = [head for head in heads[1:] if head and head.casefold() != REPLICAS]
         for signal in self._signals:
+            named = [head for head in others if signal in re.findall(r"[\w.:-]+", head)]
+            candidates = named or (others if len(self._signals) == 1 else [])
             if signal in heads[1:]:
                 self._add(signal, heads.index(signal, 1))
             elif len(self._signals) == 1 and (place := _place(heads, "value")):
                 self._add(signal, place)
+            elif len(candidates) == 1:
+                self._add(signal, heads.index(candidates[0]))
+                self._notes.append(f"column {_short(candidates[0])} is used for {signal}")
             else:
                 self._refuse(line, f"no column {signal}: the header has to name each signal, such as {wanted}")
         if REPLICAS not in self._signals and (place := _place(heads, REPLICAS)):
@@ -159,7 +203,7 @@ class _Reading:
 
     def _add(self, signal: str, place: int) -> None:
         self._values[signal] = []
-        self._columns.append((place, self._values[signal], _value))
+        self._columns.append((place, self._values[signal], partial(_value, decimal_comma=self._decimal_comma)))
 
     def _refuse(self, line: int, reason: str) -> None:
         raise Misconfigured(f"{self._name} cannot be used", [Problem(self._name, line, reason)])
@@ -179,16 +223,16 @@ def _number(text: str) -> float | None:
     return number if text.isascii() and "_" not in text and math.isfinite(number) else None
 
 
-def _time(text: str) -> Micros:
+def _time(text: str, zone: tzinfo = UTC, fold: int = 0) -> Micros:
     at = _number(text)
     if at is not None:
+        at = at / 1000 if at > SECONDS_MAX else at
         if not 0 <= at <= SECONDS_MAX:
-            hint = ": milliseconds? seconds since 1970 are meant" if at > SECONDS_MAX else ""
-            raise _BadCell(f"{text.strip()} is no time{hint}")
+            raise _BadCell(f"{text.strip()} is no time: expected seconds or milliseconds since 1970")
         return round(at * SECOND)
     try:
         when = datetime.fromisoformat(text.strip())
-        when = when if when.tzinfo else when.replace(tzinfo=UTC)
+        when = when if when.tzinfo else when.replace(tzinfo=zone, fold=fold)
         at = when.timestamp()
     except (ValueError, OverflowError):
         raise _BadCell(f"{_short(text)} is no time: seconds since 1970, or such as 2026-12-01T08:00:00Z") from None
@@ -199,13 +243,29 @@ def _time(text: str) -> Micros:
     return round(at * SECOND)
 
 
-def _value(text: str) -> float:
+def _mistaken_dates(times: Sequence[Micros]) -> str:
+    """Name the date format of numbers that would otherwise be replayed as a few seconds of 1970."""
+    if all(re.fullmatch("20[0-9]{2}(0[1-9]|1[0-2])(0[1-9]|[12][0-9]|3[01])0{6}", str(at)) for at in times):
+        return "dates written as YYYYMMDD"
+    in_this_century = 36_526 * SECOND <= times[0] <= times[-1] <= 73_050 * SECOND
+    return "a spreadsheet's day numbers" if in_this_century and times[-1] - times[0] < len(times) * SECOND else ""
+
+
+def _value(text: str, *, decimal_comma: bool) -> float:
     number = _number(text)
     if number is not None:
         return number
     stripped = text.strip()
     if not stripped:
         return math.nan
+    if _THOUSANDS.fullmatch(stripped):
+        if decimal_comma and stripped.count(",") == 1 and "." not in stripped:
+            raise _BadCell(f"the comma in {_short(text)} could mark thousands or decimals: {_UNFORMATTED}")
+        return float(stripped.replace(",", ""))
+    if decimal_comma and (number := _number(stripped.replace(",", "."))) is not None:
+        return number
+    if re.fullmatch(r"[0-9][0-9.,]*\s?[^0-9.,]+", stripped):
+        raise _BadCell(f"{_short(text)} is no number, it has a unit: {_UNFORMATTED}")
     word = _WORDS.get(stripped.casefold())
     if word is None:
         raise _BadCell(f"{_short(text)} is no number: an empty cell says that nothing was measured")

@@ -37,6 +37,7 @@ class Recording:
     times: Sequence[Micros]
     values: Mapping[str, Sequence[float]]
     replicas: Sequence[float] | None = None
+    notes: tuple[str, ...] = ()  # assumptions that the reader made
 
 
 @dataclass(frozen=True, slots=True)

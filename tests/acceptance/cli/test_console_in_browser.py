@@ -40,7 +40,7 @@ def page(world):
     ):
         page, errors = browser.new_page(base_url=plane.url), []
         page.set_default_timeout(60_000)
-        page.on("pageerror", lambda error: errors.append(error))
+        page.on("pageerror", lambda error: errors.append(error))  # noqa: PLW0108
         page.on("console", lambda message: "Content Security Policy" in message.text and errors.append(message.text))
         page.goto("/services/web")  # as from a notification
         page.get_by_label("Token").fill((world.data / "admin.token").read_text().strip())

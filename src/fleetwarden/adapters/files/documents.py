@@ -17,7 +17,7 @@ from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.parsing.nodes import Node
 
-__all__ = ["Document", "read_document", "read_tree"]
+__all__ = ["Document", "YamlPath", "find_yaml", "read_document", "read_tree"]
 
 TRIES_MAX = 5
 
@@ -49,6 +49,25 @@ class Document(msgspec.Struct, frozen=True):
             reason = self.problem or "does not exist"
             raise Misconfigured(f"{self.name} cannot be read", [Problem(self.name, 0, reason)])
         return yaml_tree.parse(yaml_tree.decode(self.data, self.name), self.name)
+
+
+def find_yaml(path: Path) -> Path:
+    """Return a `.yml` path, or its `.yaml` spelling if only that exists."""
+    other = path.with_suffix(".yaml") if path.suffix == ".yml" else path
+    return other if not os.path.lexists(path) and os.path.lexists(other) else path
+
+
+class YamlPath:
+    """`find_yaml` for a watched file: if a `.yml` file disappears, the `.yaml` file that it hid does not take over."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._hides = False
+
+    def find(self) -> Path:
+        if os.path.lexists(self._path):
+            self._hides = os.path.lexists(self._path.with_suffix(".yaml"))
+        return self._path if self._hides else find_yaml(self._path)
 
 
 def read_document(path: Path, name: str) -> Document:

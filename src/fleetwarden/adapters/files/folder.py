@@ -16,7 +16,8 @@ from pathlib import Path
 
 import msgspec
 
-from fleetwarden.adapters.files.documents import Document, read_document
+from fleetwarden.adapters.files.documents import Document, YamlPath, read_document
+from fleetwarden.adapters.files.registry import OVERRIDE, REGISTRY, EnvFiles
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import digest
@@ -30,8 +31,8 @@ from fleetwarden.ports.system import Clock
 
 __all__ = ["FREEZE", "ConfigurationFolder"]
 
-REGISTRY, OVERRIDE, POLICY, FREEZE = "fleet.yml", "desired-state.yml", "policy.yml", "FREEZE"
-BESIDES = ("notify.yml", "signals.yml")  # loaded separately
+POLICY, FREEZE = "policy.yml", "FREEZE"
+BESIDES = ("events.yml", "notify.yml", "playbooks.yml", "signals.yml")  # loaded separately
 SETTLE_S = 0.2  # debounce: how long a change must be stable
 SETTLE_TRIES_MAX = 10
 MISSING_GRACE_S = 60.0
@@ -44,10 +45,15 @@ class _Seen(msgspec.Struct, frozen=True):
     override: Document
     policy: Document
     warnings: tuple[Problem, ...]
+    env_files: tuple[str, ...] = ()  # fingerprints of those that changed since the registry was parsed
 
     @property
     def fingerprint(self) -> tuple[object, ...]:
-        return self.registry.fingerprint, self.override.fingerprint, self.policy.fingerprint, self.warnings
+        return self.fleet_fingerprint, self.policy.fingerprint
+
+    @property
+    def fleet_fingerprint(self) -> tuple[object, ...]:
+        return self.registry.fingerprint, self.override.fingerprint, self.warnings, self.env_files
 
 
 class ConfigurationFolder:
@@ -75,6 +81,8 @@ class ConfigurationFolder:
         self._parsers = parsers
         self._override = override or self._folder / OVERRIDE
         self._policy = policy or self._folder / POLICY
+        self._paths = [YamlPath(path) for path in (self._registry, self._override, self._policy)]
+        self._env_files = EnvFiles(self._folder)
         self._override_chosen = override is not None
         self._policy_chosen = policy is not None
         self._freeze_folders = tuple(freeze_folders)
@@ -109,7 +117,7 @@ class ConfigurationFolder:
             seen = self._settled()
             if seen is not None:
                 self._current = self._reread(self._seen, seen, before)
-                self._seen = seen
+                self._seen = msgspec.structs.replace(seen, env_files=())
             frozen_by = self.freeze_file()
             if frozen_by != self._current.freeze_file:
                 self._current = msgspec.structs.replace(self._current, freeze_file=frozen_by)
@@ -178,11 +186,14 @@ class ConfigurationFolder:
         return msgspec.structs.replace(seen, override=previous, warnings=(*seen.warnings, warning))
 
     def _read_files(self) -> _Seen:
+        self._registry, self._override, self._policy = (path.find() for path in self._paths)
+        env_files = [(file, read_document(file.path, file.name)) for file in self._env_files.documents.values()]
         return _Seen(
             registry=read_document(self._registry, self._name(self._registry)),
             override=read_document(self._override, self._name(self._override)),
             policy=read_document(self._policy, self._name(self._policy)),
             warnings=self._unread_files(),
+            env_files=tuple(new.fingerprint for old, new in env_files if new != old),
         )
 
     def _settled(self) -> _Seen | None:
@@ -208,11 +219,7 @@ class ConfigurationFolder:
 
     def _reread(self, old: _Seen, new: _Seen, before: Configuration) -> Configuration:
         fleet, policy, problems = before.fleet, before.policy, before.policy_problems
-        if (old.registry.fingerprint, old.override.fingerprint, old.warnings) != (
-            new.registry.fingerprint,
-            new.override.fingerprint,
-            new.warnings,
-        ):
+        if old.fleet_fingerprint != new.fleet_fingerprint:
             fleet = self._read_fleet(new)
         if old.policy.fingerprint != new.policy.fingerprint:
             policy, problems = self._read_policy(new.policy)
@@ -230,14 +237,16 @@ class ConfigurationFolder:
         """The fleet of both layers.  If either file is invalid as a whole, the last good fleet or an error state."""
         layered = seen.override.exists or self._override_chosen
         parts = [file.fingerprint for file in ((seen.registry, seen.override) if layered else (seen.registry,))]
-        text_digest = parts[0] if len(parts) == 1 else digest(parts)
+        self._env_files = EnvFiles(self._folder)
         trees: list[Node] = []
         problems: list[Problem] = []
         for document in (seen.registry, seen.override) if layered else (seen.registry,):
             try:
-                trees.append(document.tree())
+                trees.append(self._env_files.inline(document.tree()))
             except Misconfigured as error:
                 problems += error.problems
+        parts += [file.fingerprint for file in self._env_files.documents.values()]
+        text_digest = parts[0] if len(parts) == 1 else digest(parts)
         if problems:
             fleet = failed_fleet(problems, text_digest)
         else:
@@ -278,9 +287,12 @@ class ConfigurationFolder:
         for name in names:
             if name in used or not name.endswith((".yml", ".yaml")):
                 continue
-            if name in BESIDES:
+            usual = name.rpartition(".")[0] + ".yml"
+            if name != usual and usual in names and usual in (*known, *BESIDES):
+                found.append(Problem(name, 0, f"is not read: {usual} takes precedence; remove one of them"))
+            elif usual in BESIDES:
                 continue
-            if name in known:
+            elif name in known:
                 found.append(Problem(name, 0, "is not read: the settings name another file"))
             elif close := get_close_matches(name, (*known, *BESIDES), n=1, cutoff=0.8):
                 found.append(Problem(name, 0, f"is not read (did you mean {close[0]}?)"))

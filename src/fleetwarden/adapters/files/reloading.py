@@ -10,7 +10,7 @@ from typing import Generic, TypeVar
 
 import structlog
 
-from fleetwarden.adapters.files.documents import Document, read_document
+from fleetwarden.adapters.files.documents import Document, YamlPath, read_document
 from fleetwarden.adapters.files.folder import MISSING_GRACE_S
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.events.parser import EventsDocument, read_events_file
@@ -55,7 +55,7 @@ class ReloadingFile(Generic[T]):
         self.exists = False
         self.unreadable = True  # every reading so far was rejected
         self.problems: tuple[Problem, ...] = ()
-        self._path = path
+        self._path = YamlPath(path)
         self._parse = parse
         self._current = empty
         self._missing = empty if missing is None else missing
@@ -78,7 +78,8 @@ class ReloadingFile(Generic[T]):
     def refresh(self) -> bool:
         """Reload the file if it changed; returns whether the content in force did."""
         with self._lock:
-            document = read_document(self._path, self._path.name)
+            path = self._path.find()
+            document = read_document(path, path.name)
             self._missing_since = None if document.exists else self._missing_since or time.monotonic()
             if self._from_file and self._missing_since and time.monotonic() - self._missing_since < self.grace_s:
                 return False
@@ -90,7 +91,7 @@ class ReloadingFile(Generic[T]):
             except Misconfigured as error:
                 self.problems = error.problems
                 if self._log_problems:
-                    message = f"{self._path.name} is rejected"
+                    message = f"{path.name} is rejected"
                     log.warning(message, reason=str(error), now=self.stays)
                 return False
             changed = fresh != self._current

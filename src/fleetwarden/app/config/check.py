@@ -9,7 +9,8 @@ from collections.abc import Sequence, Sized
 from pathlib import Path
 from typing import Any
 
-from fleetwarden.adapters.files.documents import read_document, read_tree
+from fleetwarden.adapters.files.documents import find_yaml, read_document
+from fleetwarden.adapters.files.registry import REGISTRY, load_fleet
 from fleetwarden.adapters.files.reloading import NOTIFY, NotifyFile
 from fleetwarden.adapters.notifications.apprise_channel import library_problem
 from fleetwarden.app.plugins import discovery
@@ -20,11 +21,9 @@ from fleetwarden.domain.notifications.parser import NotifyDocument, Route
 from fleetwarden.domain.playbooks.parser import read_playbooks_file
 from fleetwarden.domain.policy import lint, parser
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.registry import parser as registry_parser
 
 __all__ = ["PlaybookFindings", "PolicyFindings", "check_notify", "check_playbooks", "check_policy", "notify_warnings"]
 
-REGISTRY, OVERRIDE = "fleet.yml", "desired-state.yml"
 UNREAD_MAX = 20  # registry findings reported alongside a policy's
 
 
@@ -59,14 +58,9 @@ def check_policy(path: Path, *, folder: Path | None = None) -> PolicyFindings:
 
 def _fleet(folder: Path) -> tuple[Fleet, tuple[Problem, ...]]:
     """Load the folder's fleet (empty if missing or invalid), with warnings for entries that could not be checked."""
-    if not (folder / REGISTRY).exists():
+    if not find_yaml(folder / REGISTRY).exists():
         return Fleet(), ()
-    try:
-        declared = read_tree(folder / REGISTRY)
-        layer = read_tree(folder / OVERRIDE) if (folder / OVERRIDE).exists() else None
-    except Misconfigured as error:
-        return registry_parser.failed_fleet(error.problems or [Problem(REGISTRY, 0, error.message)], ""), ()
-    fleet = registry_parser.read_fleet(declared, layer, str(folder.absolute()), "", parsers=providers())
+    fleet = load_fleet(folder, providers())
     return fleet, _unread(fleet.problems)
 
 
@@ -102,7 +96,7 @@ def check_notify(folder: Path) -> dict[str, Any]:
     else:
         summary = f"{_many(document.targets, 'target')} and {_many(document.routes, 'route')} can be used"
     return {
-        "file": str(folder / NOTIFY),
+        "file": str(find_yaml(folder / NOTIFY)),
         "problems": problems,
         "warnings": notify_warnings(document, folder),
         "told": summary,

@@ -10,7 +10,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from fleetwarden.adapters.files.documents import read_document, read_tree
+from fleetwarden.adapters.files.documents import find_yaml, read_document, read_tree
+from fleetwarden.adapters.files.registry import REGISTRY, load_fleet
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Misconfigured, Problem
@@ -22,11 +23,9 @@ from fleetwarden.domain.policy.engine import SHIPPED, Policy, Situation, read_po
 from fleetwarden.domain.policy.explain import Explained
 from fleetwarden.domain.policy.inputs import Rows, micros_of, override_of, request_of, request_problem
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.registry import parser
 
 __all__ = ["Tried", "doubts", "explain", "known_services", "policy_of", "try_cases"]
 
-REGISTRY, OVERRIDE = "fleet.yml", "desired-state.yml"
 STAND_INS: Mapping[str, dict[str, JsonValue]] = {Kind.SCALE: {"replicas": 1}, Kind.DEPLOY: {"version": "any"}}
 Fleet = Mapping[str, Mapping[str, JsonValue]]
 
@@ -50,12 +49,7 @@ def policy_of(path: Path | None) -> Policy:
 
 def known_services(folder: Path) -> dict[str, dict[str, JsonValue]]:
     """Group, substrate and wanted replicas of the services of a configuration folder; empty where none can be read."""
-    try:
-        declared = read_tree(folder / REGISTRY)
-        layer = read_tree(folder / OVERRIDE) if (folder / OVERRIDE).exists() else None
-    except Misconfigured:
-        return {}
-    fleet = parser.read_fleet(declared, layer, str(folder.absolute()), "", parsers=providers())
+    fleet = load_fleet(folder, providers())
     return {
         service.name: {"group": service.group, "substrate": service.substrate, "replicas": service.replicas}
         for service in fleet.services.values()
@@ -115,8 +109,8 @@ def try_cases(path: Path, *, policy: Path | None, folder: Path) -> Tried:
         policy = path.parent / read.policy
         if not policy.exists():
             raise Misconfigured(f"{path} names the policy {read.policy}, and there is no {policy}")
-    if policy is None and (folder / "policy.yml").exists():
-        policy = folder / "policy.yml"
+    if policy is None and find_yaml(folder / "policy.yml").exists():
+        policy = find_yaml(folder / "policy.yml")
     used = policy_of(policy)
     results = [(case, cases.judge(used, case)[1]) for case in read.cases]
     return Tried(

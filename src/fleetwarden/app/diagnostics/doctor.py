@@ -115,7 +115,7 @@ def _configuration(settings: Settings) -> list[Finding]:
 
 def _signals(settings: Settings) -> list[Finding]:
     """Check `signals.yml`, if present."""
-    if not (settings.config_dir / SIGNALS).exists():
+    if not settings.config_file(SIGNALS).exists():
         return []
     url = "" if settings.scaling_prometheus_url is None else str(settings.scaling_prometheus_url)
     file = SignalsFile(settings.config_dir, default_url=url)
@@ -133,7 +133,7 @@ def _playbooks(settings: Settings) -> list[Finding]:
     except Misconfigured as error:
         hint = f"{error.hint or 'correct FLEET_PLAYBOOKS'}; until then no plane starts"
         return [Finding(check="playbooks", level="error", told=f"FLEET_PLAYBOOKS: {error.message}", hint=hint)]
-    file = settings.config_dir / PLAYBOOKS
+    file = settings.config_file(PLAYBOOKS)
     if not file.exists():
         return []
     result = check_playbooks(file)
@@ -145,7 +145,7 @@ def _playbooks(settings: Settings) -> list[Finding]:
 
 def _notify(settings: Settings) -> list[Finding]:
     """Check `notify.yml`, if present."""
-    if not (settings.config_dir / NOTIFY).exists():
+    if not settings.config_file(NOTIFY).exists():
         return []
     result = check_notify(settings.config_dir)
     hint = "correct it; until then a running plane keeps the last good one"
@@ -157,7 +157,7 @@ def _notify(settings: Settings) -> list[Finding]:
 
 def _events(settings: Settings) -> list[Finding]:
     """Check `events.yml`, if present."""
-    if not (settings.config_dir / EVENTS).exists():
+    if not settings.config_file(EVENTS).exists():
         return []
     file = EventsFile(settings.config_dir)
     hint = "correct it; until then a running plane keeps the last good one, and a new one knows no source by name"

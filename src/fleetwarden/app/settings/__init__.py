@@ -24,10 +24,9 @@ from pydantic import (
     ValidationError,
 )
 
-from fleetwarden.adapters.files.documents import read_document
+from fleetwarden.adapters.files.documents import find_yaml, read_document
 from fleetwarden.adapters.files.yaml_tree import decode
 from fleetwarden.app.settings import validators
-from fleetwarden.app.settings.env_file import parse_env
 from fleetwarden.app.settings.secret_files import FILE_SUFFIX, StoreAddress, read_secret
 from fleetwarden.app.settings.sections import (
     ApprovalSettings,
@@ -39,6 +38,8 @@ from fleetwarden.app.settings.sections import (
 )
 from fleetwarden.app.settings.validators import ACTUATORS, WEAK_TOKEN_CHARACTERS
 from fleetwarden.domain.errors import Misconfigured, Problem
+from fleetwarden.domain.parsing.durations import parse_duration
+from fleetwarden.domain.parsing.env_file import parse_env
 
 __all__ = ["ACTUATORS", "CLIENT_VARIABLES", "ENV_FILE", "Settings", "evidence_age_s", "load_settings"]
 
@@ -233,6 +234,10 @@ class Settings(
     _client_variables: dict[str, str] = PrivateAttr(default_factory=dict)
     _warnings: tuple[Problem, ...] = PrivateAttr(default=())
 
+    def config_file(self, name: str) -> Path:
+        """The path of a configuration file such as `policy.yml`, which may also be spelt `.yaml`."""
+        return find_yaml(self.config_dir / name)
+
     @property
     def store_url(self) -> str:
         """The store URL including its password. Use it only to connect."""
@@ -273,6 +278,7 @@ PATHS = frozenset(
     | {name + FILE_SUFFIX for name in SECRETS}
     | {"FLEET_HTTP_TLS_CERT_FILE", "FLEET_HTTP_TLS_KEY_FILE"}
 )
+DURATIONS = ("_S", "_INTERVAL", "_WINDOW", "_POLL")  # suffixes of the settings in seconds
 SERVERS = ("postgresql://",)
 
 
@@ -309,7 +315,7 @@ def load_settings(config_dir: Path | None, environ: Mapping[str, str], *, workin
     written |= _from_secret_files(written, environ, problems)
     for name, setting in written.items():
         try:
-            values[name] = _as_path(setting, environ) if name in PATHS else setting.value
+            values[name] = _as_path(setting, environ) if name in PATHS else _as_value(name, setting.value)
         except ValueError as error:
             problems.append(setting.problem(f"{name}: {error}"))
     data_dir = values.get("FLEET_DATA_DIR", defaults["FLEET_DATA_DIR"])
@@ -388,6 +394,11 @@ def _from_env_file(folder: Path, problems: list[Problem], warnings: list[Problem
         else:
             warnings.append(Problem(ENV_FILE, assignment.line, f"{assignment.name} is no setting, it has no effect"))
     return written
+
+
+def _as_value(name: str, text: str) -> str | float:
+    seconds = parse_duration(text) if name.endswith(DURATIONS) else None
+    return text if seconds is None else seconds
 
 
 def _as_path(one: _Written, environ: Mapping[str, str]) -> Path:

@@ -22,6 +22,7 @@ __all__ = [
 ]
 
 ACTUATORS = ("dryrun", "process", "docker", "kubernetes")  # listed here so that settings import no provider
+SPELLINGS = {"k8s": "kubernetes", "dry_run": "dryrun", "dry-run": "dryrun"}
 WEAK_TOKEN_CHARACTERS = 16
 
 
@@ -39,7 +40,7 @@ def actuators(value: object) -> object:
     if not isinstance(value, str):
         return value
     words = [word.strip().lower() for word in value.split(",")]
-    words = ["kubernetes" if word == "k8s" and word not in _plugged() else word for word in words]
+    words = [SPELLINGS[word] if word in SPELLINGS and word not in _plugged() else word for word in words]
     for word in words:
         if word not in ACTUATORS and word not in (plugged := _plugged()):
             raise ValueError(f"{word!r} is no actuator; known: {', '.join((*ACTUATORS, *plugged))}")

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from datetime import UTC, tzinfo
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
+from zoneinfo import ZoneInfo
 
 import typer
 
@@ -69,6 +71,9 @@ RecordedReplicasOption = Annotated[
     int | None,
     typer.Option("--recorded-replicas", metavar="N", min=1, max=100000, help="Replica count behind recorded averages."),
 ]
+ZoneOption = Annotated[
+    str | None, typer.Option("--timezone", metavar="ZONE", help="Zone of CSV times that have none. Default: UTC.")
+]
 PageOption = Annotated[Path | None, typer.Option("--html", metavar="OUT", help="Write an HTML report with charts.")]
 
 
@@ -117,6 +122,7 @@ def backtest(
     ready_after: ReadyAfterOption = None,
     recorded_replicas: RecordedReplicasOption = None,
     page: PageOption = None,
+    timezone: ZoneOption = None,
 ) -> None:
     """Replay recorded load against a service's autoscaling configuration."""
     from fleetwarden.cli.render.backtest import show
@@ -131,9 +137,14 @@ def backtest(
     blocks = _blocks(call, service, compare or ())
     names = wanted_signals(blocks)
     document = _document(call)
-    recording, notes = _recording(call, asked, service, names, document)
+    recording, notes = _recording(call, asked, service, names, document, timezone)
     max_age_s = min((one.max_age_s for name in names if (one := document.definition(service, name))), default=120.0)
     ticks = at_ticks(recording, every_us=None if every is None else round(every * SECOND), max_age_s=max_age_s)
+    if every is not None and ticks.filled * 10 > len(ticks.times):
+        notes.append(
+            f"{ticks.filled / len(ticks.times):.0%} of the ticks have no sample newer than {max_age_s:g} s, so these "
+            "figures are misleading: leave out --every, or export finer data"
+        )
     found = played(
         service,
         recording.name,
@@ -191,12 +202,15 @@ def _aggregations(service: str, names: Sequence[str], document: SignalsDocument)
 
 
 def _recording(
-    call: Call, asked: _Asked, service: str, names: Sequence[str], document: SignalsDocument
+    call: Call, asked: _Asked, service: str, names: Sequence[str], document: SignalsDocument, zone: str | None
 ) -> tuple[Recording, list[str]]:
     if asked.csv is not None:
         from fleetwarden.lab.csv_recordings import read_csv
 
-        return read_csv(asked.csv, names), []
+        recording = read_csv(asked.csv, names, _zone(zone))
+        return recording, list(recording.notes)
+    if zone:
+        raise Misconfigured("--timezone applies to --signals only")
     from fleetwarden.app.storage.data_dir import system_clock
     from fleetwarden.lab.prometheus_recordings import Range, definitions_for, read_range, source_of
 
@@ -216,6 +230,13 @@ def _recording(
 
     asked_range = Range(start=start, end=end, step_us=max(1, round(step * SECOND)))
     return read_range(source, definitions, service, asked_range, progress=progress)
+
+
+def _zone(name: str | None) -> tzinfo:
+    try:
+        return ZoneInfo(name) if name else UTC
+    except (KeyError, ValueError, OSError):
+        raise Misconfigured(f"unknown time zone {name!r}", hint="use a name such as Europe/Berlin") from None
 
 
 def _queries(given: Sequence[str], names: Sequence[str]) -> dict[str, str]:

@@ -55,7 +55,7 @@ def check(
     """Validate a playbook file."""
     from fleetwarden.app.config.check import check_playbooks
 
-    file = path or call.settings.config_dir / "playbooks.yml"
+    file = path or call.settings.config_file("playbooks.yml")
     found = check_playbooks(file)
     if found.problems:
         raise Misconfigured(f"{file.name} cannot be used", found.problems)

@@ -42,7 +42,7 @@ def chosen(call: Call, path: Path | None) -> tuple[Path | None, Path | None]:
     named = settings.action_policy_path
     if named is not None:
         return named, settings.config_dir
-    usual = settings.config_dir / POLICY
+    usual = settings.config_file(POLICY)
     return (usual if usual.exists() else None), settings.config_dir
 
 

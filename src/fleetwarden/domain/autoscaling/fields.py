@@ -10,7 +10,7 @@ from collections.abc import Callable
 from decimal import Decimal
 
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import close, problem_of_whole, quoted
+from fleetwarden.domain.parsing.values import close, described, problem_of_whole, quoted
 from fleetwarden.domain.specs.scaling import CostCeiling, Schedule, SignalTarget, Step
 from fleetwarden.domain.specs.windows import read_window
 
@@ -33,9 +33,9 @@ class PartProblem(Exception):
 def read_mapping(node: Node, field: str, known: tuple[str, ...], needed: tuple[str, ...] = ()) -> dict[str, Node]:
     """Return a nested mapping's entries. Raises PartProblem for an unknown, duplicate or missing key."""
     if not node.mapping:
-        raise PartProblem(node, field, f"{quoted(node)} is {node.shape}, a mapping is needed")
+        raise PartProblem(node, field, f"{described(node)}, a mapping is needed")
     found: dict[str, Node] = {}
-    for key, value in node.pairs():
+    for key, value in node.fields():
         name = str(key.value)
         if name not in known:
             raise PartProblem(key, f"{field}.{name}", f"unknown key{close(name, known)}")

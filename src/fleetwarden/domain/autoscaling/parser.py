@@ -14,7 +14,13 @@ from fleetwarden.domain.autoscaling.behavior import read_behavior
 from fleetwarden.domain.autoscaling.fields import PartProblem, read_cost, read_schedules, read_signals, read_step
 from fleetwarden.domain.fleet import ScalingError
 from fleetwarden.domain.parsing.nodes import Node
-from fleetwarden.domain.parsing.values import close, problem_of_number, problem_of_whole, quoted
+from fleetwarden.domain.parsing.values import (
+    close,
+    described,
+    problem_of_number,
+    problem_of_whole,
+    quoted,
+)
 from fleetwarden.domain.specs.scaling import ScalingBlock, SignalTarget, Step
 
 __all__ = ["CONTROLLER_MODES", "NATIVE", "SIGNALS_MAX", "controller_mode", "read_block"]
@@ -54,11 +60,9 @@ def read_block(node: Node, *, external_scaling: bool, most: int = REPLICAS_MAX) 
     substrate can have.
     """
     if not node.mapping:
-        return _error(
-            node, "", f"{quoted(node)} is {node.shape}, a block such as {{max: 6, signal: cpu, target: 50}} is needed"
-        )
+        return _error(node, "", f"{described(node)}, a block such as {{max: 6, signal: cpu, target: 50}} is needed")
     found: dict[str, Node] = {}
-    for key, value in node.pairs():
+    for key, value in node.fields():
         name = key.value
         if not isinstance(name, str) or name not in _CHECKS:
             return _error(key, str(name), f"unknown key{close(str(name), _CHECKS)}")
@@ -123,7 +127,7 @@ def _build(node: Node, found: Mapping[str, Node]) -> ScalingBlock:
     return ScalingBlock(
         line=node.line,
         controller_mode=NATIVE if written is None else CONTROLLER_MODES[written.value],
-        raw=node.plain(),
+        raw={name: value.plain() for name, value in found.items()},
         min=low,
         max=high,
         signals=signals,
@@ -173,15 +177,15 @@ def _mode(node: Node) -> str | None:
 
 
 def _mapping(node: Node) -> str | None:
-    return None if node.mapping else f"{quoted(node)} is {node.shape}, a mapping is needed"
+    return None if node.mapping else f"{described(node)}, a mapping is needed"
 
 
 def _list(node: Node) -> str | None:
-    return None if node.is_list else f"{quoted(node)} is {node.shape}, a list is needed"
+    return None if node.is_list else f"{described(node)}, a list is needed"
 
 
 def _switch(node: Node) -> str | None:
-    return None if isinstance(node.value, bool) else f"{quoted(node)} is {node.shape}, true or false is needed"
+    return None if isinstance(node.value, bool) else f"{described(node)}, true or false is needed"
 
 
 def _step(node: Node) -> str | None:

@@ -25,7 +25,7 @@ from fleetwarden.domain.contract.records import (
 )
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import quoted, whole, word
+from fleetwarden.domain.parsing.values import described, whole, word
 from fleetwarden.domain.parsing.values import text as text_of
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.windows import DAYS, read_window
@@ -104,7 +104,7 @@ def _named(
     if node is None or node.value is None:
         return entries
     if not node.mapping:
-        found.problem(node, f"{what}: {quoted(node)} is {node.shape}, a mapping of names is needed")
+        found.problem(node, f"{what}: {described(node)}, a mapping of names is needed")
         return entries
     seen: set[str] = set()
     for key, value in node.pairs():
@@ -116,7 +116,7 @@ def _named(
             own.problem(key, f"{field} stands here twice: neither is used")
             entries.pop(key.value, None)
         elif value.value is not None and not value.mapping:
-            own.problem(value, f"{field}: {quoted(value)} is {value.shape}, a mapping is needed")
+            own.problem(value, f"{field}: {described(value)}, a mapping is needed")
         seen.add(str(key.value))
         entry = None if own.problems else read(own, str(key.value), _or_empty(value))
         if entry is not None and not own.problems:
@@ -133,7 +133,7 @@ def _read_domain(own: Findings, name: str, node: Node) -> FailureDomain | None:
     keys = own.keys(node, ("offline",))
     offline = keys.get("offline")
     if offline is not None and not isinstance(offline.value, bool):
-        own.problem(offline, f"failure_domains.{name}.offline: {quoted(offline)} is {offline.shape}, true or false")
+        own.problem(offline, f"failure_domains.{name}.offline: {described(offline)}, true or false")
         return None
     return FailureDomain(name=name, offline=bool(offline.value) if offline is not None else False)
 
@@ -210,9 +210,7 @@ def _name(own: Findings, field: str, node: Node | None) -> str:
 def read_unit(findings: Findings, node: Node) -> UnitSpec | None:
     """The `unit:` block of a service, or None with the problems in `findings`."""
     if not node.mapping:
-        findings.problem(
-            node, f"unit: {quoted(node)} is {node.shape}, a mapping such as {{pool: default, headroom: 0}} is needed"
-        )
+        findings.problem(node, f"unit: {described(node)}, a mapping such as {{pool: default, headroom: 0}} is needed")
         return None
     own = Findings()
     keys = own.keys(node, _UNIT)
@@ -255,7 +253,7 @@ def read_unit(findings: Findings, node: Node) -> UnitSpec | None:
 def _maintenance(own: Findings, node: Node) -> UnitMaintenance | None:
     if not node.mapping:
         example = '{window: "22:00-04:00", outside: queue}'
-        own.problem(node, f"unit.maintenance: {quoted(node)} is {node.shape}, a mapping such as {example} is needed")
+        own.problem(node, f"unit.maintenance: {described(node)}, a mapping such as {example} is needed")
         return None
     keys = own.keys(node, ("window", "outside"))
     for needed in ("window", "outside"):

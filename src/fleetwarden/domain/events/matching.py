@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 from fleetwarden.domain.events.model import FleetEvent
 from fleetwarden.domain.globs import Glob
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import quoted, text
+from fleetwarden.domain.parsing.values import described, text
 from fleetwarden.domain.records import Record
 
 __all__ = ["DEFAULT_LABELS", "Match", "Matcher", "read_match"]
@@ -39,7 +39,7 @@ DEFAULT_LABELS: Final = (
 def read_match(findings: Findings, node: Node) -> tuple[Match, ...]:
     """The list as it is written: 1 to MATCHES_MAX mappings, each of 1 to LABELS_MAX labels to texts."""
     if not node.is_list or not node.items():
-        actual = "an empty list" if node.is_list else f"{quoted(node)} is {node.shape}"
+        actual = "an empty list" if node.is_list else f"{described(node)}"
         findings.problem(node, f"match: {actual}, a list of labels such as [{{job: shop}}] is needed")
         return ()
     if len(node.items()) > MATCHES_MAX:

@@ -11,7 +11,7 @@ from typing import Final
 
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import number, quoted, text, texts, word
+from fleetwarden.domain.parsing.values import described, is_version_1, number, quoted, text, texts, word
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.parser import url_problem
 
@@ -77,7 +77,7 @@ def read_events_file(node: Node, *, digest: str = "") -> EventsDocument:
         found.raise_if_any(f"{node.file} cannot be used")
     keys = found.keys(node, ("version", "sources"))
     version = keys.get("version")
-    if version is not None and (type(version.value) is not int or version.value != 1):
+    if version is not None and not is_version_1(version):
         found.problem(version, f"version: {quoted(version)} is unknown, this release reads version: 1")
     sources = _sources(found, keys.get("sources"))
     found.raise_if_any(f"{node.file} cannot be used")
@@ -88,7 +88,7 @@ def _sources(found: Findings, node: Node | None) -> dict[str, EventSource]:
     if node is None or node.value is None:
         return {}
     if not node.mapping:
-        found.problem(node, f"sources: {quoted(node)} is {node.shape}, a mapping of names is needed")
+        found.problem(node, f"sources: {described(node)}, a mapping of names is needed")
         return {}
     if len(node.pairs()) > SOURCES_MAX:
         found.problem(node, f"sources: {len(node.pairs())} sources, at most {SOURCES_MAX} can be declared")
@@ -110,9 +110,7 @@ def _sources(found: Findings, node: Node | None) -> dict[str, EventSource]:
 def _source(found: Findings, name: str, node: Node) -> EventSource | None:
     before, where = len(found.problems), f"sources.{name}"
     if not node.mapping:
-        found.problem(
-            node, f"{where}: {quoted(node)} is {node.shape}, a mapping such as {{kind: alertmanager}} is needed"
-        )
+        found.problem(node, f"{where}: {described(node)}, a mapping such as {{kind: alertmanager}} is needed")
         return None
     known = ("kind", "hmac_files", "signature_header", "timestamp_header", "mapping", "poll")
     keys = found.keys(node, known)

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 from fleetwarden.domain.globs import Glob
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import close, quoted, text, word
+from fleetwarden.domain.parsing.values import close, described, is_version_1, quoted, text, word
 from fleetwarden.domain.records import Record
 
 __all__ = ["SEVERITIES", "TARGETS_MAX", "NotifyDocument", "Route", "Target", "read_notify_file"]
@@ -71,7 +71,7 @@ def read_notify_file(node: Node, *, digest: str = "") -> NotifyDocument:
         found.raise_if_any(f"{node.file} cannot be used")
     keys = found.keys(node, ("version", "targets", "routes"))
     version = keys.get("version")
-    if version is not None and (type(version.value) is not int or version.value != 1):
+    if version is not None and not is_version_1(version):
         found.problem(version, f"version: {quoted(version)} is unknown, this release reads version: 1")
     names, targets = _targets(found, keys.get("targets"))
     routes = _routes(found, keys.get("routes"), names)
@@ -130,7 +130,7 @@ def _routes(found: Findings, node: Node | None, names: set[str]) -> tuple[Route,
     if node is None or node.value is None:
         return ()
     if not node.is_list:
-        found.problem(node, f"routes: {quoted(node)} is {node.shape}, a list of routes is needed")
+        found.problem(node, f"routes: {described(node)}, a list of routes is needed")
         return ()
     if len(node.items()) > ROUTES_MAX:
         found.problem(node, f"routes: {len(node.items())} entries, at most {ROUTES_MAX} can be kept")
@@ -140,7 +140,7 @@ def _routes(found: Findings, node: Node | None, names: set[str]) -> tuple[Route,
 
 def _route(found: Findings, about: str, node: Node, names: set[str]) -> Route | None:
     if not node.mapping:
-        found.problem(node, f"{about}: {quoted(node)} is {node.shape}, a mapping such as {{to: [oncall]}} is needed")
+        found.problem(node, f"{about}: {described(node)}, a mapping such as {{to: [oncall]}} is needed")
         return None
     keys = found.keys(node, ("group", "severity", "to"))
     group = text(found, f"{about}.group", keys["group"], longest=128) if "group" in keys else ""

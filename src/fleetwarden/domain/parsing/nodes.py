@@ -13,8 +13,13 @@ import msgspec
 
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.parsing.durations import parse_duration
 
 __all__ = ["Findings", "Node", "located"]
+
+
+# Keys of similar tools, for hints.
+SYNONYMS = {"environment": "env", "working_dir": "cwd", "directory": "cwd", "numprocs": "replicas"}
 
 
 class Node(msgspec.Struct, frozen=True, gc=False):
@@ -37,6 +42,14 @@ class Node(msgspec.Struct, frozen=True, gc=False):
     def pairs(self) -> tuple[tuple[Node, Node], ...]:
         assert self.mapping
         return self.value  # type: ignore[no-any-return]
+
+    def fields(self) -> Iterator[tuple[Node, Node]]:
+        """The pairs of a mapping with fixed keys: `x-` keys are skipped, and `_s` keys accept a duration."""
+        for key, value in self.pairs():
+            if key.text.startswith("x-"):
+                continue
+            seconds = parse_duration(value.value) if key.text.endswith("_s") and type(value.value) is str else None
+            yield key, value if seconds is None else msgspec.structs.replace(value, value=seconds)
 
     def items(self) -> tuple[Node, ...]:
         assert self.is_list
@@ -86,7 +99,7 @@ class Findings:
         """Return a mapping's entries, reporting unknown, duplicate and unsupported keys."""
         known, later = tuple(known), frozenset(later)
         found: dict[str, Node] = {}
-        for key, value in node.pairs():
+        for key, value in node.fields():
             name = key.value
             if not isinstance(name, str):
                 self.problem(key, f"key {key.text or name!r} is {key.shape}, a key is text")
@@ -95,7 +108,7 @@ class Findings:
             elif name in later:
                 self.problem(key, f"{name!r} is not supported yet")
             elif name not in known:
-                close = get_close_matches(name, known, n=1)
+                close = [SYNONYMS[name]] if SYNONYMS.get(name) in known else get_close_matches(name, known, n=1)
                 self.problem(key, f"unknown key {name!r}" + (f" (did you mean {close[0]!r}?)" if close else ""))
             else:
                 found[name] = value

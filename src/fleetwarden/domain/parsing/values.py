@@ -11,7 +11,19 @@ from difflib import get_close_matches
 
 from fleetwarden.domain.parsing.nodes import Findings, Node
 
-__all__ = ["close", "number", "problem_of_number", "problem_of_whole", "quoted", "text", "texts", "whole", "word"]
+__all__ = [
+    "close",
+    "described",
+    "is_version_1",
+    "number",
+    "problem_of_number",
+    "problem_of_whole",
+    "quoted",
+    "text",
+    "texts",
+    "whole",
+    "word",
+]
 
 SHOWN_MAX = 60
 CONTROL = frozenset(map(chr, (*range(32), 127)))
@@ -25,10 +37,20 @@ def quoted(node: Node) -> str:
     return f'"{shown}"' if isinstance(node.value, str) else shown
 
 
+def described(node: Node) -> str:
+    """A value and its type for an error message: `"x" is text`, or `this is a list`."""
+    return f"{'this' if quoted(node) == node.shape else quoted(node)} is {_shape(node)}"
+
+
 def close(name: str, known: Iterable[str]) -> str:
     """` (did you mean 'x'?)`, or nothing where no known name is close."""
     found = get_close_matches(name, list(known), n=1)
     return f" (did you mean {found[0]!r}?)" if found else ""
+
+
+def is_version_1(node: Node) -> bool:
+    """Whether a file's `version:` is 1, quoted or not."""
+    return node.value == "1" or (type(node.value) is int and node.value == 1)
 
 
 def problem_of_whole(node: Node, low: int, high: int) -> str | None:
@@ -36,7 +58,7 @@ def problem_of_whole(node: Node, low: int, high: int) -> str | None:
     value = node.value
     wanted = f"a whole number from {low:,} to {high:,}"
     if type(value) is not int:
-        return f"{quoted(node)} is {_shape(node)}, {wanted} is needed{_unquote(node)}"
+        return f"{described(node)}, {wanted} is needed{_unquote(node)}"
     if not low <= value <= high:
         return f"{quoted(node)} is out of range, {wanted} is needed"
     return None
@@ -47,7 +69,7 @@ def problem_of_number(node: Node, low: float, high: float, *, above: bool = Fals
     value = node.value
     wanted = f"a number {'above' if above else 'from'} {low:,g} to {high:,g}"
     if type(value) not in (int, float):
-        return f"{quoted(node)} is {_shape(node)}, {wanted} is needed{_unquote(node)}"
+        return f"{described(node)}, {wanted} is needed{_unquote(node)}"
     if not low <= value <= high or (above and value == low):  # false for NaN, too
         return f"{quoted(node)} is out of range, {wanted} is needed"
     return None
@@ -80,6 +102,8 @@ def text(
     if not isinstance(value, str):
         plain = type(value) in (int, float, bool)
         hint = f': quote it: "{node.text[:SHOWN_MAX] if show else "…"}"' if plain else ""
+        if node.mapping and len(node.pairs()) == 1 and node.pairs()[0][1].value is None and show:
+            hint = f': quote a placeholder: "{{{node.pairs()[0][0].text[:SHOWN_MAX]}}}"'
         findings.problem(
             node, f"{field}: {quoted(node) + ' is ' if plain and show else ''}{node.shape}, text is needed{hint}"
         )
@@ -95,10 +119,10 @@ def text(
 
 
 def texts(findings: Findings, field: str, node: Node) -> tuple[str, ...] | None:
-    """Read a non-empty list of strings, such as command arguments."""
+    """Read a non-empty list of strings, such as command arguments. Unquoted numbers are taken as written."""
     if not node.is_list:
         example = '["python", "server.py"]'
-        findings.problem(node, f"{field}: {quoted(node)} is {node.shape}, a list of words is needed, such as {example}")
+        findings.problem(node, f"{field}: {described(node)}, a list of words is needed, such as {example}")
         return None
     if not node.items():
         findings.problem(node, f"{field}: an empty list")
@@ -111,7 +135,7 @@ def texts(findings: Findings, field: str, node: Node) -> tuple[str, ...] | None:
 def _word_of_list(findings: Findings, field: str, node: Node) -> str | None:
     if isinstance(node.value, str) and "\0" not in node.value:
         return node.value  # command arguments may be empty or multi-line
-    return text(findings, field, node)
+    return node.text if type(node.value) in (int, float, bool) else text(findings, field, node)
 
 
 def word(findings: Findings, field: str, node: Node, known: Iterable[str]) -> str | None:

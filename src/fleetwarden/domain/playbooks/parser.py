@@ -15,7 +15,7 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.events.model import EventClass, Severity
 from fleetwarden.domain.globs import Glob
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import number, quoted, text, texts, word
+from fleetwarden.domain.parsing.values import described, is_version_1, number, quoted, text, texts, word
 from fleetwarden.domain.playbooks.model import (
     BUILT_IN,
     ESCALATE_KINDS,
@@ -54,17 +54,17 @@ def read_playbooks_file(node: Node) -> tuple[PlaybookEntry, ...]:
     """The playbooks in the order of the file.  Raises Misconfigured naming every problem with its line."""
     found = Findings()
     if not node.mapping:
-        found.problem(node, f"{quoted(node)} is {node.shape}, a mapping of version and playbooks is needed")
+        found.problem(node, f"{described(node)}, a mapping of version and playbooks is needed")
         found.raise_if_any(f"{node.file} cannot be used")
     keys = found.keys(node, ("version", "playbooks"))
     version = keys.get("version")
-    if version is not None and (type(version.value) is not int or version.value != 1):
+    if version is not None and not is_version_1(version):
         found.problem(version, f"version: {quoted(version)} is unknown, this release reads version: 1")
     entries: dict[str, PlaybookEntry] = {}
     listed = keys.get("playbooks")
     if listed is not None and listed.value is not None:
         if not listed.is_list:
-            found.problem(listed, f"playbooks: {quoted(listed)} is {listed.shape}, a list is needed")
+            found.problem(listed, f"playbooks: {described(listed)}, a list is needed")
         else:
             if len(listed.items()) > PLAYBOOKS_MAX:
                 found.problem(listed, f"playbooks: {len(listed.items())} entries, at most {PLAYBOOKS_MAX} are kept")
@@ -76,9 +76,7 @@ def read_playbooks_file(node: Node) -> tuple[PlaybookEntry, ...]:
 
 def _entry(found: Findings, node: Node, entries: dict[str, PlaybookEntry]) -> None:
     if not node.mapping:
-        found.problem(
-            node, f"{quoted(node)} is {node.shape}, a mapping such as {{name: …, on: […], steps: […]}} is needed"
-        )
+        found.problem(node, f"{described(node)}, a mapping such as {{name: …, on: […], steps: […]}} is needed")
         return
     keys = found.keys(node, ("name", "on", "class", "services", "steps"))
     for needed in ("name", "on", "steps"):
@@ -119,7 +117,7 @@ def key_problem(key: str) -> str | None:
 
 def _steps(found: Findings, node: Node) -> tuple[PlaybookStep, ...]:
     if not node.is_list or not node.items():
-        found.problem(node, f"steps: {quoted(node)} is {node.shape}, a list of at least one step is needed")
+        found.problem(node, f"steps: {described(node)}, a list of at least one step is needed")
         return ()
     if len(node.items()) > STEPS_MAX:
         found.problem(node, f"steps: {len(node.items())} steps, at most {STEPS_MAX} are taken")
@@ -188,9 +186,7 @@ def _step(found: Findings, node: Node) -> PlaybookStep | None:
         kind = word(found, "step", node, [choice.value for choice in _PLAIN])
         return None if kind is None else _plain(StepKind(kind))
     if not node.mapping or len(node.pairs()) != 1:
-        found.problem(
-            node, f"{quoted(node)} is {node.shape}: a step is a word, or a mapping of one word to its details"
-        )
+        found.problem(node, f"{described(node)}: a step is a word, or a mapping of one word to its details")
         return None
     [(key, value)] = node.pairs()
     kind = word(found, "step", key, [choice.value for choice in StepKind])
@@ -217,9 +213,7 @@ def _plain(kind: StepKind) -> PlaybookStep:
 def _told(found: Findings, step: PlaybookStep, node: Node) -> PlaybookStep | None:
     name = step.kind.value
     if not node.mapping:
-        found.problem(
-            node, f"{name}: {quoted(node)} is {node.shape}, a mapping such as {{text: …, when: failed}} is needed"
-        )
+        found.problem(node, f"{name}: {described(node)}, a mapping such as {{text: …, when: failed}} is needed")
         return None
     keys: Mapping[str, Node] = found.keys(node, ("text", "when", *(("action",) if name == StepKind.ESCALATE else ())))
     message = text(found, f"{name}.text", keys["text"], longest=500) if "text" in keys else ""

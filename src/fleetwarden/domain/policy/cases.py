@@ -13,7 +13,7 @@ from fleetwarden.domain.actions import ActionRequest, Verdict
 from fleetwarden.domain.errors import FleetError, Problem
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, moment
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import number, quoted, text, word
+from fleetwarden.domain.parsing.values import is_version_1, number, quoted, text, word
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.engine import Policy, Ruling, Situation
 from fleetwarden.domain.policy.inputs import Rows, micros_of, override_of, request_of, request_problem
@@ -96,7 +96,7 @@ def _file(tree: Node, fleet: Fleet, findings: Findings) -> CasesFile | None:
         return None
     parts = findings.keys(tree, _KEYS)
     version = parts.get("version")
-    if version is not None and (type(version.value) is not int or version.value != 1):
+    if version is not None and not is_version_1(version):
         findings.problem(version, f"version: {quoted(version)} is not 1, the only version that this release reads")
     policy = text(findings, "policy", parts["policy"], longest=TEXT_MAX) if "policy" in parts else ""
     usual = _moment(findings, parts["now"]) if "now" in parts else None

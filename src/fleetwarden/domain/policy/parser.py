@@ -7,7 +7,8 @@ loading time zone data.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import itertools
+from collections.abc import Iterator, Mapping
 
 import msgspec
 
@@ -16,7 +17,7 @@ from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.globs import Glob
 from fleetwarden.domain.identifiers import JsonValue, name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node, located
-from fleetwarden.domain.parsing.values import quoted, text, whole, word
+from fleetwarden.domain.parsing.values import is_version_1, quoted, text, whole, word
 from fleetwarden.domain.policy import lint
 from fleetwarden.domain.policy.approvers import read_approvers
 from fleetwarden.domain.policy.budgets import MAX_USES, MAX_WINDOW_S, BlastRadius, RateLimit
@@ -114,7 +115,7 @@ def _policy(tree: Node, text_digest: str, findings: Findings) -> Policy | None:
         return None
     parts = findings.keys(tree, _FILE_KEYS)
     version = parts.get("version")
-    if version is not None and (type(version.value) is not int or version.value != 1):
+    if version is not None and not is_version_1(version):
         findings.problem(version, f"version: {quoted(version)} is not 1, the only version that this release reads")
     defaults = _defaults(parts.get("defaults"), tree.file, findings)
     rules = _rules(parts.get("rules"), findings)
@@ -159,8 +160,29 @@ def _rules(node: Node | None, findings: Findings) -> list[tuple[Node, Rule]]:
     if len(node.items()) > MAX_RULES:
         findings.problem(node, f"rules: {len(node.items()):,} rules, the limit is {MAX_RULES:,}")
         return []
-    read = [(item, _rule_of_list(item, place, findings)) for place, item in enumerate(node.items(), 1)]
-    return [(item, rule) for item, rule in read if rule is not None]
+    read: list[tuple[Node, Rule]] = []
+    for place, item in enumerate(node.items(), 1):
+        for single in _expanded(item):
+            if (rule := _rule_of_list(single, place, findings)) is None:
+                break
+            if len(read) == MAX_RULES:
+                findings.problem(item, f"rules: the lists expand to more than {MAX_RULES:,} rules; use patterns")
+                return []
+            read.append((item, rule))
+    return read
+
+
+def _expanded(rule: Node) -> Iterator[Node]:
+    """One rule for each combination of the selectors that are lists."""
+    if not rule.mapping:
+        yield rule
+        return
+    choices = [
+        [(key, item) for item in (value.items() if key.value in _SELECTORS and value.is_list else ()) or (value,)]
+        for key, value in rule.pairs()
+    ]
+    for pairs in itertools.product(*choices):
+        yield msgspec.structs.replace(rule, value=pairs)
 
 
 def _rule_of_list(node: Node, place: int, findings: Findings) -> Rule | None:

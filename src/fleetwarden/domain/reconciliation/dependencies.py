@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import close, quoted, text
+from fleetwarden.domain.parsing.values import close, described, text
 
 __all__ = ["DEPENDENCIES_MAX", "holds_up", "read_depends_on", "refuse_cycles", "refuse_unknown", "repairs"]
 
@@ -25,7 +25,7 @@ _RING_SHOWN_MAX = 6
 def read_depends_on(findings: Findings, node: Node) -> tuple[str, ...]:
     """Parse a list of at most DEPENDENCIES_MAX distinct service names."""
     if not node.is_list:
-        findings.problem(node, f"depends_on: {quoted(node)} is {node.shape}, a list of services such as [db] is needed")
+        findings.problem(node, f"depends_on: {described(node)}, a list of services such as [db] is needed")
         return ()
     items = node.items()
     if len(items) > DEPENDENCIES_MAX:

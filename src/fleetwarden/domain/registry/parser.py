@@ -15,7 +15,7 @@ from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet, Mode, Service
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import close, quoted, whole, word
+from fleetwarden.domain.parsing.values import close, described, is_version_1, quoted, whole, word
 from fleetwarden.domain.reconciliation.dependencies import refuse_cycles, refuse_unknown
 from fleetwarden.domain.registry.selectors import read_selectors
 from fleetwarden.domain.registry.service import Entry, Group, build_service, read_entry
@@ -103,7 +103,7 @@ def read_fleet(
         layers = [read_entry(node, parsers, override=True) for node in _entries(top, override, layer_keys)]
     groups_node = keys.get("groups")
     if groups_node is not None and groups_node.value is not None and not groups_node.mapping:
-        top.problem(groups_node, f"groups: {quoted(groups_node)} is {groups_node.shape}, a mapping of names is needed")
+        top.problem(groups_node, f"groups: {described(groups_node)}, a mapping of names is needed")
     if top.problems:
         return failed_fleet(top.problems, digest)
     found = Findings()
@@ -166,7 +166,7 @@ def _top_level(top: Findings, node: Node, known: Sequence[str]) -> dict[str, Nod
     if version is None:
         if "services" in keys:
             top.warn(node, "version: is missing, read as version: 1")
-    elif type(version.value) is not int or version.value != 1:
+    elif not is_version_1(version):
         top.problem(version, f"version: {quoted(version)} is unknown, this release reads version: 1")
     return keys
 
@@ -177,15 +177,26 @@ def _entries(top: Findings, file: Node, keys: Mapping[str, Node]) -> tuple[Node,
     if services is None:
         if file.mapping and not top.problems and "discover" not in keys:
             top.problem(file, "no services: the file needs a list, such as services: [{name: web}]")
+    elif services.mapping and services.pairs() and not _is_single_entry(services):
+        return tuple(_named(key, entry) for key, entry in services.pairs())
     elif not services.is_list:
-        top.problem(
-            services, f"services: {quoted(services)} is {services.shape}, a list is needed, such as [{{name: web}}]"
-        )
+        top.problem(services, f"services: {described(services)}, a list is needed, such as [{{name: web}}]")
     else:
         if not services.items() and "discover" not in keys:
             top.warn(services, "services: an empty list, so nothing is declared here")
         return services.items()
     return ()
+
+
+def _is_single_entry(services: Node) -> bool:
+    """Whether this is a list entry whose dash is missing, and not a mapping of names to services."""
+    return any(entry.value is not None and not entry.mapping for _, entry in services.pairs())
+
+
+def _named(key: Node, entry: Node) -> Node:
+    """Convert `web: {...}` to `{name: web, ...}`."""
+    pairs = [pair for pair in entry.value or () if (pair[0].value, pair[1].value) != ("name", key.value)]
+    return Node(((Node("name", key.file, key.line, "name"), key), *pairs), key.file, key.line, mapping=True)
 
 
 def _groups(found: Findings, node: Node | None) -> dict[str, Group]:
@@ -202,9 +213,7 @@ def _groups(found: Findings, node: Node | None) -> dict[str, Group]:
         elif name in groups:
             own.problem(key, f"group {name!r} stands here twice, first at {groups[name].where}: neither is used")
         if value.value is not None and not value.mapping:
-            own.problem(
-                value, f"group {name}: {quoted(value)} is {value.shape}, a mapping such as {{mode: live}} is needed"
-            )
+            own.problem(value, f"group {name}: {described(value)}, a mapping such as {{mode: live}} is needed")
         elif value.mapping:
             keys = own.keys(value, ("mode", "min_healthy"))
             if "min_healthy" in keys:

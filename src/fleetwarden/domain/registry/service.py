@@ -184,7 +184,7 @@ def build_service(
         source=entry.node.where if layer is None else f"{entry.node.where}, {layer.node.where}",
     )
     service = service.with_controller_mode(delegated_to) if delegated_to else service
-    return service if spec is None else service.with_spec(spec), warnings
+    return service if spec is None else service.with_spec(spec), (*warnings, *findings.warnings)
 
 
 def _delegated_to(findings: Findings, block: Node, scaling: Node | None) -> str:

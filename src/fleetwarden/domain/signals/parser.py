@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import number, quoted, text, word
+from fleetwarden.domain.parsing.values import described, is_version_1, number, quoted, text, word
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import AGE_MAX_S, Aggregation, Definition, SignalKind, SignalScope
 from fleetwarden.domain.signals.query import GLOBAL_CAPS, SignalCaps, credential_problem, read_caps
@@ -112,7 +112,7 @@ def read_signals_file(node: Node, *, digest: str = "", default_url: str = "") ->
         found.raise_if_any(f"{node.file} cannot be used")
     keys = found.keys(node, ("version", "sources", "signals", "attestation", "caps"))
     version = keys.get("version")
-    if version is not None and (type(version.value) is not int or version.value != 1):
+    if version is not None and not is_version_1(version):
         found.problem(version, f"version: {quoted(version)} is unknown, this release reads version: 1")
     sources = _sources(found, keys.get("sources"))
     for name, source in without_a_file(default_url).sources.items():
@@ -128,7 +128,7 @@ def _mapping(found: Findings, node: Node | None, what: str, most: int) -> tuple[
     if node is None or node.value is None:
         return ()
     if not node.mapping:
-        found.problem(node, f"{what}: {quoted(node)} is {node.shape}, a mapping of names is needed")
+        found.problem(node, f"{what}: {described(node)}, a mapping of names is needed")
         return ()
     pairs, seen = [], set[str]()
     for key, value in node.pairs():
@@ -138,7 +138,7 @@ def _mapping(found: Findings, node: Node | None, what: str, most: int) -> tuple[
         elif not isinstance(key.value, str) or not _NAME.fullmatch(key.value):
             found.problem(key, f"{what}: {quoted(key)} is no name: letters, digits, '_', '.', ':', '-', at most 128")
         elif not value.mapping:
-            found.problem(value, f"{what}.{name}: {quoted(value)} is {value.shape}, a mapping is needed")
+            found.problem(value, f"{what}.{name}: {described(value)}, a mapping is needed")
         else:
             pairs.append((key, value))
         seen.add(name)
@@ -197,7 +197,7 @@ def _part(
         return {}
     node = keys[name]
     if not node.mapping:
-        found.problem(node, f"{about}.{name}: {quoted(node)} is {node.shape}, a mapping is needed")
+        found.problem(node, f"{about}.{name}: {described(node)}, a mapping is needed")
         return {}
     parts = found.keys(node, known)
     if all_needed:
@@ -275,7 +275,7 @@ def _vary(own: Findings, about: str, node: Node | None, source: str) -> bool:
     if node is None:
         return False
     if not isinstance(node.value, bool):
-        own.problem(node, f"{about}.series_vary: {quoted(node)} is {node.shape}, true or false is needed")
+        own.problem(node, f"{about}.series_vary: {described(node)}, true or false is needed")
         return False
     if source == PUSHED:
         own.problem(node, f"{about}.series_vary: pushed samples have no series")
@@ -358,7 +358,7 @@ def _attestation(found: Findings, node: Node | None) -> dict[str, tuple[Attestat
 
 def _key(found: Findings, about: str, node: Node) -> AttestationKey | None:
     if not node.mapping:
-        found.problem(node, f"{about}: {quoted(node)} is {node.shape}, a mapping is needed")
+        found.problem(node, f"{about}: {described(node)}, a mapping is needed")
         return None
     keys = found.keys(node, ("id", "hmac_file", "ed25519"))
     if "id" not in keys or ("hmac_file" in keys) == ("ed25519" in keys):

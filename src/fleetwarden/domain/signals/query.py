@@ -20,7 +20,7 @@ import msgspec
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest, name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import number, quoted, whole
+from fleetwarden.domain.parsing.values import described, number, quoted, whole
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import SignalKind
 
@@ -65,7 +65,7 @@ def read_caps(found: Findings, node: Node | None) -> SignalCaps:
     if node is None or node.value is None:
         return GLOBAL_CAPS
     if not node.mapping:
-        found.problem(node, f"caps: {quoted(node)} is {node.shape}, a mapping such as {{page_size: 200}} is needed")
+        found.problem(node, f"caps: {described(node)}, a mapping such as {{page_size: 200}} is needed")
         return GLOBAL_CAPS
     read: dict[str, float | None] = {}
     for name, value in found.keys(node, SignalCaps.__struct_fields__).items():

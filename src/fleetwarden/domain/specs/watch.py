@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import number, quoted, text
+from fleetwarden.domain.parsing.values import described, number, quoted, text
 from fleetwarden.domain.records import Record
 
 __all__ = ["CHECKS_MAX", "GRACE_MAX_S", "POLL_MAX_S", "WINDOW_MAX_S", "SignalCheck", "WatchBlock", "read_watch"]
@@ -55,7 +55,7 @@ def read_watch(findings: Findings, node: Node) -> WatchBlock | None:
     """Parse the block, or record findings and return None."""
     before = len(findings.problems)
     if not node.mapping:
-        findings.problem(node, f"watch: {quoted(node)} is {node.shape}, a block such as {{window_s: 300}} is needed")
+        findings.problem(node, f"watch: {described(node)}, a block such as {{window_s: 300}} is needed")
         return None
     keys = findings.keys(node, _KEYS)
     ranges = {"window_s": (1.0, WINDOW_MAX_S), "poll_s": (1.0, POLL_MAX_S), "grace_s": (0.0, GRACE_MAX_S)}
@@ -74,7 +74,7 @@ def read_watch(findings: Findings, node: Node) -> WatchBlock | None:
 
 def _checks(findings: Findings, node: Node) -> tuple[SignalCheck, ...]:
     if not node.is_list:
-        findings.problem(node, f"watch checks: {quoted(node)} is {node.shape}, a list of {{signal, max}} is needed")
+        findings.problem(node, f"watch checks: {described(node)}, a list of {{signal, max}} is needed")
         return ()
     if len(node.items()) > CHECKS_MAX:
         findings.problem(node, f"watch checks: {len(node.items())} of them, the limit is {CHECKS_MAX}")
@@ -90,7 +90,7 @@ def _checks(findings: Findings, node: Node) -> tuple[SignalCheck, ...]:
 
 def _check(findings: Findings, node: Node) -> SignalCheck | None:
     if not node.mapping:
-        findings.problem(node, f"watch checks: {quoted(node)} is {node.shape}, {{signal: NAME, max: N}} is needed")
+        findings.problem(node, f"watch checks: {described(node)}, {{signal: NAME, max: N}} is needed")
         return None
     keys = findings.keys(node, _CHECK_KEYS)
     signal = text(findings, "watch checks signal", keys["signal"], longest=128) if "signal" in keys else None

@@ -1,7 +1,7 @@
 """Parse the `process:` block of a service: command, health check, versions and port range.
 
 It is parsed after the override layer is applied, because the replica count decides which ports are needed.  Errors that
-would otherwise appear at start (an unknown placeholder, a number in the environment) are reported here with their line.
+would otherwise appear at start (an unknown placeholder) are reported here with their line.
 Whether the command exists is checked when it is started.
 """
 
@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import posixpath  # string operations only, no I/O
 import re
+import shlex
 from collections.abc import Callable, Mapping
 
-from fleetwarden.adapters.substrates.process.placeholders import KNOWN, placeholders
+from fleetwarden.adapters.substrates.process.placeholders import KNOWN, escape, placeholders
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, ProcessSpec, VersionSpec
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import close, number, quoted, text, texts, whole
+from fleetwarden.domain.parsing.values import close, described, number, quoted, text, texts, whole
 from fleetwarden.domain.registry.substrates import read_host
 
 __all__ = [
@@ -36,7 +37,7 @@ def read_versions(findings: Findings, node: Node, check: Check) -> dict[str, Ver
     """Parse the versions by name, recording invalid ones. `check` validates a command's placeholders."""
     if not node.mapping or not node.pairs():
         example = '{"1.1": {command: [..]}}'
-        findings.problem(node, f"versions: {quoted(node)} is {node.shape}, versions are needed, such as {example}")
+        findings.problem(node, f"versions: {described(node)}, versions are needed, such as {example}")
         return {}
     found: dict[str, VersionSpec] = {}
     for key, value in node.pairs():
@@ -68,14 +69,12 @@ def _name(findings: Findings, key: Node, found: dict[str, VersionSpec]) -> str |
 def _one(findings: Findings, name: str, node: Node, check: Check) -> VersionSpec | None:
     before = len(findings.problems)
     if not node.mapping:
-        findings.problem(
-            node, f"versions {name}: {quoted(node)} is {node.shape}, a block such as {{command: [..]}} is needed"
-        )
+        findings.problem(node, f"versions {name}: {described(node)}, a block such as {{command: [..]}} is needed")
         return None
     keys = findings.keys(node, _VERSION_KEYS)
     command: tuple[str, ...] | None = ()
     if "command" in keys:
-        command = texts(findings, f"versions {name} command", keys["command"])
+        command = _arguments(findings, f"versions {name} command", keys["command"])
         check(f"versions {name} command", keys["command"], command)
     marked = keys.get("irreversible")
     if marked is not None and not isinstance(marked.value, bool):
@@ -88,10 +87,11 @@ def _one(findings: Findings, name: str, node: Node, check: Check) -> VersionSpec
 PORT_MAX = 65_535
 STOP_GRACE_S = 10.0
 STOP_GRACE_S_MAX = 300.0
-_KNOWN_KEYS = ("command", "port", "cwd", "env", "host", "health", "stop_grace_s", "versions")
+_KNOWN_KEYS = ("command", "port", "cwd", "env", "env_file", "host", "health", "stop_grace_s", "versions")
 _HEALTH_KINDS = ("http", "tcp", "command")
 _HEALTH_OPTIONS = ("timeout_s", "failures", "start_grace_s")
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_SHELL_SYNTAX = re.compile(r"""'[^']*'|"(?:[^"\\]|\\.)*"|\\.|([|&;<>`$\n]|^\w+=)""")  # group 1: outside quotes
 _URL = re.compile(r"https?://[^\s/?#]+(?:[/?][^\s#]*)?")
 OWN_VARIABLES = "FLEETWARDEN_"  # the marker by which a plane finds its processes again
 
@@ -103,7 +103,7 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
     """
     before = len(findings.problems)
     if not node.mapping:
-        findings.problem(node, f"process: {quoted(node)} is {node.shape}, a block such as {{command: [..]}} is needed")
+        findings.problem(node, f"process: {described(node)}, a block such as {{command: [..]}} is needed")
         return None
     keys = findings.keys(node, _KNOWN_KEYS)
     port = _port(findings, keys.get("port"), replicas)
@@ -111,13 +111,13 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
     versions = read_versions(findings, keys["versions"], filled.check_each) if "versions" in keys else {}
     command: tuple[str, ...] | None = () if versions and all(spec.command for spec in versions.values()) else None
     if "command" in keys:
-        command = texts(findings, "command", keys["command"])
+        command = _arguments(findings, "command", keys["command"])
         filled.check_each("command", keys["command"], command)
     elif command is None:
         missing = [name for name, spec in versions.items() if not spec.command]
         findings.problem(node, "process: command is missing" + (f" (version {missing[0]} has none)" if missing else ""))
     cwd = _cwd(findings, keys.get("cwd"), folder, filled)
-    env = _env(findings, keys.get("env"), filled)
+    env = _env_file(findings, keys.get("env_file")) | _env(findings, keys.get("env"), filled)
     host = read_host(findings, keys.get("host"))
     health = _health(findings, keys.get("health"), filled)
     grace: float | None = STOP_GRACE_S
@@ -155,8 +155,43 @@ class _Filled:
 
     def check_each(self, field: str, node: Node, values: tuple[str, ...] | None) -> None:
         if values is not None:
-            for place, (item, value) in enumerate(zip(node.items(), values, strict=True)):
-                self.check(f"{field}[{place}]", item, value)
+            for place, value in enumerate(values):
+                self.check(f"{field}[{place}]", node.items()[place] if node.is_list else node, value)
+
+
+def _arguments(findings: Findings, field: str, node: Node) -> tuple[str, ...] | None:
+    """A command as a list, or as a string that is split like a shell's words. No shell runs it."""
+    if not isinstance(node.value, str):
+        return texts(findings, field, node)
+    if (line := text(findings, field, node, lines=True)) is None:
+        return None
+    line = line.replace("\\\n", " ").strip()
+    try:
+        words = tuple(shlex.split(line))
+    except ValueError as error:
+        findings.problem(node, f"{field}: {str(error).lower()}; correct the quoting, or write a list")
+        return None
+    if syntax := next(filter(None, _SHELL_SYNTAX.findall(line)), ""):
+        findings.problem(node, f'{field}: {syntax!r} needs a shell: write [sh, -c, "..."]')
+    elif not words:
+        findings.problem(node, f"{field}: empty text")
+    return words or None
+
+
+def _env_file(findings: Findings, node: Node | None) -> dict[str, str]:
+    """Variables that the file reader has put in place of `env_file`'s paths. They contain no placeholders."""
+    if node is None:
+        return {}
+    if not node.mapping:
+        findings.problem(node, "env_file: only a fleet.yml in a configuration folder can refer to files; use env")
+        return {}
+    return {name: escape(value) for name, value in _env(findings, node, None).items()}
+
+
+def _assignment(item: Node) -> tuple[Node, Node]:
+    """Split a list item `NAME=value`. Without `=`, the value is None."""
+    name, equals, value = item.text.partition("=")
+    return Node(name, item.file, item.line, name), Node(value if equals else None, item.file, item.line, value)
 
 
 def _port(findings: Findings, node: Node | None, replicas: int) -> int | None:
@@ -181,14 +216,14 @@ def _cwd(findings: Findings, node: Node | None, folder: str, filled: _Filled) ->
     return posixpath.normpath(posixpath.join(folder, written))
 
 
-def _env(findings: Findings, node: Node | None, filled: _Filled) -> dict[str, str]:
+def _env(findings: Findings, node: Node | None, filled: _Filled | None) -> dict[str, str]:
     env: dict[str, str] = {}
     if node is None:
         return env
-    if not node.mapping:
-        findings.problem(node, f"env: {quoted(node)} is {node.shape}, a mapping of names to texts is needed")
+    if not node.mapping and not node.is_list:
+        findings.problem(node, f"env: {described(node)}, a mapping of names to texts is needed")
         return env
-    for key, value in node.pairs():
+    for key, value in node.pairs() if node.mapping else map(_assignment, node.items()):
         name = key.value
         if not isinstance(name, str) or not _VARIABLE.fullmatch(name):
             findings.problem(key, f"env: {quoted(key)} is no name of a variable: letters, digits and '_'")
@@ -196,9 +231,12 @@ def _env(findings: Findings, node: Node | None, filled: _Filled) -> dict[str, st
             findings.problem(key, f"env: {name} stands here twice")
         elif name.startswith(OWN_VARIABLES):
             findings.problem(key, f"env: names that begin with {OWN_VARIABLES} are fleetwarden's own")
-        elif isinstance(value.value, str) and "\0" not in value.value:
-            filled.check(f"env {name}", value, value.value)
-            env[name] = value.value
+        elif isinstance(value.value, (str, int, float)) and "\0" not in value.text:
+            env[name] = value.text
+            if filled is not None:
+                filled.check(f"env {name}", value, value.text)
+                if "${" in value.text:
+                    findings.warn(value, f"env {name}: ${{...}} is passed on literally; put the value in an env_file")
         else:
             text(findings, f"env {name}", value, show=False)
     return env
@@ -251,7 +289,7 @@ def _tcp(findings: Findings, node: Node, filled: _Filled) -> str | None:
 
 
 def _command(findings: Findings, node: Node, filled: _Filled) -> tuple[str, ...] | None:
-    argv = texts(findings, "health command", node)
+    argv = _arguments(findings, "health command", node)
     filled.check_each("health command", node, argv)
     return argv
 

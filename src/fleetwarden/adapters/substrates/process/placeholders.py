@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-__all__ = ["KNOWN", "expand", "placeholders"]
+__all__ = ["KNOWN", "escape", "expand", "placeholders"]
 
 KNOWN = ("port", "index", "version", "name")
 _PATTERN = re.compile(r"\{\{(?P<literal>[A-Za-z_][A-Za-z0-9_]*)\}\}|(?<!\$)\{(?P<name>[A-Za-z_][A-Za-z0-9_]*)\}")
@@ -33,3 +33,8 @@ def expand(text: str, values: Mapping[str, str | int]) -> str:
         return "{" + literal + "}" if literal else str(values[found["name"]])
 
     return _PATTERN.sub(fill, text)
+
+
+def escape(text: str) -> str:
+    """Return text that `expand` turns back into `text`."""
+    return _PATTERN.sub(lambda found: "{" + found[0] + "}", text)

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleetwarden.app.settings.env_file import Assignment, parse_env
+from fleetwarden.domain.parsing.env_file import Assignment, parse_env
 
 
 def values(text: str) -> dict[str, str]:

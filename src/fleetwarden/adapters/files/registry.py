@@ -1,0 +1,85 @@
+"""Reads the registry together with the files that it refers to."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+
+import msgspec
+
+from fleetwarden.adapters.files.documents import Document, find_yaml, read_document, read_tree
+from fleetwarden.adapters.files.yaml_tree import decode
+from fleetwarden.domain.errors import Misconfigured, Problem
+from fleetwarden.domain.fleet import Fleet
+from fleetwarden.domain.parsing.env_file import parse_env
+from fleetwarden.domain.parsing.nodes import Node, located
+from fleetwarden.domain.registry.parser import failed_fleet, read_fleet
+from fleetwarden.domain.registry.substrates import SubstrateParser
+
+__all__ = ["OVERRIDE", "REGISTRY", "EnvFiles", "load_fleet"]
+
+REGISTRY, OVERRIDE = "fleet.yml", "desired-state.yml"
+
+
+def load_fleet(
+    folder: Path, parsers: Mapping[str, SubstrateParser], *, registry: Path | None = None, override: Path | None = None
+) -> Fleet:
+    """Read a folder's fleet once. Errors are reported in the result."""
+    override = find_yaml(override or folder / OVERRIDE)
+    try:
+        declared = EnvFiles(folder).inline(read_tree(find_yaml(registry or folder / REGISTRY)))
+        layer = read_tree(override) if override.exists() else None
+    except Misconfigured as error:
+        return failed_fleet(error.problems)
+    return read_fleet(declared, layer, str(folder.absolute()), "", parsers=parsers)
+
+
+class EnvFiles:
+    """Replaces the paths under `env_file` with the variables in those files. `documents` records what was read."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self.documents: dict[str, Document] = {}
+
+    def inline(self, registry: Node) -> Node:
+        """Raises Misconfigured, so that a missing file leaves the last good registry in force."""
+        return _rewrite(registry, ("services", "*", "process", "env_file"), self._variables)
+
+    def _variables(self, node: Node) -> Node:
+        paths = node.items() if node.is_list else (node,)
+        pairs = {key.value: (key, value) for path in paths for key, value in self._read(path)}
+        return Node(tuple(pairs.values()), node.file, node.line, mapping=True)
+
+    def _read(self, path: Node) -> Iterator[tuple[Node, Node]]:
+        name = path.text
+        if not name or not name.isprintable():
+            raise _unreadable(path, "expected a path or a list of paths")
+        if name not in self.documents:
+            self.documents[name] = read_document(self._folder / name, name)
+        document = self.documents[name]
+        if document.data is None:
+            raise _unreadable(path, f"{document.path} {document.problem or 'does not exist'}")
+        assignments, problems = parse_env(decode(document.data, name), name)
+        if problems:
+            raise Misconfigured(f"{name} is invalid", problems)
+        for item in assignments:
+            yield located(item.name, name, item.line), located(item.value, name, item.line)
+
+
+def _unreadable(node: Node, reason: str) -> Misconfigured:
+    return Misconfigured("an env_file cannot be read", [Problem(node.file, node.line, f"env_file: {reason}")])
+
+
+def _rewrite(node: Node, path: tuple[str, ...], change: Callable[[Node], Node]) -> Node:
+    """Apply `change` to the nodes at `path`, where `*` is any key or list item."""
+    if not path:
+        return change(node)
+    step, rest = path[0], path[1:]
+    if node.mapping:
+        pairs = [
+            (key, _rewrite(item, rest, change) if step in ("*", key.value) else item) for key, item in node.pairs()
+        ]
+        return msgspec.structs.replace(node, value=tuple(pairs))
+    if node.is_list and step == "*":
+        return msgspec.structs.replace(node, value=tuple(_rewrite(item, rest, change) for item in node.items()))
+    return node
