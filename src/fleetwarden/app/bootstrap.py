@@ -300,6 +300,7 @@ class Plane:
             configuration=self.configuration,
             sightings=self.sightings,
             readiness=self.readiness,
+            health=self.supervision.evidence,
             gate=self.gate,
             restraint=self.restraint,
             wakes=self.wakes,

@@ -17,6 +17,7 @@ from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Handler
 from fleetwarden.domain.actions import ActionRequest, LeaseFence
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.health import FleetHealthEvidence
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import ScalingSignalProvider
 from fleetwarden.ports.stores import Store
@@ -36,6 +37,7 @@ class ComponentContext:
     configuration: ConfigurationSource
     sightings: ObservationCollector
     readiness: Readiness
+    health: Callable[[], FleetHealthEvidence]
     gate: Gate
     restraint: ProposalFilter
     wakes: Wakeups

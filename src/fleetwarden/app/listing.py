@@ -22,7 +22,7 @@ from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.identifiers import JsonValue, parse_id
 from fleetwarden.ports.stores import Page, Store, Tx
 
-__all__ = ["TOPICS", "Lists"]
+__all__ = ["TOPICS", "Lists", "Tail"]
 
 LIMIT_MAX = 500
 
@@ -140,3 +140,28 @@ class Lists:
             item["history"] = [serializers.execution(row) for row in rows]
             item["captured"] = None if captured is None else capture_view(captured)
         return item
+
+
+class Tail:
+    """Follows a topic from the first poll on. For display only: a row that commits out of order can be missed."""
+
+    def __init__(self, store: Store, topic: str) -> None:
+        self._store = store
+        self._topic = TOPICS[topic]
+        self._last: int | None = None
+
+    def rows(self) -> list[Any]:
+        """The records since the previous poll, oldest first."""
+        self._last, rows = self._store.read(self._read)
+        return rows
+
+    def items(self) -> list[serializers.Item]:
+        return [self._topic.show(row) for row in self.rows()]
+
+    def _read(self, tx: Tx) -> tuple[int, list[Any]]:
+        newest = max((row.seq for row in self._topic.rows(tx, Page(limit=1))), default=0)
+        if self._last is None or newest <= self._last:
+            return newest, []
+        end = min(newest, self._last + LIMIT_MAX)
+        rows = self._topic.rows(tx, Page(before=end + 1, limit=end - self._last))
+        return end, [row for row in reversed(rows) if row.seq > self._last]

@@ -53,6 +53,10 @@ def decision(one: ActionDecision) -> Item:
         "source": one.request.source,
         "requested_by": one.request.requested_by,
         "request_reason": one.request.reason,
+        "group": one.request.group,
+        "substrate": one.request.substrate,
+        "direction": one.request.direction,
+        "break_glass": one.request.break_glass,
         "request_digest": one.request_digest,
         "dry_run": one.request.dry_run,
         "evidence": {

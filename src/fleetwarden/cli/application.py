@@ -8,18 +8,20 @@ import typer
 from typer.core import TyperGroup
 
 import fleetwarden
-from fleetwarden.cli.commands import down, init, status, up
+from fleetwarden.cli.commands import down, init, service, status, up
 from fleetwarden.cli.commands.action import action
 from fleetwarden.cli.commands.approvals import approvals
 from fleetwarden.cli.commands.backtest import backtest
 from fleetwarden.cli.commands.db import db
+from fleetwarden.cli.commands.demo import demo
 from fleetwarden.cli.commands.discover import discover
-from fleetwarden.cli.commands.doctor import doctor
+from fleetwarden.cli.commands.doctor import doctor, validate
 from fleetwarden.cli.commands.freeze import freeze
 from fleetwarden.cli.commands.handover import handover
 from fleetwarden.cli.commands.import_hpa import importing
 from fleetwarden.cli.commands.lab import lab
 from fleetwarden.cli.commands.ledger import ledger
+from fleetwarden.cli.commands.mcp import mcp
 from fleetwarden.cli.commands.notify import notify
 from fleetwarden.cli.commands.override import adopt, override, reassert
 from fleetwarden.cli.commands.plan import history, plan
@@ -37,10 +39,20 @@ from fleetwarden.cli.context import Common, ConfigOption, TokenOption, UrlOption
 __all__ = ["app"]
 
 SUMMARY_MAX = 300  # characters
+SECTIONS = {
+    "Get started": "demo init discover import validate up down",
+    "Inspect": "status explain logs history versions plan doctor",
+    "Change a service": "restart start stop scale deploy rollback override adopt reassert action",
+    "Policy and safety": "approvals policy freeze storm quarantine recover",
+    "Autoscaling": "signals intents shadow handover backtest lab",
+    "Alerts and notifications": "events playbooks notify messages",
+    "Administration": "token db mcp",
+}
+OTHERS = "Audit log and records"
 
 
-class _WholeSentences(TyperGroup):
-    """A command group that wraps summaries instead of truncating them."""
+class _TaskGroup(TyperGroup):
+    """A command group that lists commands by task, and wraps summaries instead of truncating them."""
 
     def __init__(self, **given: Any) -> None:
         super().__init__(**given)
@@ -50,12 +62,19 @@ class _WholeSentences(TyperGroup):
             command.short_help = command.get_short_help_str(SUMMARY_MAX)
             below += command.commands.values() if isinstance(command, TyperGroup) else ()
 
+    def format_commands(self, _ctx: Any, formatter: Any) -> None:
+        rest = {name: command.short_help for name, command in self.commands.items() if not command.hidden}
+        width = max(map(len, rest))
+        for title, names in (*SECTIONS.items(), (OTHERS, " ".join(rest))):
+            with formatter.section(title):
+                formatter.write_dl([(name.ljust(width), rest.pop(name)) for name in names.split() if name in rest])
+
 
 app = typer.Typer(
     name="fleetwarden",
-    cls=_WholeSentences,
+    cls=_TaskGroup,
     no_args_is_help=True,
-    add_completion=False,
+    add_completion=True,
     rich_markup_mode=None,  # plain help is faster and keeps brackets literal
     pretty_exceptions_enable=False,
     context_settings={"help_option_names": ["--help", "-h"], "max_content_width": 120},
@@ -86,6 +105,11 @@ def main(
 
 
 app.command("init")(init.init)
+app.command("demo")(demo)
+app.command("validate")(validate)
+app.command("mcp")(mcp)
+for _verb in service.__all__:
+    app.command(_verb)(getattr(service, _verb))
 app.command("discover")(discover)
 app.command("up")(up.up)
 app.command("down")(down.down)

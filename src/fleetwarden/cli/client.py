@@ -31,6 +31,8 @@ __all__ = ["PREFIX", "Answered", "PlaneClient", "Unreachable", "as_error", "quot
 
 PREFIX = "/api/fleet"
 TIMEOUT_S = 30.0
+# A field that the plane's response always has, so that another server's 200 is not reported as success.
+_CONFIRMS = {"/freeze": "frozen", "/approvals/grant": "outcome", "/actions": "decision", "/shutdown": "ending"}
 ANSWER_MAX = 64 * 1024 * 1024  # bytes; a page of 500 items is far below
 
 
@@ -105,6 +107,12 @@ class PlaneClient:
             raise as_error(status, payload, self.url)
         if payload is None and status != 204:
             raise FleetError(f"what answers at {self.url} is no fleetwarden plane (status {status}, not JSON)")
+        field = _CONFIRMS.get(path) if method == "POST" or path == "/freeze" else None
+        if 300 <= status < 400 or (field and not (isinstance(payload, dict) and field in payload)):
+            raise FleetError(
+                f"what answers at {self.url} is no fleetwarden plane (status {status}, unexpected response)",
+                hint="check --url or FLEET_URL; redirects are not followed",
+            )
         return Answered(status, payload, date)
 
     def _exchange(

@@ -10,10 +10,12 @@ from __future__ import annotations
 import inspect
 import json
 import os
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
+from threading import Event
 from typing import TYPE_CHECKING, Annotated, Any, Concatenate, ParamSpec
 from urllib.parse import urlsplit
 
@@ -133,6 +135,11 @@ class Call:
         """Whether a URL was given, as opposed to using the local plane."""
         return self._url is not None or bool(os.environ.get("FLEET_URL") or self._setting("fleet_url"))
 
+    @property
+    def has_token(self) -> bool:
+        """Whether a token was given, as opposed to using the local admin token."""
+        return bool(self._token or os.environ.get("FLEET_TOKEN") or self._setting("fleet_token"))
+
     def remote_if_ready(self) -> PlaneClient | None:
         """As `remote`, with None also for a plane that has no address yet."""
         if not self.names_a_plane:
@@ -208,6 +215,21 @@ class Call:
         if not self.as_json:
             self.screen.line(text, indent=2, tone=tone)
             self.screen.flush()
+
+    def repeat(self, step: Callable[[], None], every_s: float) -> None:
+        """Run `step` until Ctrl-C. After a first success, it waits for a plane that is restarting."""
+        step()
+        failing = False
+        while True:
+            self.screen.flush()
+            Event().wait(every_s)
+            try:
+                step()
+                failing = False
+            except Retryable as error:
+                if not failing:
+                    Screen.of_terminal(sys.stderr).line(f"{error.message}; retrying", tone="warn")
+                failing = True
 
     def answer(self, body: Any, words: str) -> None:
         """Print the result as JSON or as one sentence."""

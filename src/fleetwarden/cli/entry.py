@@ -7,6 +7,7 @@ with FLEETWARDEN_DEBUG=1.
 from __future__ import annotations
 
 import atexit
+import errno
 import gc
 import logging
 import os
@@ -25,7 +26,21 @@ INTERRUPTED = 130  # shell convention for Ctrl-C
 def main() -> None:
     """Run the command line and exit."""
     atexit.register(gc.freeze)  # the final garbage collection takes a tenth of a short command
-    sys.exit(_run())
+    if not sys.stdout:
+        sys.exit("fleetwarden: standard output is closed")
+    code = _run()
+    try:
+        sys.stdout.flush()
+    except OSError as error:
+        code = _output_failed(error)
+    sys.exit(code)
+
+
+def _output_failed(error: OSError) -> int:
+    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # or the flush at exit would fail again
+    if error.errno == errno.ENOSPC:
+        sys.stderr.write(f"fleetwarden: cannot write: {error.strerror}\n")
+    return 1
 
 
 def _run() -> int:
@@ -43,11 +58,11 @@ def _run() -> int:
         return end.code if isinstance(end.code, int) else 0 if end.code is None else 1
     except KeyboardInterrupt:
         return INTERRUPTED
-    except BrokenPipeError:
-        # The pipe's reader has closed it. Redirect so that the flush at exit does not fail again.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return 1
+    except BrokenPipeError as error:
+        return _output_failed(error)
     except Exception as error:  # noqa: BLE001  an entry point catches everything
+        if isinstance(error, OSError) and error.errno == errno.ENOSPC:
+            return _output_failed(error)
         if os.environ.get(DEBUG):
             traceback.print_exc()
         explain_failure(error, Screen.of_terminal(sys.stderr))

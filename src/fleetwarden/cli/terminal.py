@@ -105,6 +105,11 @@ class Screen:
         """Text that is already safe and complete, such as JSON."""
         self._out.write(text + "\n")
 
+    def clear(self) -> None:
+        """Clear the screen, if this is a terminal."""
+        if self.width is not None:
+            self._out.write("\x1b[H\x1b[2J")
+
     def flush(self) -> None:
         try:
             self._out.flush()

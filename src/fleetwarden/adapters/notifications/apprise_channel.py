@@ -73,7 +73,10 @@ class AppriseChannel:
                     f"the address of {target.name} is of no form that apprise knows{captured.told(address)}"
                 )
             done = sender.notify(
-                title=message.title, body=message.body, notify_type=_TYPES.get(message.severity, "info")
+                title=message.title,
+                body=message.body,
+                body_format="text",
+                notify_type=_TYPES.get(message.severity, "info"),
             )
             if not done:
                 raise Retryable(f"{target.name} did not take the message{captured.told(address)}")

@@ -10,6 +10,7 @@ from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.events.playbooks import Playbooks
 from fleetwarden.app.events.setup import EventIntake
 from fleetwarden.app.fleet.circuit_breaker import CircuitBreakerOperations
+from fleetwarden.app.monitoring.setup import SelfMonitoring
 from fleetwarden.app.notifications.setup import Notifications
 from fleetwarden.app.rollouts.operations import QuarantineOperations
 from fleetwarden.app.rollouts.setup import Rollouts
@@ -34,4 +35,11 @@ class Components:
         self.outside = ExternalOperations(parts)
         self.gates = RolloutGates(parts, self.outside.desk)
         self.telling = Notifications(parts)
-        self.all: Sequence[Component] = (self.watching, self.telling, self.events, self.outside, self.playbooks)
+        self.all: Sequence[Component] = (
+            self.watching,
+            self.telling,
+            self.events,
+            self.outside,
+            self.playbooks,
+            SelfMonitoring(parts),
+        )

@@ -13,7 +13,6 @@ from typing import Any
 from fleetwarden.adapters.files.documents import find_yaml, read_document, read_tree
 from fleetwarden.adapters.files.registry import REGISTRY, load_fleet
 from fleetwarden.app.plugins.substrates import providers
-from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy import cases, lint
@@ -21,12 +20,11 @@ from fleetwarden.domain.policy import explain as explaining
 from fleetwarden.domain.policy.cases import Case
 from fleetwarden.domain.policy.engine import SHIPPED, Policy, Situation, read_policy
 from fleetwarden.domain.policy.explain import Explained
-from fleetwarden.domain.policy.inputs import Rows, micros_of, override_of, request_of, request_problem
+from fleetwarden.domain.policy.inputs import STAND_INS, Rows, micros_of, override_of, request_of, request_problem
 from fleetwarden.domain.records import Record
 
 __all__ = ["Tried", "doubts", "explain", "known_services", "policy_of", "try_cases"]
 
-STAND_INS: Mapping[str, dict[str, JsonValue]] = {Kind.SCALE: {"replicas": 1}, Kind.DEPLOY: {"version": "any"}}
 Fleet = Mapping[str, Mapping[str, JsonValue]]
 
 

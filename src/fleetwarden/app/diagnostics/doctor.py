@@ -24,12 +24,15 @@ from fleetwarden.app.settings import Settings, load_settings
 from fleetwarden.app.storage.data_dir import RunningPlane, database_file, running_plane, system_clock, token_file
 from fleetwarden.app.storage.high_water import HighWaterMark
 from fleetwarden.app.storage.operations import Storage
+from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import FleetError, Misconfigured
+from fleetwarden.domain.policy.lint import target_warnings, throttle_warnings
 from fleetwarden.store.factory import open_store
+from fleetwarden.store.sqlite.engine import outdated_sqlite
 from fleetwarden.store.sqlite.lock import network_file_system
 from fleetwarden.store.sqlite.readonly import ReadOnlyStore
 
-__all__ = ["LocalExamination", "examine_here"]
+__all__ = ["LocalExamination", "examine_files", "examine_here"]
 
 SPACE_ERROR, SPACE_WARNING = 64 * 1024 * 1024, 512 * 1024 * 1024
 _MIB = 1024 * 1024
@@ -44,8 +47,8 @@ class LocalExamination:
         self.running = running
 
 
-def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalExamination:
-    """Run all checks that do not need a running plane."""
+def examine_files(config_dir: Path | None, environ: Mapping[str, str], *, select: bool = False) -> LocalExamination:
+    """Check the settings and every configuration file. Only `select` contacts a substrate, to resolve selectors."""
     try:
         settings = load_settings(config_dir, environ)
     except Misconfigured as error:
@@ -53,8 +56,17 @@ def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalEx
         hint = error.hint or "docs/reference/settings.md lists them all"
         found = [Finding(check="settings", level="error", told=problem, hint=hint) for problem in problems]
         return LocalExamination(found, None, None)
-    checks = (_settings, _configuration, _signals, _events, _playbooks, _notify, _folder)
-    found = [finding for check in checks for finding in check(settings)]
+    found = [*_settings(settings), *_configuration(settings, select=select)]
+    found += [finding for check in (_signals, _events, _playbooks, _notify) for finding in check(settings)]
+    return LocalExamination(found, settings, None)
+
+
+def examine_here(config_dir: Path | None, environ: Mapping[str, str]) -> LocalExamination:
+    """Run all checks that do not need a running plane."""
+    files = examine_files(config_dir, environ, select=True)
+    if (settings := files.settings) is None:
+        return files
+    found = [*files.findings, *_folder(settings)]
     try:
         running = running_plane(settings)
     except Misconfigured as error:
@@ -92,11 +104,11 @@ def _settings(settings: Settings) -> list[Finding]:
     return found or [Finding(check="settings", level="ok", told=f"read for {settings.config_dir}{note}")]
 
 
-def _configuration(settings: Settings) -> list[Finding]:
+def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
     if not settings.config_dir.is_dir():
         message = f"there is no configuration folder {settings.config_dir}"
         return [Finding(check="configuration", level="error", told=message, hint="fleetwarden init makes one")]
-    read = _selected(settings)
+    read = _selected(settings) if select else configuration_of(settings, system_clock())
     current, found = read.current(), list[Finding]()
     if current.fleet.error:
         message = f"the registry cannot be read: {current.fleet.error}"
@@ -104,8 +116,16 @@ def _configuration(settings: Settings) -> list[Finding]:
     for problem in (*current.fleet.problems, *current.policy_problems):
         hint = "correct it; until then the last good one holds, or none"
         found.append(Finding(check="configuration", level="error", told=str(problem), hint=hint))
-    for problem in current.fleet.warnings:
-        found.append(Finding(check="configuration", level="warning", told=str(problem), hint="see docs/reference"))
+    fleet, policy = current.fleet, current.policy
+    unscaled = {(error.file, error.line) for each in fleet.services.values() if (error := each.scaling_error)}
+    advice = () if select else (*policy.warnings, *throttle_warnings(policy, fleet), *target_warnings(policy, fleet))
+    for problem in (*fleet.warnings, *advice):
+        level: Level = "error" if not select and (problem.file, problem.line) in unscaled else "warning"
+        found.append(Finding(check="configuration", level=level, told=str(problem), hint="see docs/reference"))
+    notifies = Tier.AUTO_NOTIFY in (policy.defaults.tier, *(rule.tier for rule in policy.rules))
+    if notifies and not settings.config_file(NOTIFY).exists():
+        message = "the policy uses auto_notify, but no notification target is configured: notices are only logged"
+        found.append(Finding(check="notify", level="warning", told=message, hint="add a target to notify.yml"))
     if file := read.freeze_file():
         hint = "remove the file when it may act again"
         found.append(Finding(check="freeze", level="warning", told=f"{file} freezes everything", hint=hint))
@@ -208,6 +228,8 @@ def _plane(running: RunningPlane | None) -> Finding:
 
 def _store(settings: Settings, running: RunningPlane | None) -> list[Finding]:
     file = database_file(settings)
+    if file is not None and (outdated := outdated_sqlite()):
+        return [Finding(check="store", level="error", told=outdated.message, hint=outdated.hint)]
     kind = "" if file is None else network_file_system(file)
     if kind:
         message = f"the database lies on a network file system ({kind}), where it cannot be locked"

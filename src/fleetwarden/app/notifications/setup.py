@@ -22,6 +22,7 @@ from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.notifications.grouping import Delivery
 from fleetwarden.domain.notifications.parser import TARGETS_MAX
 from fleetwarden.ports.notices import Channel
 
@@ -45,7 +46,7 @@ class Notifications(Component):
         self.messenger = NotificationRelay(parts.store, notifier)
         self.spreading = NotificationRouter(parts.store, self.file, self._group_of)
         self.delivering = NotificationSender(
-            parts.store, self.file, self.channel, self._dispatch, sender=parts.settings.fleet_host
+            parts.store, self.file, self.channel, self._dispatch, sender=parts.settings.fleet_host, link=self._link
         )
         self.blocked = BlockedRepairs(
             parts.store,
@@ -91,6 +92,12 @@ class Notifications(Component):
     def _group_of(self, subject: str) -> str:
         service = self._parts.configuration.current().last_good_fleet.services.get(subject)
         return "" if service is None else service.group
+
+    def _link(self, delivery: Delivery) -> str:
+        """The console page of the service concerned, or else the fleet page."""
+        base = self._parts.settings.fleet_public_url
+        known = delivery.subject in self._parts.configuration.current().last_good_fleet.services
+        return base.rstrip("/") + (f"/services/{delivery.subject}" if known else "/") if base else ""
 
     def _dispatch(self, job: Callable[[], None]) -> None:
         if self._parts.by_hand:

@@ -41,7 +41,7 @@ from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.domain.parsing.env_file import parse_env
 
-__all__ = ["ACTUATORS", "CLIENT_VARIABLES", "ENV_FILE", "Settings", "evidence_age_s", "load_settings"]
+__all__ = ["ACTUATORS", "ALIASES", "CLIENT_VARIABLES", "ENV_FILE", "Settings", "evidence_age_s", "load_settings"]
 
 ENV_FILE = ".env"
 ENVIRONMENT = "environment"
@@ -272,7 +272,7 @@ class Settings(
 
 
 ALIASES: Mapping[str, str] = {str(field.alias): name for name, field in Settings.model_fields.items()}
-SECRETS = frozenset({"FLEET_STORE_URL", "FLEET_TOKEN", "FLEET_ADMIN_TOKEN"})
+SECRETS = frozenset({"FLEET_STORE_URL", "FLEET_TOKEN", "FLEET_ADMIN_TOKEN", "FLEET_HEARTBEAT_URL"})
 PATHS = frozenset(
     {"FLEET_REGISTRY_PATH", "FLEET_DESIRED_STATE_PATH", "ACTION_POLICY_PATH", "FLEET_DATA_DIR"}
     | {name + FILE_SUFFIX for name in SECRETS}

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Annotated
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, Field
+from pydantic import AfterValidator, BaseModel, BeforeValidator, Field, SecretStr
 
 from fleetwarden.app.settings import validators
 
@@ -193,6 +194,21 @@ class NotificationSettings(BaseModel):
         le=86_400,
         alias="BLOCKED_PAGE_S",
         description="Seconds that a service is down with its repair held up before people are told.",
+    )
+    fleet_public_url: WebUrl | None = Field(
+        default=None, alias="FLEET_PUBLIC_URL", description="The console's address, for links in notifications."
+    )
+    fleet_heartbeat_url: Annotated[SecretStr, BeforeValidator(validators.web_url)] | None = Field(
+        default=None, alias="FLEET_HEARTBEAT_URL", description="A URL that is requested while the plane is ready."
+    )
+    fleet_heartbeat_url_file: Path | None = Field(
+        default=None, alias="FLEET_HEARTBEAT_URL_FILE", description="A file that holds the heartbeat URL."
+    )
+    fleet_heartbeat_interval: Finite = Field(
+        default=60.0, ge=1, le=86_400, alias="FLEET_HEARTBEAT_INTERVAL", description="Seconds between heartbeats."
+    )
+    fleet_otel_endpoint: Annotated[WebUrl, AfterValidator(validators.otel_installed)] | None = Field(
+        default=None, alias="FLEET_OTEL_ENDPOINT", description="An OTLP/HTTP collector for traces of actions."
     )
     fleet_signal_provider: str | None = Field(
         default=None,

@@ -16,6 +16,7 @@ __all__ = [
     "long_enough",
     "lower",
     "networks",
+    "otel_installed",
     "store_url",
     "web_url",
     "words",
@@ -81,6 +82,16 @@ def store_url(value: Secret) -> Secret:
 def web_url(value: str) -> str:
     if not value.startswith(("http://", "https://")) or any(character.isspace() for character in value):
         raise ValueError("no URL that begins with http:// or https://")
+    return value
+
+
+def otel_installed(value: str) -> str:
+    from importlib.metadata import PackageNotFoundError, version
+
+    try:
+        version("opentelemetry-exporter-otlp-proto-http")
+    except PackageNotFoundError:
+        raise ValueError("traces need an extra: pip install 'fleetwarden[otel]'") from None
     return value
 
 

@@ -16,7 +16,7 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.presentation.labels import asked_for, status_word
 
-__all__ = ["action"]
+__all__ = ["SHORT", "action", "submit"]
 
 action = typer.Typer(
     name="action", help="Propose actions and report external ones.", no_args_is_help=True, rich_markup_mode=None
@@ -75,7 +75,6 @@ def propose(
         raise Misconfigured(
             f"{kind!r} is none of {', '.join(SHORT.values())}", hint="--own proposes a kind that you carry out yourself"
         )
-    client: PlaneClient = call.plane()
     body: dict[str, Any] = {
         "kind": SHORT.get(kind, kind),
         "target": target,
@@ -83,6 +82,12 @@ def propose(
         "reason": reason,
     }
     body |= {"idempotency_key": key, "break_glass": break_glass}
+    submit(call, body, wait=wait, own=own)
+
+
+def submit(call: Call, body: dict[str, Any], *, wait: bool, own: bool = False) -> None:
+    """Propose an action and print the verdict. Exits 1 if it is denied or, with `wait`, fails."""
+    client = call.plane()
     proposed: dict[str, Any] = client.post("/actions", body)
     if not call.as_json:
         _show(call, proposed, own=own)
@@ -170,7 +175,11 @@ def _show(call: Call, proposed: dict[str, Any], *, own: bool) -> None:
     if proposed["dry_run"]:
         screen.line("dry run: nothing will be changed", indent=2)
     if proposed["break_glass"]:
-        screen.line("the glass is broken: freezes and windows are passed, and everybody is told", indent=2, tone="warn")
+        screen.line(
+            "the glass is broken: freezes and windows are bypassed, and a critical notice is logged",
+            indent=2,
+            tone="warn",
+        )
     if proposed["decision"] == "deny":
         return
     if proposed["held"]:

@@ -82,6 +82,7 @@ def show(call: Call, name: IdArgument) -> None:
     show_approval(call.screen, item, now, grant=grant, reject=reject)
 
 
+@approvals.command("approve", help="Same as grant.")
 @approvals.command("grant")
 @connected
 def grant(call: Call, names: IdsArgument = None, reason: ReasonOption = "", *, every: AllOption = False) -> None:
@@ -89,6 +90,7 @@ def grant(call: Call, names: IdsArgument = None, reason: ReasonOption = "", *, e
     _answer(call, _chosen(call, names, every=every), "approved", reason, several=every)
 
 
+@approvals.command("deny", help="Same as reject.")
 @approvals.command("reject")
 @connected
 def reject(call: Call, names: IdsArgument = None, reason: ReasonOption = "", *, every: AllOption = False) -> None:

@@ -1,17 +1,18 @@
-"""`doctor`: run local checks, then the plane's. An unreachable plane is reported as a finding."""
+"""`validate` checks the files. `doctor` also checks the store, the substrates and the running plane."""
 
 from __future__ import annotations
 
 import os
-from typing import Any
+from pathlib import Path
+from typing import Annotated, Any
 
 import typer
 
-from fleetwarden.cli.context import Call, connected
+from fleetwarden.cli.context import Call, connected, unconnected
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.presentation.labels import counted
 
-__all__ = ["doctor"]
+__all__ = ["doctor", "validate"]
 
 SIGNS = {"ok": "✓", "warning": "!", "error": "✗"}
 TONES = {"ok": "good", "warning": "warn", "error": "bad"}
@@ -20,14 +21,29 @@ TONES = {"ok": "good", "warning": "warn", "error": "bad"}
 @connected
 def doctor(call: Call) -> None:
     """Diagnose the settings, configuration, store and plane. Exits 1 on errors."""
-    findings = _findings(call)
+    _report(call, _findings(call), exit_code=1)
+
+
+@unconnected
+def validate(
+    call: Call,
+    folder: Annotated[Path | None, typer.Argument(metavar="[DIR]", help="Default: the current one.")] = None,
+) -> None:
+    """Check every file of a configuration folder, offline. Exits 2 on any error."""
+    from fleetwarden.app.diagnostics.checks import plain
+    from fleetwarden.app.diagnostics.doctor import examine_files
+
+    _report(call, plain(examine_files(folder or call.config, os.environ).findings)["findings"], exit_code=2)
+
+
+def _report(call: Call, findings: list[dict[str, Any]], *, exit_code: int) -> None:
     errors, warnings = (sum(1 for one in findings if one["level"] == level) for level in ("error", "warning"))
     if call.as_json:
         call.show_json({"findings": findings, "errors": errors, "warnings": warnings})
     else:
         _show(call, findings, errors, warnings)
     if errors:
-        raise typer.Exit(1)
+        raise typer.Exit(exit_code)
 
 
 def _findings(call: Call) -> list[dict[str, Any]]:

@@ -95,7 +95,7 @@ def stop_services(call: Call, ask: Ask, clock: Clock) -> list[str]:
 
 def _show_blocked(call: Call, body: Mapping[str, Any]) -> None:
     """Print each blocked stop and the command that unblocks it."""
-    blocked = set(body["blocked"])
+    blocked, offline = set(body["blocked"]), call.remote_if_ready() is None
     if call.as_json:
         call.show_json({"ended": False, **body})
         return
@@ -108,7 +108,8 @@ def _show_blocked(call: Call, body: Mapping[str, Any]) -> None:
     call.screen.line(f"Nothing was ended, since {counted(len(blocked), 'stop')} could not be carried out.")
     if any(one.get("approval_id") for one in body["asked"]):
         alone = "if you run this fleet alone, set allow_self_approval: true under options: in policy.yml"
-        call.screen.line(f"→ grant them and run this again; {alone}", indent=2)
+        start = f"start the plane ({call.command('up')}), " if offline else ""
+        call.screen.line(f"→ {start}grant them and run this again; {alone}", indent=2)
 
 
 def _obstacle(call: Call, one: Mapping[str, Any]) -> str:

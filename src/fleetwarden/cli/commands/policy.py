@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from fleetwarden.cli.commands import policy_test
+from fleetwarden.cli.commands.policy_replay import replay
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.domain.errors import FleetError
@@ -53,6 +54,7 @@ def check(
 
 
 policy.command("explain")(connected(policy_test.explain))
+policy.command("replay")(connected(replay))
 policy.command("test")(connected(policy_test.try_cases))
 
 

@@ -10,7 +10,7 @@ from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import FleetError, Misconfigured
 
-__all__ = ["explain", "status"]
+__all__ = ["ServiceArgument", "explain", "status"]
 
 ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")]
 
@@ -26,8 +26,21 @@ def status(
         int | None, typer.Option("--pid", metavar="N", min=0, help="Print only the PID of replica N.")
     ] = None,
     address: Annotated[bool, typer.Option("--address", help="Print only the plane's URL.")] = False,
+    watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh every 2 seconds, until Ctrl-C.")] = False,
 ) -> None:
     """Show the state of the plane and its services."""
+
+    def redraw() -> None:
+        call.screen.clear()
+        _show(call, service, pid, address=address)
+
+    if watch:
+        call.repeat(redraw, 2.0)
+    else:
+        _show(call, service, pid, address=address)
+
+
+def _show(call: Call, service: str | None, pid: int | None, *, address: bool) -> None:
     from fleetwarden.cli.render import status as render_status
 
     if pid is not None and service is None:

@@ -10,6 +10,7 @@ import os
 import signal
 import sys
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from threading import Event, Thread
 from types import FrameType
 from typing import TYPE_CHECKING, Annotated, Any, Self
@@ -18,14 +19,14 @@ import typer
 
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.invocation import from_here
-from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.presentation.labels import counted
 
 if TYPE_CHECKING:
     from fleetwarden.app.bootstrap import Plane
     from fleetwarden.app.settings import Settings
 
-__all__ = ["up"]
+__all__ = ["PortOption", "run_plane", "up"]
 
 READY_WITHIN_S = 20.0  # for the screen only: what takes longer goes on becoming ready
 DRAIN_S = 30.0
@@ -36,16 +37,22 @@ LARGE_POLL_S = 2.0  # a look at a large fleet costs more
 # Beside such a thread an action of 74 statements takes 0.5 s with Python's own 5 ms, and 0.02 s with this; the thread
 # itself hardly feels it (docs/explanation/performance.md).
 SWITCH_S = 0.0001
+PortOption = Annotated[
+    int | None, typer.Option("--port", min=0, max=65_535, help="Port for the API and console; 0 picks a free one.")
+]
 
 
 @connected
 def up(
     call: Call,
-    port: Annotated[
-        int | None, typer.Option("--port", min=0, max=65_535, help="Port for the API and console; 0 picks a free one.")
-    ] = None,
+    port: PortOption = None,
 ) -> None:
     """Run the control plane in the foreground."""
+    run_plane(call, port)
+
+
+def run_plane(call: Call, port: int | None) -> None:
+    """Run a plane until it is asked to stop."""
     from fleetwarden.app.logs import start_logging, stop_logging
     from fleetwarden.app.storage.data_dir import prepare_data_folder
 
@@ -112,7 +119,7 @@ def _run(call: Call, settings: Settings, ending: _Ending) -> None:
             if not announcement.taken:
                 told = f"! another plane answers for this data folder; this one: --url {serving.url}"
                 call.progress(told, tone="warn")
-            _wait(plane, ending, serving)
+            _wait(call, plane, ending, serving)
             left = _still_running(plane)
             call.progress("")  # behind the ^C of a terminal
             call.progress("ending: nothing more is begun, what is under way may finish (Ctrl-C again does not wait)")
@@ -134,12 +141,18 @@ def _still_running(plane: Plane) -> int:
     return sum(1 for one in services if one["acts"] and (one.get("observed") or {}).get("existing"))
 
 
-def _wait(plane: Plane, ending: _Ending, serving: _Serving) -> None:
-    """Block until shutdown is requested or the server exits."""
+def _wait(call: Call, plane: Plane, ending: _Ending, serving: _Serving) -> None:
+    """Print actions and new approvals until shutdown is requested or the server exits."""
+    from fleetwarden.app.listing import Tail
+    from fleetwarden.cli.render.up import show_activity
+
+    tails = Tail(plane.store, "executions"), Tail(plane.store, "approvals")
     while not ending.wanted.is_set() and serving.is_alive():
         if ending.reread.is_set():
             ending.reread.clear()
             plane.wakes.wake("configuration")
+        with suppress(FleetError):  # a store outage is logged and reported by the health checks
+            show_activity(call.screen, tails[0].items(), tails[1].items(), call.command)
         plane.clock.wait(ending.wanted, 1.0)
 
 

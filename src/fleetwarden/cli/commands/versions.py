@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Annotated
 
 import typer
@@ -33,8 +34,9 @@ def logs(
         str | None, typer.Option("--replica", metavar="ID", help="Only this replica, such as 0.")
     ] = None,
     lines: Annotated[
-        int, typer.Option("--lines", metavar="N", min=1, max=100, help="Maximum lines per replica.")
+        int, typer.Option("--lines", "--tail", "-n", metavar="N", min=1, max=100, help="Maximum lines per replica.")
     ] = 100,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Print new lines until Ctrl-C.")] = False,
 ) -> None:
     """Show each replica's recent output, with secrets redacted.
 
@@ -49,6 +51,8 @@ def logs(
         raise NotFound(
             f"{service} has no replica {replica}", hint=f"there are: {', '.join(there)}" if there else "none is there"
         )
+    if follow:
+        _follow(call, service, replica and replica.removeprefix("#"), lines)
     wanted = there if replica is None else [replica.removeprefix("#")]
     body["instances"] = [
         {**one, "lines": one["lines"][-lines:], "cut": one["cut"] or len(one["lines"]) > lines}
@@ -59,3 +63,31 @@ def logs(
         call.show_json(body)
     else:
         show_output(call.screen, body, answered.at)
+
+
+def _follow(call: Call, service: str, replica: str | None, first: int) -> None:
+    """Poll the log tails and print what is new. A burst that is longer than a tail is marked as a gap."""
+    tails: dict[str, list[str]] = {}
+
+    def poll() -> None:
+        for instance in call.plane().get(f"/services/{quoted(service)}/logs")["instances"]:
+            name, tail = str(instance["id"]), instance["lines"]
+            if not tail or replica not in (None, name):
+                continue
+            new = _new_lines(tails[name], tail, cut=instance["cut"]) if name in tails else tail[-first:]
+            tails[name] = tail
+            for line in new:
+                if call.as_json:
+                    call.screen.raw(json.dumps({"replica": name, "line": line}, ensure_ascii=False))
+                else:
+                    call.screen.line(f"#{name}  {line}")
+
+    call.repeat(poll, 0.5)
+
+
+def _new_lines(old: list[str], tail: list[str], *, cut: bool) -> list[str]:
+    """The lines after the longest overlap. The last old line may have been incomplete."""
+    for size in range(min(len(old), len(tail)), 0, -1):
+        if old[-size:-1] == tail[: size - 1] and tail[size - 1].startswith(old[-1]):
+            return tail[size if tail[size - 1] == old[-1] else size - 1 :]
+    return ["… (lines were skipped)", *tail] if cut else tail

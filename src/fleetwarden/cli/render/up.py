@@ -7,15 +7,25 @@ command works as printed.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.presentation.labels import act, acting_on, counted
+from fleetwarden.presentation.labels import act, acting_on, counted, status_word
 from fleetwarden.presentation.times import localised, parsed
 
-__all__ = ["LINES_MAX", "outcome_of", "settled", "show_banner", "show_console", "show_outcome", "show_tries"]
+__all__ = [
+    "LINES_MAX",
+    "outcome_of",
+    "settled",
+    "show_activity",
+    "show_banner",
+    "show_console",
+    "show_outcome",
+    "show_tries",
+]
 
 Item = Mapping[str, Any]
 Command = Callable[[str], str]
@@ -154,3 +164,22 @@ def _tries(services: Sequence[Item], command: Command) -> list[tuple[str, str]]:
         (command("policy check"), "look at a changed policy before it counts"),
     ]
     return tries[:5]
+
+
+def show_activity(
+    screen: Screen, executions: Sequence[Item], approvals: Sequence[Item], command: Callable[[str], str]
+) -> None:
+    """Print one line for each finished action and each new pending approval."""
+    for item in executions:
+        outcome = status_word(item["state"]) + (f": {item['detail']}" if item["detail"] else "")
+        screen.line(f"{_activity(item)} ({item['id']}) {outcome}", indent=4, tone="" if item["ok"] else "warn")
+    for item in approvals:
+        if item["status"] == "pending":
+            grant = command(f"approvals approve {item['short_id']}")
+            screen.line(f"{_activity(item)} needs approval:  {grant}", indent=4, tone="warn")
+    screen.flush()
+
+
+def _activity(item: Item) -> str:
+    at = datetime.fromisoformat(item["at"]).astimezone()
+    return f"{at:%H:%M:%S}  {item['kind'].removesuffix('_service')} {item['target']}"

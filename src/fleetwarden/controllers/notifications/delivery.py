@@ -44,12 +44,14 @@ class NotificationSender:
         dispatch: Callable[[Callable[[], None]], None],
         *,
         sender: str,
+        link: Callable[[Delivery], str] = lambda _: "",
     ) -> None:
         self._store = store
         self._source = source
         self._channel = channel
         self._dispatch = dispatch
         self._sender = sender
+        self._link = link
         self._lock = Lock()
         self._busy: set[str] = set()
         self._pruned_at: Micros | None = None
@@ -111,7 +113,7 @@ class NotificationSender:
             return True
         error = ""
         try:
-            self._channel.send(target, message_of(claimed, self._sender))
+            self._channel.send(target, message_of(claimed, self._sender, self._link(claimed)))
         except Exception as raised:  # noqa: BLE001 - may be third-party code
             detail = str(raised) if isinstance(raised, FleetError) else f"{type(raised).__name__}: {raised}"
             error = redact(" ".join(detail.split()))[:ERROR_CHARACTERS_MAX]
@@ -160,7 +162,7 @@ def _next(waiting: Sequence[Delivery], now: Micros) -> Delivery | None:
     return None
 
 
-def message_of(delivery: Delivery, sender: str) -> Message:
+def message_of(delivery: Delivery, sender: str, link: str = "") -> Message:
     """Format a delivery's title and body."""
     first, *others = delivery.lines
     prefix = f"{delivery.subject}: " if delivery.subject and not first.summary.startswith(delivery.subject) else ""
@@ -172,6 +174,8 @@ def message_of(delivery: Delivery, sender: str) -> Message:
     beyond = delivery.count - sum(line.count for line in delivery.lines)
     if beyond:
         lines.append(f"and {beyond} more notices: fleetwarden journal list --kind notice")
+    if link:
+        lines.append(link)
     lines.append(f"-- fleetwarden on {sender}, message {delivery.id}")
     title = f"[{delivery.severity}] {prefix}{_short(first.summary)[:200]}{more}"
     return Message(severity=delivery.severity, title=title, body="\n".join(lines))

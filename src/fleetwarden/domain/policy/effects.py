@@ -18,7 +18,7 @@ from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.validation import may_ask
 from fleetwarden.domain.records import Record
 
-__all__ = ["DEFINITION", "IMPLIED_KIND", "Effect", "applies_edits", "effects_of", "strictest"]
+__all__ = ["DEFINITION", "IMPLIED_KIND", "Effect", "applies_edits", "effects_of", "restated", "strictest"]
 
 DEFINITION = "definition"  # parameter of a controller's restart that applies an edited definition: its digest
 IMPLIED_KIND = "implied_kind"  # in `Ruling.numbers`, where the ruling of an implied kind was the stricter one
@@ -47,27 +47,27 @@ def effects_of(
         usual = [total] if facts.get("presence") == Presence.STARTED else [last_count(), declared]
         if count not in (*usual, facts.get("stopped_from")):
             direction = "up" if count > (usual[0] or usual[-1] or 0) else "down"
-            scale = _restated(request, Kind.SCALE, {"replicas": count}, direction)
+            scale = restated(request, Kind.SCALE, {"replicas": count}, direction)
             yield Effect(request=scale, description=f"this start changes the count of {service.name}")
     if kind == Kind.SCALE and count != total and not stands_for_intent(request):
         if count == 0:
-            stop = _restated(request, Kind.STOP, {}, "down")
+            stop = restated(request, Kind.STOP, {}, "down")
             yield Effect(request=stop, description=f"scaling to 0 stops {service.name}", explicit_only=True)
         elif total == 0:
-            start = _restated(request, Kind.START, {"replicas": count}, "up")
+            start = restated(request, Kind.START, {"replicas": count}, "up")
             yield Effect(request=start, description=f"scaling from 0 starts {service.name}", explicit_only=True)
     if kind == Kind.ROLLBACK and request.source != Source.DEPLOY_WATCH:  # a watch only returns to a verified version
         version = request.params.get("version")
         if version not in _observed_versions(facts) and version not in past_versions():
-            deploy = _restated(request, Kind.DEPLOY, {"version": version})
+            deploy = restated(request, Kind.DEPLOY, {"version": version})
             yield Effect(
                 request=deploy, description=f"version {version} of {service.name} is not known to have run here"
             )
     if _starts_declared_version(request, service):
         description = f"the version that {service.name} ran is no longer listed, and {service.version} would replace it"
-        yield Effect(request=_restated(request, Kind.DEPLOY, {"version": service.version}), description=description)
+        yield Effect(request=restated(request, Kind.DEPLOY, {"version": service.version}), description=description)
     elif kind == Kind.RESTART and applies_edits(request) and _definition_changes(request, service):
-        deploy = _restated(request, Kind.DEPLOY, {"version": service.version or "unversioned"})
+        deploy = restated(request, Kind.DEPLOY, {"version": service.version or "unversioned"})
         description = f"this restart applies an edited definition of {service.name}"
         yield Effect(request=deploy, description=description, explicit_only=True)
 
@@ -100,9 +100,7 @@ def _observed_versions(facts: Mapping[str, JsonValue]) -> set[str]:
     return {str(entry.get("version", "")) for entry in (facts, *facts.get("instances", ()))} - {""}
 
 
-def _restated(
-    request: ActionRequest, kind: Kind, params: Mapping[str, JsonValue], direction: str = ""
-) -> ActionRequest:
+def restated(request: ActionRequest, kind: Kind, params: Mapping[str, JsonValue], direction: str = "") -> ActionRequest:
     """A controller that never requests this kind, such as a playbook a deploy, is judged as the reconciler."""
     source = request.source if may_ask(request.source, kind) else Source.RECONCILER
     return msgspec.structs.replace(request, kind=kind, params=params, direction=direction, source=source)

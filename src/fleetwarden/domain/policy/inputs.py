@@ -15,9 +15,10 @@ from fleetwarden.domain.policy.budgets import Use
 from fleetwarden.domain.policy.parser import read_override
 from fleetwarden.domain.policy.rules import Rule
 
-__all__ = ["REQUEST_KEYS", "Rows", "micros_of", "override_of", "request_of", "request_problem"]
+__all__ = ["REQUEST_KEYS", "STAND_INS", "Rows", "micros_of", "override_of", "request_of", "request_problem"]
 
 ALLOWED = frozenset({Verdict.ALLOW, Verdict.ALLOW_NOTIFY})
+STAND_INS: Mapping[str, dict[str, JsonValue]] = {Kind.SCALE: {"replicas": 1}, Kind.DEPLOY: {"version": "any"}}
 REQUEST_KEYS = frozenset(
     {"kind", "target", "params", "source", "group", "substrate", "direction", "dry_run"}
     | {"requested_by", "reason", "idempotency_key"}  # attribution only; rules ignore them

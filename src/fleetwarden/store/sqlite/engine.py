@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar, cast
 
-from fleetwarden.domain.errors import FleetError, StoreUnavailable
+from fleetwarden.domain.errors import FleetError, Misconfigured, StoreUnavailable
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.stores import StoreHealth, Tx
 from fleetwarden.ports.system import Clock
@@ -39,7 +39,7 @@ from fleetwarden.store.sqlite.session import (
 )
 from fleetwarden.store.transaction import Nesting, Transaction
 
-__all__ = ["SqliteStore"]
+__all__ = ["SqliteStore", "outdated_sqlite"]
 
 T = TypeVar("T")
 READERS_MAX = 16
@@ -47,6 +47,16 @@ READER_WAIT_S = 10.0
 WAL_BYTES_MAX = 16 * 1024 * 1024  # a larger WAL is truncated when idle
 CLOCK_BEHIND_US = SECOND
 _RESTART = "start the plane again: it then reads what the file really holds"
+
+
+def outdated_sqlite() -> Misconfigured | None:
+    """The error to report if Python's SQLite lacks STRICT tables."""
+    if sqlite3.sqlite_version_info >= (3, 37):
+        return None
+    return Misconfigured(
+        f"SQLite 3.37 or newer is required, and this Python has {'.'.join(map(str, sqlite3.sqlite_version_info))}",
+        hint="use a Python from uv or conda-forge, the container image, or PostgreSQL (FLEET_STORE_URL)",
+    )
 
 
 class SqliteStore:
@@ -57,6 +67,8 @@ class SqliteStore:
     """
 
     def __init__(self, path: Path, clock: Clock, *, synchronous_off: bool = False) -> None:
+        if error := outdated_sqlite():
+            raise error
         self._path = path.resolve()
         self._clock = clock
         self._nesting = Nesting()

@@ -146,6 +146,10 @@ class Decision(BaseModel):
     source: str
     requested_by: str
     request_reason: str
+    group: str
+    substrate: str
+    direction: str
+    break_glass: bool
     request_digest: str
     dry_run: bool
     evidence: Json

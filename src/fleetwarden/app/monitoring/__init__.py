@@ -1,0 +1,1 @@
+"""What the plane sends out about itself: a heartbeat and traces."""

@@ -1,0 +1,103 @@
+"""Decides recorded requests again under a candidate policy, with budgets as the candidate would have used them.
+
+Memory depends on the number of targets and the size of the limits, not on the length of the ledger.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice, takewhile
+
+import msgspec
+
+from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Verdict
+from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.policy.budgets import Use
+from fleetwarden.domain.policy.document import Policy
+from fleetwarden.domain.policy.effects import IMPLIED_KIND, Effect, effects_of, restated, strictest
+from fleetwarden.domain.policy.engine import BUILT_IN, Ruling, Situation, decide
+from fleetwarden.domain.policy.inputs import STAND_INS, micros_of, request_of
+
+__all__ = ["Replay", "change_of"]
+
+_BY_STRICTNESS = (Verdict.ALLOW, Verdict.ALLOW_NOTIFY, Verdict.QUEUE_APPROVAL, Verdict.DENY)
+_POLICY_CODES = frozenset({"ok", "tier", "rate", "blast", "window", "min_healthy"})
+
+
+def change_of(recorded: str, ruling: Ruling | None) -> str:
+    """Return loosened, tightened, unchanged or skipped."""
+    if ruling is None:
+        return "skipped"
+    step = _BY_STRICTNESS.index(ruling.verdict) - _BY_STRICTNESS.index(Verdict(recorded))
+    return "loosened" if step < 0 else "tightened" if step else "unchanged"
+
+
+class _Budgets:
+    """A `BudgetLedger` that keeps the newest `depth` uses of each kind and target."""
+
+    def __init__(self, depth: int) -> None:
+        self._depth = depth
+        self._uses: defaultdict[tuple[str, bool], dict[str, deque[Use]]] = defaultdict(dict)  # by time of last use
+
+    def add(self, request: ActionRequest, at: Micros) -> None:
+        targets = self._uses[request.kind, request.dry_run]
+        targets[request.target] = uses = targets.pop(request.target, None) or deque(maxlen=self._depth)
+        uses.appendleft(Use(decision_seq=0, target=request.target, at=at))
+
+    def uses(self, kind: str, target: str, since: Micros, *, dry_run: bool, limit: int) -> Sequence[Use]:
+        return list(takewhile(lambda use: use.at > since, islice(self._uses[kind, dry_run].get(target, ()), limit)))
+
+    def targets(self, kind: str, since: Micros, *, dry_run: bool) -> Sequence[Use]:
+        newest = (uses[0] for uses in reversed(self._uses[kind, dry_run].values()))
+        return list(takewhile(lambda use: use.at > since, newest))
+
+
+class Replay:
+    """Takes decisions as the API returns them, oldest first."""
+
+    def __init__(self, policy: Policy) -> None:
+        limits = (policy.defaults.rate_limit, *(rule.rate_limit for rule in policy.rules))
+        self._policy = policy
+        self._budgets = _Budgets(1 + max(limit.max for limit in limits if limit))
+        self._charged: set[tuple[str, str]] = set()  # the latest request needs no further slot when it is granted
+
+    def decide(self, recorded: Mapping[str, JsonValue]) -> Ruling | None:
+        """The candidate's ruling, or None where the file does not decide: grants, freezes, stored overrides."""
+        request = msgspec.structs.replace(request_of(recorded, {}), evidence=Evidence(facts=recorded["evidence"]))
+        at, code, key = micros_of(recorded["at"]), recorded["code"], (request.kind, request.target)
+        allowed = recorded["verdict"] in (Verdict.ALLOW, Verdict.ALLOW_NOTIFY)
+        granted = code == "grant" or (allowed and recorded["approval_id"] is not None)
+        if granted or code not in _POLICY_CODES or recorded["rule_source"].startswith("override:"):
+            if allowed and not (granted and key in self._charged):
+                self._budgets.add(request, at)
+            return None
+        situation = Situation(
+            min_healthy=recorded["reason"] if code == "min_healthy" else "",
+            irreversible="as recorded" if (code, recorded["rule_source"]) == ("tier", BUILT_IN) else "",
+        )
+        waives = frozenset({"window"} if recorded.get("break_glass") else ())
+        ruling = decide(self._policy, (), request, self._budgets, situation, at, waives=waives)
+        for effect in _effects(request, recorded["numbers"].get(IMPLIED_KIND)):
+            if not effect.explicit_only or self._policy.index.best(effect.request):
+                implied = decide(self._policy, (), effect.request, self._budgets, Situation(), at, waives=waives)
+                ruling = strictest(ruling, implied, effect)
+        if ruling.allows:
+            self._budgets.add(request, at)
+        (self._charged.discard if ruling.verdict is Verdict.QUEUE_APPROVAL else self._charged.add)(key)
+        return ruling
+
+
+def _effects(request: ActionRequest, recorded_kind: str | None) -> Iterator[Effect]:
+    """The effects that follow from the request's evidence, and the one that decided at the time."""
+    params = request.params
+    yield from effects_of(
+        request,
+        Service(name=request.target),
+        last_count=lambda: params.get("replicas"),
+        past_versions=lambda: [params.get("version", "")],
+    )
+    if recorded_kind and request.kind != Kind.SCALE:
+        implied = restated(request, Kind(recorded_kind), STAND_INS.get(recorded_kind, {}))
+        yield Effect(request=implied, description="as recorded", explicit_only=request.kind == Kind.RESTART)
