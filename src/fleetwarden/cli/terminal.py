@@ -26,10 +26,14 @@ def clean(text: object) -> str:
     if raw.isprintable():
         return raw
     joined = " ".join(part.strip() for part in raw.splitlines()) if "\n" in raw or "\r" in raw else raw
-    return "".join(char if char.isprintable() else " " if char == "\t" else _escaped(char) for char in joined)
+    return "".join(char if char.isprintable() else _escaped(char) for char in joined)
 
 
 def _escaped(one: str) -> str:
+    if one == "\t" or unicodedata.category(one) == "Zs":
+        return " "
+    if one in "\u200c\u200d":  # joiners are part of emoji and of several scripts
+        return one
     return one.encode("unicode_escape").decode("ascii")
 
 

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 __all__ = ["MASK", "names_secret", "redact", "redact_output"]
 
 MASK = "***"
+_IN_TEXT = re.compile(r"[\t\xa0\xad\u1680\u2000-\u200a\u200c\u200d\u202f\u205f\u3000]")  # spaces and joiners
 _LINE_MAX = 4096  # characters scanned and kept per line
 _WORD = (
     r"(?:password|passwd|passphrase|(?<=_)pass|pwd|secret|token|credentials?"
@@ -88,7 +89,7 @@ def redact(line: str) -> str:
             line = pattern.sub(masked, line)
     if line.isprintable():
         return line
-    return "".join(char if char == "\t" or char.isprintable() else "�" for char in line)
+    return "".join(char if char.isprintable() or _IN_TEXT.match(char) else "�" for char in line)
 
 
 def redact_output(lines: Sequence[str], environment: Mapping[str, str]) -> Iterator[str]:

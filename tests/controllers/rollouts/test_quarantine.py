@@ -62,7 +62,7 @@ def test_a_rollback_whose_version_does_not_come_up_sets_it_aside_and_goes_nowher
     world.poll()
     world.pass_by(1)
     assert world.newest().kind == Kind.ROLLBACK
-    assert world.newest().follow_up == "people were told"
+    assert world.newest().follow_up == "a notice was logged"
     assert {one.version for one in world.quarantines()} == {"1.1", "2.0"}
     world.run_out()
     assert world.rollbacks() == 1

@@ -183,7 +183,7 @@ def test_a_rollback_is_never_rolled_back(world: Watched) -> None:
     world.poll()
     assert (world.newest().kind, world.newest().status) == (Kind.ROLLBACK, WatchStatus.FAILED)
     assert world.rollbacks() == 1
-    assert world.newest().follow_up == "people were told"
+    assert world.newest().follow_up == "a notice was logged"
 
 
 @pytest.mark.req("DWH-3", "DWH-5")

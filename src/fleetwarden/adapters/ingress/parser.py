@@ -19,7 +19,7 @@ from fleetwarden.adapters.ingress import alertmanager, generic, grafana, portain
 from fleetwarden.adapters.ingress.sanitize import DEPTH_MAX
 from fleetwarden.domain.errors import FleetError, Misconfigured, Refused
 from fleetwarden.domain.events.classification import source_of
-from fleetwarden.domain.events.model import FleetEvent
+from fleetwarden.domain.events.model import FORMAT_LABEL, FleetEvent
 
 __all__ = ["EVENTS_MAX", "KINDS", "UnreadableEvents", "read_events"]
 
@@ -28,6 +28,7 @@ EVENT_BYTES_MAX: Final = 64 * 1024
 KINDS: Final = (alertmanager.SOURCE, uptime_kuma.SOURCE, grafana.SOURCE, portainer.SOURCE, generic.SOURCE)
 _NAME = re.compile(r"[a-z0-9](?:[a-z0-9._-]{0,61}[a-z0-9])?")
 _ESCAPE = re.compile(rb"(?i)\\(?:\\|ud[89ab]..\\ud[c-f]..|(ud[89a-f][0-9a-f]{2}))")  # group 1: a lone surrogate
+_STATUS_TWICE = re.compile(rb'"status"\s*:(?:[^{}"]|"(?!status"\s*:)(?:[^"\\]|\\.)*+"|\{[^{}]*+\})*+"status"\s*:')
 _BRACKETS = b"[]{}"
 _NO_BRACKETS = bytes(code for code in range(256) if code not in _BRACKETS)
 _DECODE = msgspec.json.Decoder().decode
@@ -56,6 +57,8 @@ def read_events(
         body = _form_field(body, content_type)
     document = _decoded(body)
     events = _read(document, _named(source), mapping)
+    if any(event.resolved for event in events) and _STATUS_TWICE.search(body):
+        raise UnreadableEvents("an object in the body has two status fields", hint="correct the sender's template")
     entries = document["alerts"] if mapping is None and alertmanager.is_envelope(document) else [document] * len(events)
     if len(entries) > EVENTS_MAX:
         raise Refused(
@@ -104,6 +107,8 @@ def _decoded(body: bytes) -> Mapping[str, Any]:
         value = _DECODE(_ESCAPE.sub(lambda escape: rb"\ufffd" if escape[1] else escape[0], body))
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise UnreadableEvents("the body is no JSON in UTF-8", hint="send one JSON object") from error
+    if isinstance(value, str) and value.startswith("{"):  # a template that encodes its JSON twice
+        return _decoded(value.encode())
     if not isinstance(value, dict):
         raise UnreadableEvents(f"the body is {_shape(value)}, a JSON object is needed")
     return value
@@ -178,7 +183,13 @@ def _read(body: Mapping[str, Any], name: str, mapping: Mapping[str, str] | None)
         return uptime_kuma.read(body)
     if uptime_kuma.is_notice(body):
         return generic.read(body, source=uptime_kuma.SOURCE)
-    return generic.read(body, source=name if name and name not in KINDS[:3] else generic.SOURCE)
+    if name == uptime_kuma.SOURCE and (heartbeat := uptime_kuma.from_template(body)):
+        return uptime_kuma.read(heartbeat)
+    [event] = generic.read(body, source=name if name and name not in KINDS[:3] else generic.SOURCE)
+    own = source_of(body["source"]) if isinstance(body.get("source"), str) else ""
+    if event.source == generic.SOURCE and own not in KINDS and _NAME.fullmatch(own):
+        event = msgspec.structs.replace(event, source=own, labels={**event.labels, FORMAT_LABEL: generic.SOURCE})
+    return [event]
 
 
 def _alerts(body: Mapping[str, Any], name: str) -> list[FleetEvent]:

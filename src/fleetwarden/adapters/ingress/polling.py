@@ -7,6 +7,7 @@ cannot leak. An invalid response is an error, never an empty result.
 from __future__ import annotations
 
 import base64
+import ssl
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -58,9 +59,11 @@ class PolledSources:
 
     def _fetched(self, source: EventSource, poll: Polling, path: str) -> bytes:
         try:
-            headers = self._headers(poll)
+            headers = {**dict(poll.headers), **self._headers(poll)}
             with (
-                httpx2.Client(timeout=TIMEOUT_S, trust_env=False, follow_redirects=False) as client,
+                httpx2.Client(
+                    verify=self._tls(poll), timeout=TIMEOUT_S, trust_env=False, follow_redirects=False
+                ) as client,
                 client.stream("GET", poll.url.rstrip("/") + path, headers=headers) as response,
             ):
                 if response.status_code != 200:
@@ -73,6 +76,15 @@ class PolledSources:
                 return bytes(body)
         except (httpx2.HTTPError, httpx2.InvalidURL, OSError, UnicodeError) as error:
             raise Retryable(f"{source.name} cannot be asked: {type(error).__name__}") from error
+
+    def _tls(self, poll: Polling) -> ssl.SSLContext | bool:
+        if not poll.tls:
+            return True
+        files = {key: self._folder / name for key, name in poll.tls.items()}
+        context = ssl.create_default_context(cafile=files.get("ca_file"))
+        if "cert_file" in files:
+            context.load_cert_chain(files["cert_file"], files["key_file"])
+        return context
 
     def _headers(self, poll: Polling) -> Mapping[str, str]:
         if poll.bearer_file:
@@ -115,8 +127,17 @@ def _monitors(body: bytes) -> Standing:
     for family in text_string_to_metric_families(body.decode()):
         for sample in family.samples if family.name == "monitor_status" else ():
             seen = True
-            labels = {key.removeprefix("monitor_"): value for key, value in sample.labels.items() if value != "null"}
-            beat = {"heartbeat": {"status": int(sample.value)}, "monitor": labels}
+            labels = {
+                key.removeprefix("monitor_"): value
+                for key, value in sample.labels.items()
+                if key.startswith("monitor_") and value != "null"
+            }
+            tags = [
+                {"name": key, "value": value}
+                for key, value in sample.labels.items()
+                if not key.startswith("monitor_") and value != "null"
+            ]
+            beat = {"heartbeat": {"status": int(sample.value)}, "monitor": {**labels, "tags": tags}}
             [event] = uptime_kuma.read(beat)
             known = events.get(event.alert)
             if known is None or known.phase is not Phase.RESOLVED:

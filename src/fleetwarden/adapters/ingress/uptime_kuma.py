@@ -14,7 +14,7 @@ from fleetwarden.adapters.ingress.sanitize import clean, fingerprint, first_text
 from fleetwarden.domain.events.classification import pressed
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
 
-__all__ = ["SOURCE", "is_heartbeat", "is_notice", "monitor_fingerprint", "read"]
+__all__ = ["SOURCE", "from_template", "is_heartbeat", "is_notice", "monitor_fingerprint", "read"]
 
 SOURCE: Final = "uptime-kuma"
 _STATES: Final = {0: "down", 1: "up", 2: "pending", 3: "maintenance"}
@@ -38,6 +38,14 @@ def is_heartbeat(body: Mapping[str, Any]) -> bool:
 def is_notice(body: Mapping[str, Any]) -> bool:
     """Whether this is a test message or certificate notice, with null heartbeat and monitor."""
     return "monitor" in body and body.get("heartbeat", 0) is None
+
+
+def from_template(body: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    """Convert a custom body with the template variables `name`, `status` and `msg` to a heartbeat."""
+    state = first_text(body.get("status")).lower().rpartition(" ")[2]  # the variable starts with an emoji
+    if state not in _PHASES or not body.get("name"):
+        return None
+    return {"heartbeat": {"status": int(state == "up"), "msg": body.get("msg")}, "monitor": body}
 
 
 def read(body: Mapping[str, Any]) -> list[FleetEvent]:

@@ -240,7 +240,11 @@ class PrometheusSource:
         late = f"{self.name} has not answered within {within_s:g} s"
         try:
             request = self._session().stream(
-                "POST", f"{self._spec.url}{path}", data=dict(form), headers=self._headers(), timeout=within_s
+                "POST",
+                f"{self._spec.url}{path}",
+                data=dict(form),
+                headers=dict(self._spec.headers) | self._headers(),
+                timeout=within_s,
             )
             with request as response:
                 body = bytearray()

@@ -8,7 +8,7 @@ from fleetwarden.adapters.files.reloading import EventsFile
 from fleetwarden.adapters.ingress.polling import PolledSources
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.events.operations import EventOperations
-from fleetwarden.controllers.events.matching import EventMatcher
+from fleetwarden.controllers.events.matching import EventMatcher, with_open_identity
 from fleetwarden.controllers.events.queue import IngestQueue
 from fleetwarden.controllers.events.resync import CADENCE as HEALING
 from fleetwarden.controllers.events.resync import EventResync
@@ -34,7 +34,10 @@ class EventIntake(Component):
         self.file = EventsFile(settings.config_dir)
         placing = EventMatcher(parts.configuration)
         self.admission = IngestQueue(
-            parts.store, placing.placed, self._taken, waiting_max=settings.fleet_events_waiting_max
+            parts.store,
+            lambda events: [with_open_identity(parts.store, event) for event in placing.placed(events)],
+            self._taken,
+            waiting_max=settings.fleet_events_waiting_max,
         )
         self.operations = EventOperations(
             self.admission,

@@ -84,7 +84,7 @@ def show_history(screen: Screen, body: Item, now: Any) -> None:
         return
     rows = [
         (
-            entry["id"],
+            entry.get("record", {}).get("short_id", entry["id"]),
             shown(entry["at"], now),
             str(entry["what"]).replace("_", " "),
             entry["actor"] or "–",

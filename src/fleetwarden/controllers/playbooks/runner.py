@@ -162,7 +162,7 @@ class PlaybookRunner:
         if not proposed and event.event.class_ is EventClass.DOWN and now - event.at > options.event_max_age_s * SECOND:
             if (recovered := self._steps.well(event.event.service or "")) is not None:
                 return End(status="recovered", reason=f"too old to act on, and well by now: {recovered}")
-            return End(status="too_old", reason="too old to act on by now: people are told")
+            return End(status="too_old", reason="too old to act on by now: a notice is logged")
         if now - event.at > RUN_MAX:
             return End(status="failed", reason="it did not end within a day")
         return None

@@ -42,7 +42,7 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         status=verdict.status,
         reason=verdict.reason,
         proven=verdict.status is WatchStatus.SUCCESS and proves(watch),
-        follow_up=PENDING if follows else "people were told" if failed else "",
+        follow_up=PENDING if follows else "a notice was logged" if failed else "",
         ended_at=tx.now(),
     )
     tx.watches.change(ended)

@@ -23,7 +23,7 @@ from fleetwarden.domain.parsing.values import (
 )
 from fleetwarden.domain.specs.scaling import ScalingBlock, SignalTarget, Step
 
-__all__ = ["CONTROLLER_MODES", "NATIVE", "SIGNALS_MAX", "controller_mode", "read_block"]
+__all__ = ["CONTROLLER_MODES", "FIELDS", "NATIVE", "SIGNALS_MAX", "controller_mode", "read_block"]
 
 NATIVE: Final = "native"
 CONTROLLER_MODES: Final[Mapping[str, str]] = {
@@ -217,3 +217,4 @@ _CHECKS: Final[Mapping[str, Callable[[Node], str | None]]] = {
     "warmup_s": _number(0, WINDOW_S_MAX),
     "paused": _switch,
 }
+FIELDS = tuple(_CHECKS)

@@ -7,7 +7,7 @@ action.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from fleetwarden.domain.events.model import FleetEvent
@@ -19,6 +19,7 @@ from fleetwarden.domain.records import Record
 __all__ = ["DEFAULT_LABELS", "Match", "Matcher", "read_match"]
 
 Match: TypeAlias = tuple[tuple[str, str], ...]  # (label, glob) pairs that must all match
+_UNDERSCORES: Final = str.maketrans("./", "__")
 MATCHES_MAX: Final = 64
 LABELS_MAX: Final = 16
 DEFAULT_LABELS: Final = (
@@ -79,19 +80,24 @@ class _Entry(Record):
     literals: int
     labels: tuple[tuple[str, Glob], ...]
 
+    def excludes(self, labels: Mapping[str, str]) -> bool:
+        """Whether one label fits and another differs, as for the same service in another cluster."""
+        return {glob.matches(labels[name]) for name, glob in self.labels if name in labels} == {True, False}
+
 
 class Matcher:
     """An index of all services' `match:` entries."""
 
     def __init__(self, declared: Iterable[tuple[str, Sequence[Match]]]) -> None:
-        self._names: set[str] = set()
+        self._names: dict[str, list[_Entry]] = {}
         self._exact: dict[tuple[str, str], list[_Entry]] = {}
         self._globs: dict[str, list[_Entry]] = {}  # keyed by a required label
         for service, matches in declared:
-            self._names.add(service)
+            self._names[service] = []
             for match in matches:
                 labels = tuple((name, Glob(pattern)) for name, pattern in match)
                 entry = _Entry(service=service, literals=sum(glob.literals for _, glob in labels), labels=labels)
+                self._names[service].append(entry)
                 exact = next(((name, glob.pattern) for name, glob in labels if glob.exact), None)
                 if exact is not None:
                     self._exact.setdefault(exact, []).append(entry)
@@ -100,7 +106,12 @@ class Matcher:
 
     def service_of(self, event: FleetEvent) -> str | None:
         """The service that the event is about, or None."""
-        labels = {"source": event.source, "subject": event.subject, **event.labels}
+        found = self._match(event, event.source)
+        return found if found or event.format == event.source else self._match(event, event.format)
+
+    def _match(self, event: FleetEvent, source: str) -> str | None:
+        dotted = {name.translate(_UNDERSCORES): value for name, value in event.labels.items() if "." in name}
+        labels = {"source": source, "subject": event.subject, **dotted, **event.labels}
         fitting: dict[str, int] = {}
         for name, value in labels.items():
             for entry in (*self._exact.get((name, value), ()), *self._globs.get(name, ())):
@@ -110,7 +121,7 @@ class Matcher:
             best = max(fitting.values())
             winners = [service for service, literals in fitting.items() if literals == best]
             return winners[0] if len(winners) == 1 else None
-        for name in DEFAULT_LABELS:
-            if labels.get(name) in self._names:
-                return labels[name]
-        return event.subject if event.subject in self._names else None
+        named = next((labels[name] for name in DEFAULT_LABELS if labels.get(name) in self._names), event.subject)
+        if named not in self._names or any(entry.excludes(labels) for entry in self._names[named]):
+            return None
+        return named

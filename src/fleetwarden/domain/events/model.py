@@ -14,7 +14,9 @@ import msgspec
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.records import Record
 
-__all__ = ["AlertState", "EventClass", "FleetEvent", "Phase", "Severity", "StoredEvent"]
+__all__ = ["FORMAT_LABEL", "AlertState", "EventClass", "FleetEvent", "Phase", "Severity", "StoredEvent"]
+
+FORMAT_LABEL = "fleetwarden_format"
 
 
 class Severity(StrEnum):
@@ -75,6 +77,11 @@ class FleetEvent(Record):
     def alert(self) -> str:
         """The alert's identity: sender type and fingerprint, regardless of delivery route."""
         return f"{self.source}:{self.fingerprint}"
+
+    @property
+    def format(self) -> str:
+        """The body's format. It differs from `source` for a generic body that names its sender."""
+        return "generic" if self.labels.get(FORMAT_LABEL) == "generic" else self.source
 
     @property
     def resolved(self) -> bool:

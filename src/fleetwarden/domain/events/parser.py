@@ -13,7 +13,7 @@ from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, is_version_1, number, quoted, text, texts, word
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.signals.parser import url_problem
+from fleetwarden.domain.signals.parser import read_headers, read_tls, url_problem
 
 __all__ = ["EventSource", "EventsDocument", "Polling", "read_events_file"]
 
@@ -44,6 +44,8 @@ class Polling(Record):
     username: str = ""
     password_file: str = ""
     receiver: str = ""  # Alertmanager only: take the alerts that are routed to it; "" takes all
+    tls: Mapping[str, str] = {}
+    headers: tuple[tuple[str, str], ...] = ()
 
 
 class EventSource(Record):
@@ -154,7 +156,8 @@ def _polling(found: Findings, where: str, kind: str, node: Node) -> Polling | No
         found.problem(node, f'{where}.poll: {node.shape}, a mapping such as {{url: "http://127.0.0.1:9093"}} is needed')
         return None
     keys = found.keys(
-        node, ("url", "every_s", "bearer_file", "basic", *(["receiver"] if kind == "alertmanager" else []))
+        node,
+        ("url", "every_s", "bearer_file", "basic", "tls", "headers", *(["receiver"] if kind == "alertmanager" else [])),
     )
     if "url" not in keys:
         found.problem(node, f"{where}.poll: url is missing")
@@ -177,5 +180,12 @@ def _polling(found: Findings, where: str, kind: str, node: Node) -> Polling | No
             username = "" if empty else text(found, f"{where}.poll.basic.username", basic["username"]) or ""
     receiver = text(found, f"{where}.poll.receiver", keys["receiver"]) or "" if "receiver" in keys else ""
     return Polling(
-        receiver=receiver, url=url, every_s=every or 60.0, bearer_file=bearer, username=username, password_file=password
+        tls=read_tls(found, keys, f"{where}.poll"),
+        headers=read_headers(found, keys, f"{where}.poll"),
+        receiver=receiver,
+        url=url,
+        every_s=every or 60.0,
+        bearer_file=bearer,
+        username=username,
+        password_file=password,
     )

@@ -175,7 +175,7 @@ def inert(event: StoredEvent, now: Micros, max_age: Micros) -> End | None:
     if fleet_event.service is None:
         return End(status="unmatched", reason=f"{fleet_event.subject} is no service of this fleet: nothing is done")
     if now - event.at > max_age:
-        return End(status="too_old", reason="too old to act on: people are told")
+        return End(status="too_old", reason="too old to act on: a notice is logged")
     return None
 
 
@@ -185,7 +185,7 @@ def look_up(entries: Sequence[PlaybookEntry], event: StoredEvent) -> PlaybookEnt
     The source's name in `events.yml` is tried before the sender type.
     """
     fleet_event = event.event
-    sources = [source for source in (fleet_event.origin, fleet_event.source) if source]
+    sources = [source for source in (fleet_event.origin, fleet_event.source, fleet_event.format) if source]
     for key in (*(f"{source}:{fleet_event.severity}" for source in sources), *sources):
         for entry in entries:
             if entry.answers(event, key):

@@ -23,7 +23,9 @@ __all__ = [
     "AttestationKey",
     "SignalsDocument",
     "SourceSpec",
+    "read_headers",
     "read_signals_file",
+    "read_tls",
     "url_problem",
     "without_a_file",
 ]
@@ -66,6 +68,7 @@ class SourceSpec(Record):
     ca_file: str = ""
     cert_file: str = ""
     key_file: str = ""
+    headers: tuple[tuple[str, str], ...] = ()
     line: int = 0
 
 
@@ -151,7 +154,7 @@ def _sources(found: Findings, node: Node | None) -> dict[str, SourceSpec]:
     sources = {}
     for key, value in _mapping(found, node, "sources", SOURCES_MAX):
         name, path = str(key.value), f"sources.{key.value}"
-        keys = found.keys(value, ("url", "bearer_file", "basic", "tls"))
+        keys = found.keys(value, ("url", "bearer_file", "basic", "tls", "headers"))
         if name == PUSHED:
             found.problem(key, f"{path}: that name is for samples that services push; it needs no entry")
             continue
@@ -164,9 +167,7 @@ def _sources(found: Findings, node: Node | None) -> dict[str, SourceSpec]:
         elif url is not None and (problem := url_problem(url)):
             found.problem(keys["url"], f"{path}.url: {problem}")
         basic = _part(found, keys, "basic", path, ("username", "password_file"), all_needed=True)
-        tls = _part(found, keys, "tls", path, ("ca_file", "cert_file", "key_file"))
-        if "cert_file" in tls and "key_file" not in tls:
-            found.problem(keys["tls"], f"{path}.tls: a cert_file needs its key_file")
+        tls = read_tls(found, keys, path)
         if basic and "bearer_file" in keys:
             found.problem(keys["bearer_file"], f"{path}: bearer_file and basic cannot stand beside each other")
         bearer = text(found, f"{path}.bearer_file", keys["bearer_file"]) if "bearer_file" in keys else ""
@@ -179,9 +180,33 @@ def _sources(found: Findings, node: Node | None) -> dict[str, SourceSpec]:
             ca_file=tls.get("ca_file", ""),
             cert_file=tls.get("cert_file", ""),
             key_file=tls.get("key_file", ""),
+            headers=read_headers(found, keys, path),
             line=value.line,
         )
     return sources
+
+
+def read_tls(found: Findings, keys: Mapping[str, Node], path: str) -> dict[str, str]:
+    """The file names under the optional `tls` key."""
+    tls = _part(found, keys, "tls", path, ("ca_file", "cert_file", "key_file"))
+    if "cert_file" in tls and "key_file" not in tls:
+        found.problem(keys["tls"], f"{path}.tls: a cert_file needs its key_file")
+    return tls
+
+
+def read_headers(found: Findings, keys: Mapping[str, Node], path: str) -> tuple[tuple[str, str], ...]:
+    """The HTTP headers under the optional `headers` key."""
+    if (node := keys.get("headers")) is None:
+        return ()
+    if not node.mapping:
+        found.problem(node, f"{path}.headers: expected a mapping such as {{X-Scope-OrgID: team}}")
+        return ()
+    for name, value in node.pairs():
+        if not re.fullmatch("[A-Za-z0-9_-]+", name.text) or not re.fullmatch("[!-~]+( +[!-~]+)*", value.text):
+            found.problem(name, f"{path}.headers: {quoted(name)} needs a valid name and a value in printable ASCII")
+        elif name.text.lower() == "authorization":
+            found.problem(name, f"{path}.headers: keep credentials in a file, with bearer_file or basic")
+    return tuple((name.text, value.text) for name, value in node.pairs())
 
 
 def _part(
@@ -305,6 +330,7 @@ def _asking(
     source = named or next(iter(sources), "")
     if "source" in keys and named is not None and source != PUSHED and source not in sources:
         own.problem(keys["source"], f"{about}.source: {source!r} is none of {', '.join([*sources, PUSHED])}")
+        return source, "", "", ""
     if source == PUSHED:
         for field in ("query", "by", "age_of"):
             if field in keys:

@@ -6,6 +6,8 @@ console's session cookie is not accepted, which prevents CSRF against the API.
 
 from __future__ import annotations
 
+from base64 import b64decode
+from contextlib import suppress
 from typing import Annotated
 
 from fastapi import Depends, Request
@@ -15,7 +17,7 @@ from fastapi.security.utils import get_authorization_scheme_param
 from fleetwarden.app.auth.identity import Caller, Unauthenticated
 from fleetwarden.web.api.context import ServedPlane, plane_of
 
-__all__ = ["AnyCaller", "Plane", "caller_by", "caller_of"]
+__all__ = ["AnyCaller", "Plane", "basic_as_bearer", "caller_by", "caller_of"]
 
 SECRET_LENGTH_MAX = 512
 _bearer = HTTPBearer(auto_error=False, scheme_name="token", description="A token: `Authorization: Bearer fw_…`")
@@ -30,6 +32,19 @@ def caller_by(plane: ServedPlane, header: str) -> Caller:
     """Authenticate a raw `Authorization` header, for routes where a token is not always required."""
     scheme, secret = get_authorization_scheme_param(header)
     return _known(plane, secret.strip() if scheme.lower() == "bearer" else "")
+
+
+def basic_as_bearer(request: Request) -> str:
+    """The Authorization header, with a Basic password read as the token, for senders that only take a URL.
+
+    Browsers resend Basic credentials by themselves, so they do not count on a request that has an Origin.
+    """
+    header = request.headers.get("authorization", "")
+    scheme, encoded = get_authorization_scheme_param(header)
+    if scheme.lower() == "basic" and "origin" not in request.headers:
+        with suppress(ValueError):
+            return f"Bearer {b64decode(encoded, validate=True).decode('ascii').partition(':')[2]}"
+    return header
 
 
 def _known(plane: ServedPlane, secret: str) -> Caller:

@@ -15,11 +15,11 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from fleetwarden.app.events.operations import Delivery, taken_view
-from fleetwarden.domain.errors import FleetError
-from fleetwarden.web.api.auth import Plane, caller_by
+from fleetwarden.domain.errors import FleetError, Retryable
+from fleetwarden.web.api.auth import Plane, basic_as_bearer, caller_by
 from fleetwarden.web.api.bodies import body_of
 from fleetwarden.web.api.context import ServedPlane, plane_of
-from fleetwarden.web.api.errors import answer_to_error
+from fleetwarden.web.api.errors import BodyTimeout, answer_to_error
 from fleetwarden.web.api.event_batcher import TOGETHER_BYTES, EventDesk
 from fleetwarden.web.api.fields import NAME_PATTERN
 from fleetwarden.web.api.queries import hint_from, hint_parameter
@@ -112,7 +112,7 @@ async def take_events_of(request: Request, plane: Plane, source: Named) -> Respo
 async def _taken(request: Request, plane: ServedPlane, name: str) -> Response:
     batcher = request.app.state.event_desk
     assert isinstance(batcher, EventDesk)
-    given = request.headers.get("authorization", "")
+    given = basic_as_bearer(request)
     signed = plane.events.signs(name)
     if not signed and not given:
         caller_by(plane, "")  # raises before the body is read
@@ -121,7 +121,10 @@ async def _taken(request: Request, plane: ServedPlane, name: str) -> Response:
         small = announced.isdecimal() and len(announced) < 9 and int(announced) <= SMALL_BYTES
         if not signed and not small:
             await anyio.to_thread.run_sync(caller_by, plane, given, limiter=batcher.limiter)
-        body = await body_of(request, plane.events.body_bytes_max)
+        try:
+            body = await body_of(request, plane.events.body_bytes_max)
+        except BodyTimeout as error:  # senders retry a 503, but not a 408
+            raise Retryable(error.message, code=error.code, hint=error.hint) from error
         delivery = Delivery(
             body=body,
             content_type=request.headers.get("content-type", "application/json"),

@@ -1,0 +1,76 @@
+"""The service verbs, the streaming commands and the MCP server, against a running plane."""
+
+import asyncio
+import shutil
+import signal
+
+import httpx2
+from mcp import Client, StdioServerParameters
+
+from tests.acceptance.cli.world import AUTO, REGISTRY, eventually
+
+GUARDED = AUTO + "  - {kind: restart_service, target: worker, tier: approval_required}"
+
+
+def test_verbs_act_and_up_prints_them(world):
+    plane = world.up(until="Try:")
+    for words, replicas in ((("scale", "web", "3"), 3), (("stop", "web"), 0)):
+        ran = world.run(*words, "--wait")
+        assert (ran.code, len(world.pids("web"))) == (0, replicas), ran
+    eventually(lambda: "stop web (X-" in plane.text)
+    for redirection in (">/dev/full", ">&-"):
+        ran = world.shell(f"fleetwarden status {redirection}")
+        assert (ran.code, len(ran.err.splitlines())) == (1, 1), ran
+    completed = world.run(_FLEETWARDEN_COMPLETE="complete_bash", COMP_WORDS="fleetwarden rol", COMP_CWORD="1")
+    assert completed.lines == ["rollback"]
+
+
+def test_logs_and_status_follow(world):
+    world.write("lines", "first\n")
+    world.write("fleet.yml", "services: {web: {process: {command: tail -f lines}}}")
+    world.up(until="Try:")
+    logs = world.start(["fleetwarden", "logs", "-f", "web"], until="first")
+    with (world.config / "lines").open("a") as file:
+        file.write("first\nlast\n")
+    eventually(lambda: "last" in logs.text)
+    assert logs.text == "#0  first\n#0  first\n#0  last\n"
+    status = world.start(["fleetwarden", "status", "--watch"], until="web")
+    world.write("fleet.yml", REGISTRY)
+    eventually(lambda: "worker" in status.text)
+    assert status.ends(signal.SIGINT) == 130
+
+
+def test_a_basic_password_is_a_token_for_events_only(world):
+    url = world.up().url + "/api/fleet"
+    with httpx2.Client(auth=("any", (world.data / "admin.token").read_text().strip()), timeout=60) as client:
+        assert client.post(f"{url}/events", json={"name": "web"}).status_code == 202
+        assert client.post(f"{url}/events", json={}, headers={"Origin": "null"}).status_code == 401
+        assert client.get(f"{url}/status").status_code == 401
+
+
+def test_an_mcp_client_explains_and_proposes(world):
+    world.write("policy.yml", GUARDED)
+    world.write("fleet.yml", REGISTRY + "    scaling: {max: 3, signal: backlog, target: 5}")
+    plane = world.up(until="Try:", FLEET_AUTOSCALER="1", FLEET_AUTOSCALER_INTERVAL="1")
+    eventually(lambda: "backlog" in str(world.ask("/services/worker/explain").get("scaling")))
+    before = world.pids("worker")
+
+    async def session(role):
+        token = world.json("token", "create", f"{role}-bot", "--role", role)["secret"]
+        program = shutil.which("fleetwarden", path=world.env["PATH"])
+        env = {"FLEET_URL": plane.url, "FLEET_TOKEN": token}
+        async with Client(StdioServerParameters(command=program, args=["mcp"], env=env)) as client:
+            tools = (await client.list_tools()).tools
+            assert [tool.name for tool in tools if not tool.annotations.read_only_hint] == ["propose_action"]
+            explained = await client.call_tool("explain_service", {"service": "worker"})
+            assert "backlog" in str(explained.structured_content["scaling"])
+            assert len((await client.call_tool("fleet_status")).structured_content["services"]) == 2
+            return await client.call_tool("propose_action", {"action": "restart", "service": "worker", "reason": "a"})
+
+    assert world.run("mcp").code == 2
+    assert "not allowed" in asyncio.run(session("viewer")).content[0].text
+    approval = asyncio.run(session("operator")).structured_content["approval_id"]
+    assert world.pids("worker") == before
+    eventually(lambda: f"approvals approve {approval}" in plane.text)
+    assert world.run("approvals", "approve", approval).code == 0
+    eventually(lambda: world.pids("worker") not in ([], before))

@@ -1,0 +1,25 @@
+"""`demo`, from a wheel that is unpacked outside the checkout."""
+
+import os
+import signal
+import zipfile
+from pathlib import Path
+
+from hatchling.builders.wheel import WheelBuilder
+
+from tests.acceptance.cli.world import eventually
+
+
+def test_the_demo_heals_scales_and_stops(world):
+    [wheel] = WheelBuilder(str(Path(__file__).parents[3])).build(directory=str(world.folder), versions=["standard"])
+    with zipfile.ZipFile(wheel) as archive:
+        archive.extractall(world.folder / "site")
+    world.env["PYTHONPATH"] = str(world.folder / "site")
+    assert "not empty" in world.run("demo", "fleet").err
+    plane = world.start(["fleetwarden", "demo", "--port", "0"], until="Try:")
+    eventually(lambda: len(world.pids("web")) == 2)
+    os.kill(world.pids("web")[0], signal.SIGKILL)
+    eventually(lambda: "restart web" in plane.text)
+    eventually(lambda: "scale worker" in plane.text)
+    assert plane.ends(signal.SIGINT) == 0
+    assert world.pids("web") == world.pids("worker") == []

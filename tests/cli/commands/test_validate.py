@@ -1,0 +1,50 @@
+"""`validate` checks every file and exits 2 on any error."""
+
+import re
+import sqlite3
+
+import pytest
+
+PROCESS = "services: [{name: web, process: {%s}}]"
+
+
+@pytest.fixture
+def folder(shell):
+    shell("init")
+    return shell.folder / "fleet"
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "code", "message"),
+    [
+        ("fleet.yml", "services: [", 2, "fleet.yml:1"),
+        ("fleet.yml", "services: [{name: a, scaling: {max: 2}}]", 2, "is missing"),
+        ("fleet.yml", PROCESS % "command: [run, {port}]", 2, '"{port}"'),
+        ("fleet.yml", PROCESS % "command: run > log", 2, "needs a shell"),
+        ("fleet.yml", PROCESS % "command: run, working_dir: a", 2, "'cwd'"),
+        ("fleet.yml", PROCESS % "command: run, stop_grace_s: 1h", 2, "1h is out of range"),
+        ("fleet.yml", PROCESS % "command: run, env: {A: '${B}'}", 0, "literally"),
+        ("policy.yml", "rules: [{kind: stop_service, target: [], tier: forbidden}]", 2, "policy.yml:1"),
+        ("policy.yml", "defaults: {tier: auto_notify}", 0, "no notification target"),
+        ("signals.yml", "signals: {a: {source: Pushed}}", 2, "'Pushed' is none of"),
+        (".env", "FLEET_RECONCILER=maybe", 2, ".env:1"),
+        *((f"{name}.yaml", "a: b", 2, f"{name}.yaml:1") for name in ("signals", "events", "notify", "playbooks")),
+    ],
+)
+def test_findings(shell, folder, name, text, code, message):
+    (folder / name).write_text(text)
+    ran = shell("validate", str(folder))
+    assert ran.code == code
+    assert message in ran.out
+
+
+def test_the_starters_example_can_be_uncommented(shell, folder):
+    registry = folder / "fleet.yml"
+    registry.write_text(re.sub("(?m)^  # ", "  ", registry.read_text()))
+    assert "2 services" in shell("validate").out
+
+
+def test_an_old_sqlite_is_named(shell, folder, monkeypatch):
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 34, 1))
+    assert "SQLite 3.37" in shell("--config", str(folder), "doctor").out
+    assert shell("token", "create", "a", "--local", "--role", "admin").err.startswith("SQLite 3.37")
