@@ -73,6 +73,7 @@ def start_logging(settings: Settings) -> Path:
     stop_logging()
     root.addHandler(handler)
     root.setLevel(settings.fleet_log_level.upper())
+    logging.getLogger("httpx2").setLevel(logging.WARNING)  # it logs every URL, and some are secrets
     logging.captureWarnings(True)
     structlog.configure(
         processors=[

@@ -31,7 +31,13 @@ services:
 def page(world):
     world.write("fleet.yml", REGISTRY % "1.0")
     world.write("policy.yml", AUTO + '  - {kind: restart_service, target: "*", tier: approval_required}')
-    plane = world.up(until="Try:", DEPLOY_WATCH_WINDOW="1", FLEET_AUTOSCALER="1", FLEET_AUTOSCALER_INTERVAL="1")
+    plane = world.up(
+        until="Try:",
+        DEPLOY_WATCH_WINDOW="2",
+        DEPLOY_WATCH_POLL="1",
+        FLEET_AUTOSCALER="1",
+        FLEET_AUTOSCALER_INTERVAL="1",
+    )
     world.write("fleet.yml", REGISTRY % "1.1")
     expect.set_options(timeout=60_000)
     with (

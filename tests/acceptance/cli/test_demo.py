@@ -7,6 +7,7 @@ from pathlib import Path
 
 from hatchling.builders.wheel import WheelBuilder
 
+from tests.acceptance.cli.test_examples import bring
 from tests.acceptance.cli.world import eventually
 
 
@@ -14,6 +15,8 @@ def test_the_demo_heals_scales_and_stops(world):
     [wheel] = WheelBuilder(str(Path(__file__).parents[3])).build(directory=str(world.folder), versions=["standard"])
     with zipfile.ZipFile(wheel) as archive:
         archive.extractall(world.folder / "site")
+    bring(world, "01-quickstart")  # the same registry on free ports
+    (world.folder / "site/fleetwarden/data/demo/fleet.yml").write_text((world.config / "fleet.yml").read_text())
     world.env["PYTHONPATH"] = str(world.folder / "site")
     assert "not empty" in world.run("demo", "fleet").err
     plane = world.start(["fleetwarden", "demo", "--port", "0"], until="Try:")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import email
 import json
 import socketserver
 import threading
@@ -10,6 +11,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 from fleetwarden.adapters.deadlines import DeadlineChannel, DeadlineNotifier
@@ -115,8 +117,12 @@ def test_mail_goes_out(tmp_path: Path) -> None:
         threading.Thread(target=server.handle_request, daemon=True).start()
         port = server.server_address[1]
         url = f"mailto://127.0.0.1:{port}?mode=insecure&from=plane@example.org&to=team@example.org"
-        AppriseChannel(tmp_path, no_plugin).send(Target(name="mail", url=url), MESSAGE)
+        AppriseChannel(tmp_path, no_plugin).send(
+            Target(name="mail", url=url), msgspec.structs.replace(MESSAGE, body="<b>x</b>")
+        )
     [mail] = got
+    [html] = [part for part in email.message_from_string(mail).walk() if part.get_content_type() == "text/html"]
+    assert b"&lt;b&gt;x" in html.get_payload(decode=True)
     assert "team@example.org" in mail
     assert "web is down" in mail
 

@@ -27,7 +27,7 @@ _TEMPLATES = jinja2.Environment(
 _TEMPLATES.globals |= {"fmt": formatting, "labels": labels}
 
 
-def render(template: str, status: int = 200, **shown: Any) -> Response:
+def render(template: str, status: int = 200, /, **shown: Any) -> Response:
     return Response(_TEMPLATES.get_template(template).render(**shown), status, media_type="text/html")
 
 
