@@ -86,13 +86,13 @@ class ReadinessWaiter:
             if spec.health.kind is not HealthKind.ALIVE:
                 probed = self._prober.probe(service, spec, index, None)
                 up, detail = probed.ok is True, probed.detail
-            else:
-                up = self._clock.monotonic() - began >= SETTLE_S
+            now = self._clock.monotonic()  # read once: without a check, it is ready exactly when the wait ends
+            if spec.health.kind is HealthKind.ALIVE:
+                up = now >= began + SETTLE_S
             if start_ticks is None or _ticks(pid) != start_ticks:
                 return "its process ended at once" + (f" ({detail})" if detail else "")
             if up:
                 return None
-            now = self._clock.monotonic()
             if now >= ends:
                 late = "the deadline of the action passed" if ends == deadline else f"not well after {ends - began:g} s"
                 return f"{late} ({detail})" if detail else late
