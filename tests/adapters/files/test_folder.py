@@ -296,7 +296,7 @@ def test_a_bad_registry_does_not_touch_the_policy_and_the_other_way_round(folder
     ("name", "reason"),
     [
         ("notiy.yml", "is not read (did you mean notify.yml?)"),
-        ("fleet.yaml", "is not read (did you mean fleet.yml?)"),
+        ("fleet.yaml", "is not read: fleet.yml takes precedence; remove one of them"),
         ("polcy.yml", "is not read (did you mean policy.yml?)"),
         ("desired_state.yml", "is not read (did you mean desired-state.yml?)"),
     ],
