@@ -10,6 +10,7 @@ __all__ = [
     "TONES",
     "act",
     "acting_on",
+    "amount",
     "asked_for",
     "counted",
     "done_words",
@@ -155,3 +156,8 @@ def freeze_words(item: Mapping[str, Any], until: str) -> str:
     value = item.get("value")
     what = f" ({item.get('scope')} {value})" if value else ""
     return f"frozen by {item.get('owner')}{what}{reason}{end} ({item.get('id')})"
+
+
+def amount(value: float) -> str:
+    """Format a signal value, with large ones such as bytes in full instead of with an exponent."""
+    return f"{value:,.0f}" if 1e6 <= abs(value) < 1e15 else f"{value:g}"

@@ -56,7 +56,10 @@ def deploy(
     reason: Reason = REASON,
     wait: Wait = False,
 ) -> None:
-    """Deploy a version of a service."""
+    """Deploy a version of a service.
+
+    If fleet.yml declares a version, change it there: no other one can be deployed.
+    """
     _propose(call, "deploy", service, reason, wait, version=version)
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.presentation.labels import asked_for, counted, done_words, state_of, status_word, verdict_word
+from fleetwarden.presentation.labels import amount, asked_for, counted, done_words, state_of, status_word, verdict_word
 from fleetwarden.presentation.times import ago, localised, parsed, shown
 
 __all__ = ["limit_rows", "show_explanation", "show_scaling"]
@@ -55,14 +55,12 @@ def _in_a_row(told: Item) -> str:
 
 
 def _signal(one: Item) -> str:
-    target = f"target {one['target']:g} a replica"
+    target = f"target {amount(one['target'])} a replica"
     if one.get("value") is None:
         return f"{one['signal']}: no usable sample ({one.get('reason')}); {target}"
     aggregation = "in all" if one.get("aggregation") == "fleet_total" else "a replica"
     age = "" if one.get("age_s") is None else f", {max(0.0, one['age_s']):.1f} s old then"
-    return (
-        f"{one['signal']} {one['value']:g} {one.get('unit') or ''} {aggregation} ({target}{age}, {one.get('source')})"
-    )
+    return f"{one['signal']} {amount(one['value'])} {one.get('unit') or ''} {aggregation} ({target}{age}, {one.get('source')})"
 
 
 Words = Callable[[str], str]

@@ -12,6 +12,7 @@ from markupsafe import Markup
 from fleetwarden.presentation import times
 from fleetwarden.presentation.labels import (
     acting_on,
+    amount,
     asked_for,
     counted,
     done_words,
@@ -116,11 +117,11 @@ def freeze_in_words(freeze: Item, now: str) -> str:
 
 def load_in_words(signal: Item) -> str:
     """Format a signal and its target, such as `jobs_waiting 154 jobs, target 50 a replica`, or why it has no value."""
-    target = f"target {signal['target']:g} a replica"
+    target = f"target {amount(signal['target'])} a replica"
     if signal.get("value") is None:
         return f"{signal['signal']}: no usable sample ({signal.get('reason')}); {target}"
     suffix = "" if signal.get("aggregation") == "fleet_total" else " a replica"
-    return f"{signal['signal']} {signal['value']:g} {signal.get('unit') or ''}{suffix}, {target}"
+    return f"{signal['signal']} {amount(signal['value'])} {signal.get('unit') or ''}{suffix}, {target}"
 
 
 def service_state(service: Item) -> str:

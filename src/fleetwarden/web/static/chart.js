@@ -65,5 +65,9 @@
 
   draw();
   document.addEventListener("htmx:afterSettle", draw);
+  matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {
+    drawnSignals = null;
+    draw();
+  });
   addEventListener("resize", () => plot.setSize(size()));
 })();
