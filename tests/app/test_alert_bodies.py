@@ -55,10 +55,12 @@ def test_generic_senders_do_not_close_each_others_alerts(send):
 )
 def test_matching(send, labels, service):
     text = "a\xa0b\u202fc\u3000👩\u200d🚒"
-    [event] = send({"alerts": [{"status": "firing", "labels": labels, "annotations": {"summary": text}}]})
+    [event] = send(
+        {"version": "4", "alerts": [{"status": "firing", "labels": labels, "annotations": {"summary": text}}]}
+    )
     assert (event.service, event.summary) == (service, text)
 
 
 def test_two_status_fields_are_refused(send):
     with pytest.raises(Misconfigured, match="two status"):
-        send(b'{"alerts": [{"status": "firing", "labels": {"a": "b"}, "status": "resolved"}]}')
+        send(b'{"version": "4", "alerts": [{"status": "firing", "labels": {"a": "b"}, "status": "resolved"}]}')

@@ -98,8 +98,8 @@ def test_no_proxy_of_the_environment_sees_the_token(plane: Plane, monkeypatch: p
 
 
 def test_a_change_sends_json(plane: Plane) -> None:
-    plane.answers(202, {"running": []})
-    assert PlaneClient(plane.url, "t").post("/shutdown", {"services": True}) == {"running": []}
+    plane.answers(202, {"ending": False})
+    assert PlaneClient(plane.url, "t").post("/shutdown", {"services": True}) == {"ending": False}
     assert plane.asked[0]["body"] == {"services": True}
 
 

@@ -23,7 +23,7 @@ def test_a_number_without_a_unit_is_refused_and_told_so() -> None:
 
 
 @pytest.mark.parametrize(
-    "typed", ["", "h", "2 hours", "-2h", "2H", "1e3s", "inf", "nan", "٢h", "2h30m", "0x2h", "9" * 12 + "s"]
+    "typed", ["", "h", "2 hours", "-2h", "2H", "1e3s", "inf", "nan", "٢h", "2h30", "0x2h", "9" * 12 + "s"]
 )
 def test_everything_else_is_no_span(typed: str) -> None:
     with pytest.raises(ValueError, match="is no duration: write a number and a unit"):

@@ -47,7 +47,7 @@ def test_the_version_is_printed(shell: Shell) -> None:
 def test_a_bare_call_shows_the_help_and_is_a_usage_error(shell: Shell) -> None:
     ran = shell()
     assert ran.code == 2
-    assert "Commands:" in ran.out + ran.err
+    assert "Change a service:" in ran.out + ran.err
 
 
 @pytest.mark.parametrize(

@@ -26,13 +26,12 @@ table{border-collapse:collapse;margin:1rem 0;font-variant-numeric:tabular-nums}
 td,th{padding:.25rem 1rem .25rem 0;border-bottom:1px solid var(--line);text-align:right;font-weight:400}
 th:first-child,td:first-child{text-align:left;color:var(--soft)}thead th{color:var(--ink);font-weight:600}
 code{font:13px ui-monospace,monospace;overflow-wrap:anywhere}
-svg{width:100%;height:auto}svg text{font:11px system-ui,sans-serif;fill:var(--soft)}
-.grid{stroke:var(--line);stroke-width:.6;fill:none}.need{fill:var(--need)}
+.chart{overflow-x:auto}svg{width:100%;min-width:56rem;height:auto}svg text{font:11px
+system-ui,sans-serif;fill:var(--soft)} .grid{stroke:var(--line);stroke-width:.6;fill:none}.need{fill:var(--need)}
 .band{fill:var(--count);opacity:.35}.count{fill:none;stroke:var(--count);stroke-width:1.6}
 .blind{fill:var(--blind)}.short{fill:var(--short)}
-.up{stroke:var(--up);stroke-width:1.4}.down{stroke:var(--down);stroke-width:1.4}
-.key span{display:inline-block;margin-right:1.2rem}
-.key i{display:inline-block;width:.9rem;height:.7rem;margin-right:.4rem}
+.up{stroke:var(--up);stroke-width:1.4}.down{stroke:var(--down);stroke-width:1.4} .key
+span{display:inline-block;margin-right:1.2rem} .key i{display:inline-block;width:.9rem;height:.7rem;margin-right:.4rem}
 """
 _KEY = (
     ("need", "replicas needed"),
@@ -105,7 +104,8 @@ def page(found: Comparison) -> str:
 
 def _section(found: Comparison, name: str, run: Backtest, top: int) -> str:
     block = html.escape(", ".join(f"{key}: {_written(value)}" for key, value in run.block.raw.items()))
-    return f"<h2>{html.escape(name)}</h2><code>{{{block}}}</code>{picture(name, found.load, run, top)}{_actions(run)}"
+    chart = f'<div class="chart" tabindex="0">{picture(name, found.load, run, top)}</div>'
+    return f"<h2>{html.escape(name)}</h2><code>{{{block}}}</code>{chart}{_actions(run)}"
 
 
 def _written(value: object) -> str:

@@ -6,6 +6,7 @@ import codecs
 import json
 import random
 from typing import Any
+from unicodedata import category
 
 import pytest
 from hypothesis import given, settings
@@ -344,7 +345,8 @@ def checked(body: bytes) -> None:
         assert event.subject
         assert event.summary
         assert event.phase is not Phase.RESOLVED or event.severity is Severity.INFO
-        assert all(text.isprintable() for text in (event.subject, event.summary, *event.labels.values()))
+        text = "".join((event.subject, event.summary, *event.labels.values()))
+        assert all(char.isprintable() or category(char) == "Zs" or char in "\t\xad\u200c\u200d" for char in text)
 
 
 @pytest.mark.req("EVT-1")

@@ -121,8 +121,8 @@ def test_mail_goes_out(tmp_path: Path) -> None:
             Target(name="mail", url=url), msgspec.structs.replace(MESSAGE, body="<b>x</b>")
         )
     [mail] = got
-    [html] = [part for part in email.message_from_string(mail).walk() if part.get_content_type() == "text/html"]
-    assert b"&lt;b&gt;x" in html.get_payload(decode=True)
+    body = email.message_from_string(mail)
+    assert (body.get_content_type(), body.get_payload(decode=True).strip()) == ("text/plain", b"<b>x</b>")
     assert "team@example.org" in mail
     assert "web is down" in mail
 

@@ -86,7 +86,8 @@ def test_a_restart_that_waits_hides_neither_the_rollback_nor_the_quarantine(worl
     world.run(4)
     notes = "\n".join(world.explained()["notes"])
     assert "quarantine" in notes
-    assert "also waits for approval: rollback_service, version 1.0 (fleetwarden approvals show A-" in notes
+    assert world.explained()["approval"]["kind"] == "rollback_service"
+    assert "also waits for approval: restart_service (fleetwarden approvals show A-" in notes
 
 
 @pytest.mark.req("RUN-5")

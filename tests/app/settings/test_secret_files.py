@@ -15,7 +15,10 @@ from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock
 
 CANARY = "canary-0123456789abcdef"
-VALUES = {"FLEET_STORE_URL": f"postgresql://fleet:{CANARY}@127.0.0.1:1/fleet"}
+VALUES = {
+    "FLEET_HEARTBEAT_URL": f"http://127.0.0.1:1/{CANARY}",
+    "FLEET_STORE_URL": f"postgresql://fleet:{CANARY}@127.0.0.1:1/fleet",
+}
 
 
 @pytest.fixture

@@ -209,7 +209,7 @@ def test_the_env_file_cannot_name_its_own_folder(folder: Path) -> None:
         ("FLEET_RECONCILER", "maybe", "valid boolean"),
         ("FLEET_RECONCILER_INTERVAL", "0", "greater than or equal to 0.2"),
         ("FLEET_RECONCILER_INTERVAL", "nan", "finite number"),
-        ("FLEET_RECONCILER_INTERVAL", "2m", "valid number"),
+        ("FLEET_RECONCILER_INTERVAL", "2 moons", "valid number"),
         ("FLEET_RECONCILER_MAX_ACTIONS", "0", "greater than or equal to 1"),
         ("FLEET_CONFIG_POLL_S", "inf", "finite number"),
         ("FLEET_LOG_LEVEL", "chatty", "'debug', 'info', 'warning' or 'error'"),

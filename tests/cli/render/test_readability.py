@@ -14,7 +14,7 @@ pytestmark = pytest.mark.req("RUN-5")
 
 @pytest.mark.parametrize("group", [(), ("policy",), ("db",)])
 def test_help_cuts_no_summary_off(shell: Shell, group: tuple[str, ...]) -> None:
-    assert "..." not in shell(*group, "--help").out.split("Commands:")[1]
+    assert "..." not in shell(*group, "--help").out.split("Options:")[1]
 
 
 @pytest.mark.parametrize("earlier", [[], [execution(state="recovery_pending")]])

@@ -87,7 +87,7 @@ def test_a_pool_that_nobody_declared_is_never_made_up() -> None:
         ("pools: {a: {capacity: 5, headroom: 2, quota: 4}}", "pools.a.quota: 4 is out of range"),
         ("pools: {a: {capacity: 5, offline: wait}}", "pools.a.offline"),
         ("pools: {a: {capacity: 5, colour: red}}", "unknown key 'colour'"),
-        ("pools: [a]", "pools: a list is a list, a mapping of names is needed"),
+        ("pools: [a]", "pools: this is a list, a mapping of names is needed"),
         ("pools: {a b: {capacity: 5}}", "pools: 'a b' is no name"),
         ("pools: {a: {capacity: 5}, a: {capacity: 6}}", "pools.a stands here twice"),
         ("workloads: {w: {max_units: 5}}", "workloads.w: pool is missing"),

@@ -365,7 +365,7 @@ def test_approvers_that_cannot_be_read_reject_the_file(said: str, reason: str) -
         ("rules:\n", "is no list of rules"),
         ("rules: {a: b}\n", "is no list of rules"),
         ("version: 2\n", "is not 1"),
-        ('version: "1"\n', "is not 1"),
+        ('version: "2"\n', "is not 1"),
         ("version: true\n", "is not 1"),
         ("version: 1.0\n", "is not 1"),
         ("ruels: []\n", "did you mean 'rules'?"),

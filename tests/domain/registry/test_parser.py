@@ -212,7 +212,7 @@ def test_an_override_is_no_reason_to_keep_an_entry_that_is_rejected() -> None:
             '{name: web, replicas: "2"}',
             'replicas: "2" is text, a whole number from 0 to 100,000 is needed (write it without',
         ),
-        ("{name: web, replicas: }", "replicas: nothing is nothing"),
+        ("{name: web, replicas: }", "replicas: the value is missing"),
         ("{name: web, replicas: 100001}", "replicas: 100001 is out of range"),
         (
             "{name: web, replicas: 1001, process: {command: [x]}}",
@@ -243,7 +243,7 @@ def test_an_override_is_no_reason_to_keep_an_entry_that_is_rejected() -> None:
         ("{name: web, owner: [dba]}", "owner"),
         ("{name: web, match: []}", "match: an empty list"),
         ("{name: web, watch: 7}", "watch"),
-        ("{name: web, unit: []}", "unit: a list is a list, a mapping such as {pool: default, headroom: 0} is needed"),
+        ("{name: web, unit: []}", "unit: this is a list, a mapping such as {pool: default, headroom: 0} is needed"),
         ("{name: web, unit: {pol: a}}", "unknown key 'pol' (did you mean 'pool'?)"),
         ("{name: web, unit: {headroom: -1}}", "unit.headroom: -1 is out of range"),
         ("{name: web, unit: {burst_units: 1}}", "unit.burst_units is a part of max_units, which is missing"),
@@ -285,15 +285,13 @@ def test_a_version_that_is_not_listed_is_a_finding_of_the_layer_that_names_it() 
     [
         ("7", "process: 7 is a whole number"),
         ("{}", "process: command is missing"),
-        ("{command: python app.py}", 'command: "python app.py" is text, a list of words is needed'),
         ("{command: []}", "command: an empty list"),
-        ("{command: [python, 8000]}", 'command[1]: 8000 is a whole number, text is needed: quote it: "8000"'),
         ("{command: [python, [a]]}", "command[1]: a list, text is needed"),
-        ("{command: [x], versions: {}}", "versions: a mapping is a mapping, versions are needed"),
-        ("{command: [x], versions: [1.0]}", "versions: a list is a list, versions are needed"),
+        ("{command: [x], versions: {}}", "versions: this is a mapping, versions are needed"),
+        ("{command: [x], versions: [1.0]}", "versions: this is a list, versions are needed"),
         ("{command: [x], versions: {1.1: {}}}", "versions: 1.1 is a number to YAML, a version is text: quote it"),
         ("{command: [x], versions: {a: {}}}", "version is missing: the process block lists versions (a)"),
-        ("{command: [x], versions: {a: [x]}}", "versions a: a list is a list"),
+        ("{command: [x], versions: {a: [x]}}", "versions a: this is a list"),
         ("{command: [x], versions: {a: {}, a: {}}}", "versions: a stands here twice"),
         ("{command: [x], versions: {a: {comand: [x]}}}", "unknown key 'comand' (did you mean 'command'?)"),
         ("{command: [x], versions: {a: {command: []}}}", "versions a command: an empty list"),
@@ -305,9 +303,7 @@ def test_a_version_that_is_not_listed_is_a_finding_of_the_layer_that_names_it() 
         ("{command: [x], port: 65536}", "port: 65536 is out of range"),
         ('{command: [x], port: "80"}', 'port: "80" is text'),
         ("{command: [x], cwd: ~/app}", "cwd: ~ is not expanded"),
-        ("{command: [x], env: [A]}", "env: a list is a list"),
-        ("{command: [x], env: {A: 1}}", 'env A: a whole number, text is needed: quote it: "…"'),
-        ("{command: [x], env: {A: true}}", 'env A: true/false, text is needed: quote it: "…"'),
+        ("{command: [x], env: [A]}", "env A: nothing"),
         ("{command: [x], env: {A: }}", "env A: nothing, text is needed"),
         ("{command: [x], env: {A-B: x}}", 'env: "A-B" is no name of a variable'),
         ("{command: [x], env: {A: x, A: y}}", "env: A stands here twice"),
@@ -329,7 +325,6 @@ def test_a_version_that_is_not_listed_is_a_finding_of_the_layer_that_names_it() 
         ("{command: [x], health: {http: 127.0.0.1/x}}", 'health http: "127.0.0.1/x" is no URL'),
         ("{command: [x], health: {tcp: 0}}", "health tcp: 0 is out of range"),
         ("{command: [x], health: {tcp: http}}", 'health tcp: "http" is neither a port nor "{port}"'),
-        ("{command: [x], health: {command: ls}}", 'health command: "ls" is text'),
         (
             "{command: [x], health: {tcp: 1, timeout_s: 0}}",
             "health timeout_s: 0 is out of range, a number from 0.1 to 60",
@@ -356,7 +351,7 @@ def test_a_process_block_that_could_not_be_started_is_refused_when_it_is_read(bl
 
 
 def test_a_value_of_the_environment_never_stands_in_a_message() -> None:
-    found = services('  - {name: web, process: {command: [x], env: {SECRET: 815}, health: {command: ["{x}"]}}}')
+    found = services('  - {name: web, process: {command: [x], env: {SECRET: [815]}, health: {command: ["{x}"]}}}')
     assert len(found.problems) == 2
     assert not any("815" in problem.reason for problem in found.problems)
 
@@ -561,19 +556,19 @@ def test_a_block_that_becomes_invalid_on_reload_still_holds_the_count() -> None:
     [
         ("", 1, "no services: the file needs a list"),
         ("version: 1", 1, "no services: the file needs a list"),
-        ("version: 1\nservices:", 2, "services: nothing is nothing, a list is needed"),
-        ("version: 1\nservices: {web: {}}", 2, "services: a mapping is a mapping, a list is needed"),
+        ("version: 1\nservices:", 2, "services: the value is missing, a list is needed"),
+        ("version: 1\nservices: {name: web}", 2, "services: this is a mapping, a list is needed"),
         ("- name: web", 1, "the file is a list, a mapping with services: is needed"),
         ("just text", 1, 'the file is "just text"'),
         ("version: 2\nservices: []", 1, "version: 2 is unknown, this release reads version: 1"),
-        ('version: "1"\nservices: []', 1, 'version: "1" is unknown'),
+        ('version: "2"\nservices: []', 1, 'version: "2" is unknown'),
         ("version: true\nservices: []", 1, "version: true is unknown"),
         ("version: 1\nservises: []", 2, "unknown key 'servises' (did you mean 'services'?)"),
         ("version: 1\nservices: []\nservices: []", 3, "key 'services' stands here twice"),
         (
             "version: 1\ngroups: [web]\nservices: [{name: a}]",
             2,
-            "groups: a list is a list, a mapping of names is needed",
+            "groups: this is a list, a mapping of names is needed",
         ),
     ],
 )

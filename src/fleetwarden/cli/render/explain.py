@@ -60,7 +60,8 @@ def _signal(one: Item) -> str:
         return f"{one['signal']}: no usable sample ({one.get('reason')}); {target}"
     aggregation = "in all" if one.get("aggregation") == "fleet_total" else "a replica"
     age = "" if one.get("age_s") is None else f", {max(0.0, one['age_s']):.1f} s old then"
-    return f"{one['signal']} {amount(one['value'])} {one.get('unit') or ''} {aggregation} ({target}{age}, {one.get('source')})"
+    value = f"{amount(one['value'])} {one.get('unit') or ''}"
+    return f"{one['signal']} {value} {aggregation} ({target}{age}, {one.get('source')})"
 
 
 Words = Callable[[str], str]

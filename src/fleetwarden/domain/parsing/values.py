@@ -39,6 +39,8 @@ def quoted(node: Node) -> str:
 
 def described(node: Node) -> str:
     """A value and its type for an error message: `"x" is text`, or `this is a list`."""
+    if node.value is None:
+        return "the value is missing"
     return f"{'this' if quoted(node) == node.shape else quoted(node)} is {_shape(node)}"
 
 
