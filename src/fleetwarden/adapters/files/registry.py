@@ -10,7 +10,7 @@ import msgspec
 from fleetwarden.adapters.files.documents import Document, find_yaml, read_document, read_tree
 from fleetwarden.adapters.files.yaml_tree import decode
 from fleetwarden.domain.errors import Misconfigured, Problem
-from fleetwarden.domain.fleet import Fleet, ProcessSpec
+from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.parsing.env_file import parse_env
 from fleetwarden.domain.parsing.nodes import Node, located
 from fleetwarden.domain.registry.parser import failed_fleet, read_fleet
@@ -35,7 +35,7 @@ def load_fleet(
 
 
 class EnvFiles:
-    """Replaces the paths under `env_file` with the variables in those files. `documents` records what was read."""
+    """Replaces the paths of a substrate block's `env_file` with their variables. `documents` records what was read."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -43,7 +43,7 @@ class EnvFiles:
 
     def inline(self, registry: Node) -> Node:
         """Raises Misconfigured, so that a missing file leaves the last good registry in force."""
-        return _rewrite(registry, ("services", "*", ProcessSpec.substrate, "env_file"), self._variables)
+        return _rewrite(registry, ("services", "*", "*", "env_file"), self._variables)
 
     def _variables(self, node: Node) -> Node:
         paths = node.items() if node.is_list else (node,)
