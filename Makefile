@@ -9,7 +9,7 @@ BIN := .venv/bin
 UV ?= uv
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test test-integration test-deep lint format types contracts bench bench-deps lock clean venv venv-dev
+.PHONY: help up down test test-integration test-deep lint format types contracts docs bench bench-deps lock clean venv venv-dev
 
 help: ## this list
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -41,6 +41,9 @@ types: venv-dev ## mypy --strict
 
 contracts: venv-dev ## the layers, as import contracts
 	@$(BIN)/lint-imports --no-cache
+
+docs: venv-dev ## regenerate the CLI and settings references
+	@$(BIN)/python -P scripts/reference.py
 
 bench: venv-dev ## benchmarks: ratios and tables, never a pass or fail by the clock
 	@$(BIN)/python -m pytest benchmarks --benchmark-only $(ARGS)

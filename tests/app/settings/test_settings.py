@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
@@ -12,8 +10,6 @@ from hypothesis import strategies as st
 
 from fleetwarden.app.settings import ALIASES, PATHS, SECRETS, Settings, load_settings
 from fleetwarden.domain.errors import Misconfigured, Problem
-
-DOCS = Path(__file__).resolve().parents[3] / "docs"
 
 
 @pytest.fixture
@@ -84,42 +80,6 @@ def test_every_setting_has_an_attribute_of_its_name_and_a_description(name: str)
     attribute = {"FLEET_CONFIG": "config_dir", "FLEET_FENCE_GAP_MAX_S": "fence_gap_max_s"}.get(name, name.lower())
     assert ALIASES[name] == attribute
     assert Settings.model_fields[attribute].description
-
-
-def reference() -> Mapping[str, str]:
-    """The rows of the table in the reference: name and the rest."""
-    text = (DOCS / "reference" / "settings.md").read_text(encoding="utf-8")
-    rows = re.findall(r"^\| `([A-Z][A-Z0-9_]*)` \| (.*) \|$", text, re.MULTILINE)
-    assert len({name for name, _ in rows}) == len(rows)
-    return dict(rows)
-
-
-def test_the_reference_has_every_setting_and_no_other() -> None:
-    assert set(reference()) == set(ALIASES)
-
-
-@pytest.mark.parametrize("name", sorted(ALIASES))
-def test_the_reference_tells_each_default_and_range_as_it_is(name: str) -> None:
-    field = Settings.model_fields[ALIASES[name]]
-    written = reference()[name]
-    default = written.split(" | ")[0]
-    if not field.is_required() and field.default is not None:
-        plain = ",".join(field.default) if isinstance(field.default, tuple) else field.default
-        shown = (
-            f"{plain:g}" if isinstance(plain, float) else str(plain).lower() if isinstance(plain, bool) else str(plain)
-        )
-        assert default == (f"`{shown}`" if shown else "none")
-    bounds = {
-        name: value
-        for rule in field.metadata
-        for name in ("ge", "le")
-        if (value := getattr(rule, name, None)) is not None
-    }
-    if bounds:
-        low, high = (
-            f"{bounds[name]:,}" if isinstance(bounds[name], int) else f"{bounds[name]:,g}" for name in ("ge", "le")
-        )
-        assert f"{low} to {high}" in written
 
 
 # ------------------------------------------------------------------------------------------------ places

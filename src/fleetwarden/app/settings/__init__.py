@@ -76,49 +76,60 @@ class Settings(
 
     # --- files
     config_dir: Path = Field(
-        alias="FLEET_CONFIG", description="The configuration folder. `--config` beats it; without either: `./fleet`."
+        alias="FLEET_CONFIG", description="Configuration folder. Cannot be set in `.env`. Default: `./fleet`."
     )
     fleet_registry_path: Path = Field(
-        alias="FLEET_REGISTRY_PATH", description="The registry of services; default: the folder's `fleet.yml`."
+        alias="FLEET_REGISTRY_PATH",
+        description="The [registry](fleet-yml.md) of services. Default: `fleet.yml` in the configuration folder.",
     )
     fleet_desired_state_path: Path | None = Field(
         default=None,
         alias="FLEET_DESIRED_STATE_PATH",
-        description="The override layer. A file that is named has to exist; default: the folder's, if it is there.",
+        description="The [overlay](desired-state.md) for the registry. If set, the file must exist. Default: "
+        "`desired-state.yml` in the configuration folder, if present.",
     )
     action_policy_path: Path | None = Field(
         default=None,
         alias="ACTION_POLICY_PATH",
-        description="The action policy. Default: the folder's `policy.yml`, else the shipped conservative one.",
+        description="The [policy](policy-yml.md). Default: `policy.yml` in the configuration folder, else the "
+        "built-in policy.",
     )
     fleet_config_poll_s: Finite = Field(
         default=5.0,
         ge=0.2,
         le=3600,
         alias="FLEET_CONFIG_POLL_S",
-        description="Seconds between looks for changed files.",
+        description="Polling interval for configuration changes.",
     )
 
     # --- this plane
     fleet_data_dir: Path = Field(
-        alias="FLEET_DATA_DIR", description="Store, logs of services and the admin token; default: `.fleetwarden`."
+        alias="FLEET_DATA_DIR",
+        description="Folder for the store, logs and `admin.token`. If unset, a command with `--config` refuses a "
+        "plane that runs another configuration. Default: `.fleetwarden` in the working directory.",
     )
     fleet_store_url: Annotated[SecretStr, AfterValidator(validators.store_url)] = Field(
-        alias="FLEET_STORE_URL", description="The store: `sqlite:///PATH`, a path, or `postgresql://…`."
+        alias="FLEET_STORE_URL",
+        description="Database URL; never displayed. In-memory databases are rejected. Accepts `sqlite:///PATH`, a "
+        "path or `postgresql://…`. Default: `fleetwarden.db` in the data folder.",
     )
     fleet_store_url_file: Path | None = Field(
-        default=None, alias="FLEET_STORE_URL_FILE", description="A file that holds the store's address."
+        default=None,
+        alias="FLEET_STORE_URL_FILE",
+        description="File with the database URL, read per connection to allow password rotation. Changing host or "
+        "database needs a restart.",
     )
     fleet_id: Annotated[str, AfterValidator(validators.fleet_name)] | None = Field(
         default=None,
         alias="FLEET_ID",
-        description="The fleet's name in the marker of its processes. Default: made once and kept in the store.",
+        description="Fleet name, used to mark processes and find them after a restart. Default: generated and stored.",
     )
     fleet_host: Host = Field(
-        alias="FLEET_HOST", description="This machine's name, as `process.host` means it; default: its host name."
+        alias="FLEET_HOST",
+        description="This host's name, matched against `host` in the registry. Default: the machine's host name.",
     )
     fleet_log_level: Annotated[Literal["debug", "info", "warning", "error"], BeforeValidator(validators.lower)] = Field(
-        default="info", alias="FLEET_LOG_LEVEL", description="The least severity that is logged."
+        default="info", alias="FLEET_LOG_LEVEL", description="Minimum log level."
     )
 
     # --- API and command line
@@ -127,107 +138,131 @@ class Settings(
         min_length=1,
         pattern=r"^[A-Za-z0-9.:_-]+$",
         alias="FLEET_HTTP_HOST",
-        description="The address that the API listens on: this machine only, unless somebody decides otherwise.",
+        description="Listen address. Anything but loopback requires TLS or `FLEET_HTTP_PROXY`.",
     )
     fleet_http_port: int = Field(
-        default=8800, ge=0, le=65_535, alias="FLEET_HTTP_PORT", description="Its port; 0: any that is free."
+        default=8800, ge=0, le=65_535, alias="FLEET_HTTP_PORT", description="Listen port; 0 picks a free one."
     )
     fleet_http_tls_cert_file: Path | None = Field(
         default=None,
         alias="FLEET_HTTP_TLS_CERT_FILE",
-        description="The certificate chain, if the plane does TLS.",
+        description="TLS certificate chain, read at startup. PEM format.",
     )
     fleet_http_tls_key_file: Path | None = Field(
-        default=None, alias="FLEET_HTTP_TLS_KEY_FILE", description="Its private key."
+        default=None, alias="FLEET_HTTP_TLS_KEY_FILE", description="TLS private key; required with the certificate."
     )
     fleet_http_proxy: Annotated[tuple[str, ...], BeforeValidator(validators.networks)] | None = Field(
         default=None,
         alias="FLEET_HTTP_PROXY",
-        description="Addresses or networks of the proxy that ends TLS for a plane that listens beyond loopback.",
+        description="Trusted TLS-terminating proxies. Other remote clients are refused. Comma-separated addresses or "
+        "networks.",
     )
     fleet_url: WebUrl | None = Field(
-        default=None, alias="FLEET_URL", description="The plane that commands talk to; default: the local one."
+        default=None, alias="FLEET_URL", description="URL of the plane, for the CLI. Default: the local plane."
     )
     fleet_token: SecretStr | None = Field(
-        default=None, alias="FLEET_TOKEN", description="The token of commands. Default: the data folder's admin token."
+        default=None,
+        alias="FLEET_TOKEN",
+        description="API token for the CLI. Default: `admin.token` of the data folder.",
     )
     fleet_admin_token: SecretStr | None = Field(
         default=None,
         alias="FLEET_ADMIN_TOKEN",
-        description="The first admin token. Default: one is made, printed once and kept in the data folder.",
+        description="Initial admin token. Use at least 16 characters. Default: generated into `admin.token`.",
     )
     fleet_token_file: Path | None = Field(
-        default=None, alias="FLEET_TOKEN_FILE", description="A file that holds the token of commands."
+        default=None, alias="FLEET_TOKEN_FILE", description="File with the CLI's token."
     )
     fleet_admin_token_file: Path | None = Field(
-        default=None, alias="FLEET_ADMIN_TOKEN_FILE", description="A file that holds the first admin token."
+        default=None,
+        alias="FLEET_ADMIN_TOKEN_FILE",
+        description="File with the admin token. A change replaces the token at the next configuration poll.",
     )
 
     # --- acting
     fleet_actuator: Annotated[tuple[str, ...], BeforeValidator(validators.actuators)] = Field(
         default=("dryrun",),
         alias="FLEET_ACTUATOR",
-        description="What may act: `dryrun` (nothing is changed), `process`, `docker`, or a comma list of substrates.",
+        description="Comma-separated substrates to act on: `process`, `docker`, `kubernetes` (alias `k8s`) or a "
+        "[plug-in](../how-to/extend-in-python.md#plug-ins). `dryrun` only simulates, and cannot be "
+        "combined with others.",
     )
     fleet_executor_threads: int = Field(
-        default=8, ge=1, le=256, alias="FLEET_EXECUTOR_THREADS", description="Calls to substrates in flight at once."
+        default=8, ge=1, le=256, alias="FLEET_EXECUTOR_THREADS", description="Maximum concurrent substrate calls."
     )
     fence_gap_max_s: Finite = Field(
         default=2.0,
         ge=0.1,
         le=60,
         alias="FLEET_FENCE_GAP_MAX_S",
-        description="Seconds after its fence within which a call has to begin; later it is not made at all.",
+        description="Longest delay between an action's final check and its call; after that the call is skipped. Must"
+        " be below `FLEET_LEASE_TTL_S`.",
     )
     foreign_hold_s: Finite = Field(
         default=1800.0,
         ge=1,
         le=604_800,
         alias="FOREIGN_HOLD_S",
-        description="Seconds for which a count that somebody else set is not put back.",
+        description="How long [drift](../how-to/override-a-service.md) is left in place for an operator to review.",
     )
     fleet_prepared_ttl_s: Finite = Field(
         default=120.0,
         ge=1,
         le=86_400,
         alias="FLEET_PREPARED_TTL_S",
-        description="Seconds that an authorised action waits for the executor before it lapses.",
+        description="An authorised action that has not begun by then expires and releases its budget.",
     )
     fleet_lease_ttl_s: Finite = Field(
         default=15.0,
         ge=3,
         le=600,
         alias="FLEET_LEASE_TTL_S",
-        description="Seconds that a lease lives unless extended; on SQLite a controller's lives for two intervals.",
+        description="Lease lifetime, and so the failover delay on PostgreSQL. An executor's lease lasts as long as "
+        "its calls may take.",
     )
 
     # --- controllers
     fleet_reconciler: bool = Field(
-        default=False, alias="FLEET_RECONCILER", description="Whether declared and observed state are reconciled."
+        default=False,
+        alias="FLEET_RECONCILER",
+        description="Enables the reconciler. Approved actions and playbooks also run without it.",
     )
     fleet_reconciler_interval: Finite = Field(
-        default=120.0, ge=0.2, le=86_400, alias="FLEET_RECONCILER_INTERVAL", description="Seconds between its passes."
+        default=120.0,
+        ge=0.2,
+        le=86_400,
+        alias="FLEET_RECONCILER_INTERVAL",
+        description="Interval between full reconciler passes.",
     )
     fleet_reconciler_max_actions: int = Field(
         default=5,
         ge=1,
         le=100_000,
         alias="FLEET_RECONCILER_MAX_ACTIONS",
-        description="Actions that one pass may begin; the rest waits for the next pass.",
+        description="Maximum actions per pass. Raise it together with the policy's limits.",
     )
     deploy_watch_window: Finite = Field(
-        default=300.0, ge=1, le=86_400, alias="DEPLOY_WATCH_WINDOW", description="Seconds that a watch lasts."
+        default=300.0,
+        ge=1,
+        le=86_400,
+        alias="DEPLOY_WATCH_WINDOW",
+        description="Duration of the watch after an action.",
     )
 
     deploy_watch_poll: Finite = Field(
-        default=15.0, ge=1, le=3_600, alias="DEPLOY_WATCH_POLL", description="Seconds between the probes of a watch."
+        default=15.0,
+        ge=1,
+        le=3_600,
+        alias="DEPLOY_WATCH_POLL",
+        description="Probe interval of a watch. Must be below `DEPLOY_WATCH_WINDOW`.",
     )
 
     # --- Kubernetes
     fleet_actuator_k8s_namespace: str = Field(
         default="platform",
         alias="FLEET_ACTUATOR_K8S_NAMESPACE",
-        description="If set, the namespace that discovery lists; never part of an identity.",
+        description="If set, `discover kubernetes` lists only this namespace; otherwise it lists all. Never part of a"
+        " workload's identity.",
     )
 
     _sources: dict[str, str] = PrivateAttr(default_factory=dict)

@@ -29,7 +29,7 @@ class ApprovalSettings(BaseModel):
         ge=0,
         le=604_800,
         alias="FLEET_REJECTED_HOLD_S",
-        description="Seconds for which the reconciler does not ask again what a person rejected; 0 asks at once.",
+        description="How long the reconciler waits before proposing a rejected action again.",
     )
 
 
@@ -39,7 +39,8 @@ class EventSettings(BaseModel):
     fleet_playbooks: Annotated[tuple[str, ...], BeforeValidator(validators.words)] = Field(
         default=(),
         alias="FLEET_PLAYBOOKS",
-        description="Installed playbooks that answer events, a comma list in the order in which they are asked.",
+        description="[Playbook plug-ins](../how-to/write-a-playbook.md#in-python) to enable, in matching order. "
+        "Comma-separated.",
     )
 
     fleet_events_kept_days: int = Field(
@@ -47,28 +48,28 @@ class EventSettings(BaseModel):
         ge=1,
         le=3650,
         alias="FLEET_EVENTS_KEPT_DAYS",
-        description="Days that an event is kept after it was last delivered.",
+        description="Event retention, in days since the last delivery.",
     )
     fleet_events_max: int = Field(
         default=1_000_000,
         ge=1_000,
         le=100_000_000,
         alias="FLEET_EVENTS_MAX",
-        description="Events that are kept at most; beyond it the ones that were delivered the longest ago go first.",
+        description="Maximum stored events. The least recently delivered are deleted first.",
     )
     fleet_events_body_bytes_max: int = Field(
         default=8 * 1024 * 1024,
         ge=64 * 1024,
         le=64 * 1024 * 1024,
         alias="FLEET_EVENTS_BODY_BYTES_MAX",
-        description="Bytes of one body of events; a larger one is refused whole.",
+        description="Maximum size of an event request, in bytes.",
     )
     fleet_events_waiting_max: int = Field(
         default=20_000,
         ge=100,
         le=1_000_000,
         alias="FLEET_EVENTS_WAITING_MAX",
-        description="Events that may wait to be committed; beyond it senders are told to come again.",
+        description="Capacity of the ingest queue; one source may use half. A full queue returns 503.",
     )
 
 
@@ -80,21 +81,22 @@ class ExternalSettings(BaseModel):
         ge=10,
         le=86_400,
         alias="FLEET_OUTSIDE_START_S",
-        description="Seconds for which another system may claim what it was allowed; after that it asks again.",
+        description="Time to claim an automatically allowed [external action](http.md#external-actions). An approved "
+        "one lasts as long as its approval.",
     )
     fleet_outside_run_s: Finite = Field(
         default=3600.0,
         ge=10,
         le=604_800,
         alias="FLEET_OUTSIDE_RUN_S",
-        description="Seconds after its claim in which it has to say how it ended; after that the outcome is unknown.",
+        description="Time to report a claimed action's result before its outcome becomes unknown.",
     )
     fleet_gate_pass_s: Finite = Field(
         default=86_400.0,
         ge=0,
         le=2_592_000,
         alias="FLEET_GATE_PASS_S",
-        description="Seconds for which a gate stays open for one and the same revision, as long as policy agrees.",
+        description="How long a [Flagger gate](../how-to/govern-a-pipeline.md#flagger) stays open for one revision.",
     )
 
 
@@ -106,67 +108,72 @@ class ScalingSettings(BaseModel):
     """Times are in seconds."""
 
     fleet_autoscaler: bool = Field(
-        default=False, alias="FLEET_AUTOSCALER", description="Whether replica counts follow load."
+        default=False, alias="FLEET_AUTOSCALER", description="Enables [autoscaling](../how-to/scale-on-load.md)."
     )
     fleet_autoscaler_interval: Finite = Field(
         default=60.0,
         ge=1,
         le=86_400,
         alias="FLEET_AUTOSCALER_INTERVAL",
-        description="Seconds between passes of the autoscaler.",
+        description="Interval between autoscaler ticks.",
     )
     scaling_prometheus_url: WebUrl | None = Field(
-        default=None, alias="SCALING_PROMETHEUS_URL", description="The Prometheus that scaling signals are read from."
+        default=None,
+        alias="SCALING_PROMETHEUS_URL",
+        description="URL of the [signal source](signals-yml.md#sources) named `prometheus`.",
     )
     fleet_worker_service: ServiceName | None = Field(
         default=None,
         alias="FLEET_WORKER_SERVICE",
-        description="The service whose replicas work on the plane's own queue: queue_depth and consumer_lag are its.",
+        description="The service that may scale on the [plane's own queue](signals-yml.md#built-in-signals).",
     )
     intent_max_age_s: Finite = Field(
         default=300.0,
         ge=1,
         le=86_400,
         alias="INTENT_MAX_AGE_S",
-        description="Seconds that an accepted scale intent may wait to be carried out; then it is rejected.",
+        description="An accepted scale intent that is not executed by then is rejected as stale.",
     )
     intent_converge_s: Finite = Field(
         default=600.0,
         ge=1,
         le=86_400,
         alias="INTENT_CONVERGE_S",
-        description="Seconds that an executed scale intent has until observers saw it hold.",
+        description="An executed scale intent that is not verified by then fails, with a notification.",
     )
     question_absent_s: Finite = Field(
         default=180.0,
         ge=0,
         le=86_400,
         alias="QUESTION_ABSENT_S",
-        description="Seconds that load may ask for something else before a question to a person is withdrawn.",
+        description="Withdraw a pending scale approval once load has not supported it for this long. The default is "
+        "three ticks, to tolerate noise.",
     )
     question_silent_s: Finite = Field(
         default=600.0,
         ge=1,
         le=86_400,
         alias="QUESTION_SILENT_S",
-        description="Seconds without evidence after which a question about a count is withdrawn, and not granted.",
+        description="Withdraw a pending scale approval after this long without samples. At least three ticks; with "
+        "over 64 queries, allow a full rotation.",
     )
     question_floor_s: Finite = Field(
         default=300.0,
         ge=0,
         le=86_400,
         alias="QUESTION_FLOOR_S",
-        description="Seconds at least between two replacements of a question about one service's count.",
+        description="Minimum time before a replacement scale approval is itself replaced.",
     )
     ledger_skew_s: Finite = Field(
         default=5.0,
         ge=0,
         le=60,
         alias="LEDGER_SKEW_S",
-        description="Seconds that an execution may be dated ahead and count as now; beyond it cooldowns are unknown.",
+        description="Tolerated clock skew. An execution dated further ahead makes cooldowns unknown and blocks "
+        "scaling.",
     )
     fleet_metrics_open: bool = Field(
-        default=False, alias="FLEET_METRICS_OPEN", description="Whether /metrics answers without a token."
+        default=False, alias="FLEET_METRICS_OPEN", description="Serves `/metrics` without authentication."
     )
 
 
@@ -174,14 +181,18 @@ class CircuitBreakerSettings(BaseModel):
     """Thresholds of unhealthy services at which automatic repair stops. The larger of the two applies."""
 
     fleet_storm_min: int = Field(
-        default=3, ge=1, le=100_000, alias="FLEET_STORM_MIN", description="Sick services that open the storm breaker."
+        default=3,
+        ge=1,
+        le=100_000,
+        alias="FLEET_STORM_MIN",
+        description="Minimum number of unhealthy services to open the [circuit breaker](../how-to/storms.md).",
     )
     fleet_storm_percent: Finite = Field(
         default=30.0,
         ge=1,
         le=100,
         alias="FLEET_STORM_PERCENT",
-        description="Percent of a scope's services that have to be sick for it.",
+        description="Minimum percentage of unhealthy services to open the circuit breaker. Both minimums must be met.",
     )
 
 
@@ -193,13 +204,13 @@ class NotificationSettings(BaseModel):
         ge=1,
         le=86_400,
         alias="BLOCKED_PAGE_S",
-        description="Seconds that a service is down with its repair held up before people are told.",
+        description="Notify when the repair of a down service has been blocked this long.",
     )
     fleet_public_url: WebUrl | None = Field(
         default=None, alias="FLEET_PUBLIC_URL", description="The console's address, for links in notifications."
     )
     fleet_heartbeat_url: Annotated[SecretStr, BeforeValidator(validators.web_url)] | None = Field(
-        default=None, alias="FLEET_HEARTBEAT_URL", description="A URL that is requested while the plane is ready."
+        default=None, alias="FLEET_HEARTBEAT_URL", description="Requested while the plane is ready."
     )
     fleet_heartbeat_url_file: Path | None = Field(
         default=None, alias="FLEET_HEARTBEAT_URL_FILE", description="A file that holds the heartbeat URL."
@@ -213,5 +224,6 @@ class NotificationSettings(BaseModel):
     fleet_signal_provider: str | None = Field(
         default=None,
         alias="FLEET_SIGNAL_PROVIDER",
-        description="The installed signal provider (entry point) that alone answers for scaling signals.",
+        description="Signal provider [plug-in](../how-to/extend-in-python.md#plug-ins) that replaces all other "
+        "sources.",
     )
