@@ -57,13 +57,13 @@ def _iso(at: int) -> str:
     st.lists(st.sampled_from(["ok", "x,1", "{at},abc", "{at},1_0", "{at}", "{at},1,2", "5,1", "{at},0x1f"]), min_size=1)
 )
 def test_every_bad_line_is_named_and_no_good_one(kinds: list[str]) -> None:
-    lines, bad = ["time,q", "1000,1"], []
-    for number, kind in enumerate(kinds, start=3):
+    lines, bad = ["time,q", "999,1", "1000,1"], []
+    for number, kind in enumerate(kinds, start=4):
         lines.append(kind.format(at=1000 + number) if kind != "ok" else f"{1000 + number},7")
         bad += [number] if kind != "ok" else []
     text = "\n".join(lines)
     if not bad:
-        assert len(parse_csv(text, "load.csv", ["q"]).times) == len(kinds) + 1
+        assert len(parse_csv(text, "load.csv", ["q"]).times) == len(kinds) + 2
         return
     told = problems(text)
     assert [line for line, _ in told if line] == bad[:PROBLEMS_SHOWN]
@@ -90,10 +90,10 @@ def test_whatever_stands_in_a_file_is_a_recording_or_a_plain_refusal(text: str, 
         ("when,q\n1,2\n", ["q"], 1, "such as time,q"),
         ("time,q,q\n1,2,3\n", ["q"], 1, "stands here twice"),
         ("time,value\n1,2\n", ["q", "cpu"], 1, "no column q"),
-        ("time,q\n1790000000000,5\n", ["q"], 2, "milliseconds?"),
+        ("time,q\n1790000000000000,5\n", ["q"], 2, "seconds or milliseconds"),
         ("time,q\n1,5\n1,6\n", ["q"], 3, "not later than the line before"),
-        ("time,q\n2,5\n1,6\n", ["q"], 3, "not later than the line before"),
-        ("time,q\n1,null\n", ["q"], 2, "empty cell says that nothing was measured"),
+        ("time,q\n2,5\n1,6\n3,7\n", ["q"], 4, "not earlier than the line before"),
+        ("time,q\n1,many\n", ["q"], 2, "empty cell says that nothing was measured"),
         ("time,q\n1,1e999\n", ["q"], 2, "is no number"),
         ("time,q\n1969-12-31T23:59:59Z,1\n", ["q"], 2, "before 1970"),
         ('time,q\n1,"5\n', ["q"], 2, "is no CSV"),
