@@ -1,9 +1,8 @@
-"""One entry of `services:`, and what an override entry may say about it.
+"""Parses a `services:` entry and merges its override entry.
 
-The layers are put together here, key by key, before anything is judged as a whole: an override's replica count decides
-how many ports a process needs.  Every value keeps the line of the file that wrote it, so a finding names the layer that
-is at fault.  An entry is good or it is rejected; a rejected one is never filled up with defaults or with the other
-layer's values, because that would act on something that nobody wrote.
+Layers are merged by key before validation, because for example an overridden replica count determines the ports needed.
+Each value keeps its source line, so findings name the right layer. An invalid entry is rejected, never completed from
+defaults or the other layer.
 """
 
 from __future__ import annotations
@@ -54,7 +53,7 @@ class Group(Record):
 
 
 class Entry:
-    """An entry as it stands in a file: its keys, and what is wrong with it so far."""
+    """A raw entry with its keys and the findings so far."""
 
     __slots__ = ("findings", "keys", "name", "node")
 
@@ -65,9 +64,9 @@ class Entry:
         self.findings = findings
 
     def said_by(self, found: Iterable[Problem]) -> list[Problem]:
-        """These findings, each with the name of the service."""
-        said = f"{self.name}: " if self.name and name_problem(self.name) is None else ""
-        return [Problem(one.file, one.line, said + one.reason) for one in found]
+        """Prefix these findings with the service name."""
+        prefix = f"{self.name}: " if self.name and name_problem(self.name) is None else ""
+        return [Problem(problem.file, problem.line, prefix + problem.reason) for problem in found]
 
 
 def read_entry(node: Node, substrates: Collection[str], *, override: bool) -> Entry:
@@ -107,7 +106,7 @@ def _without_misplaced(findings: Findings, node: Node, substrates: Collection[st
 
 
 def version_of(findings: Findings, node: Node) -> str | None:
-    """A version: text, because a number has lost its zeros already (1.10 is 1.1)."""
+    """Parse a version. It must be a string, since YAML reads 1.10 as 1.1."""
     if type(node.value) in (int, float):
         findings.problem(
             node, f'version: {node.text} is a number to YAML, a version is text: quote it: version: "{node.text}"'
@@ -125,9 +124,9 @@ def build_service(
     folder: str,
     held: ScalingBlock | None,
 ) -> tuple[Service | None, tuple[Problem, ...]]:
-    """The service that both layers together declare, with warnings; None where the entry has findings now.
+    """Build the service from both layers and return it with warnings, or None if the entry is invalid.
 
-    `held` is the block that the service had in the last good fleet: it holds the count if today's block is invalid.
+    `held` is its scaling block in the last valid fleet, which pins the count if the new block is invalid.
     """
     findings = entry.findings
     keys = {**entry.keys, **(layer.keys if layer is not None else {}), "name": entry.node}
@@ -136,17 +135,17 @@ def build_service(
     depends_on = read_depends_on(findings, keys["depends_on"]) if "depends_on" in keys else ()
     parser = _parser(findings, keys, parsers)
     capabilities = INJECTED if parser is None else parser.capabilities
-    most = capabilities.replicas_max
+    replicas_max = capabilities.replicas_max
     replicas: int | None = 1
     for layered in (entry, layer) if layer is not None else (entry,):  # the overridden value has to be valid, too
         if "replicas" in layered.keys:
-            replicas = whole(findings, "replicas", layered.keys["replicas"], 0, most)
+            replicas = whole(findings, "replicas", layered.keys["replicas"], 0, replicas_max)
         if "desired" in layered.keys:
             desired_of(findings, layered.keys["desired"])
         if "version" in layered.keys:
             version_of(findings, layered.keys["version"])
     if findings.problems:
-        replicas = 1  # only to find what else is wrong
+        replicas = 1  # placeholder, so that validation can continue
     desired = (
         DesiredState(keys["desired"].value) if "desired" in keys and not findings.problems else DesiredState.RUNNING
     )
@@ -222,11 +221,11 @@ def _check_version(findings: Findings, node: Node, spec: SubstrateSpec | None, v
 
 
 def desired_of(findings: Findings, node: Node) -> DesiredState | None:
-    """`running` or `stopped`, and nothing that YAML or a person might take for one of them."""
+    """Parse `running` or `stopped`, rejecting synonyms and YAML booleans."""
     if node.value in ("running", "stopped"):
         return DesiredState(node.value)
-    meant = _MEANT.get(node.text.strip().lower())
-    hint = f" (here probably {meant})" if meant else ""
+    suggestion = _MEANT.get(node.text.strip().lower())
+    hint = f" (here probably {suggestion})" if suggestion else ""
     findings.problem(node, f"desired: {quoted(node)} is no state: write running or stopped{hint}")
     return None
 
@@ -245,13 +244,13 @@ def _group_and_mode(findings: Findings, keys: Mapping[str, Node], groups: Mappin
         elif group:
             mode = groups[group].mode or mode
     if "mode" in keys:
-        own = word(findings, "mode", keys["mode"], [one.value for one in Mode])
+        own = word(findings, "mode", keys["mode"], [choice.value for choice in Mode])
         mode = Mode(own) if own is not None else mode
     return group, mode
 
 
 def _owner(findings: Findings, node: Node) -> str:
-    """The name of a team.  Nothing says here whether anybody is in it: identities do."""
+    """Parse a team name. Membership is defined by tokens and is not checked here."""
     owner = text(findings, "owner", node) or ""
     if owner and (problem := name_problem(owner)):
         findings.problem(node, f"owner: {problem}")
