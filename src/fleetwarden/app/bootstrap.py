@@ -1,7 +1,7 @@
-"""The composition root: settings in, a running plane out.
+"""The composition root, which builds a plane from its settings.
 
-The only place that names concrete stores, adapters and controllers together.  It is a list, not a program: nothing is
-decided here but what is built from what.  Every part can be injected, which is the real API for deployments and tests.
+This is the only module that wires concrete stores, adapters and controllers together, and it contains no other logic.
+Deployments and tests can inject every part.
 """
 
 from __future__ import annotations
@@ -99,13 +99,12 @@ log = structlog.get_logger(__name__)
 
 
 class Plane:
-    """One running process of fleetwarden.
+    """One running fleetwarden process.
 
-    `health` judges the plane's health instead of the plane itself, for every service.
-    `actuators` (by substrate), `observers`, `configuration`, `store`, `notifier`, `clock` and `ids` replace what the
-    settings would build.  `tick(name)` runs one pass by hand; `start()` runs everything on threads until `stop()`.
-    Under an injected clock nothing waits on the real one: calls run on the caller's thread, without deadline threads,
-    so that passes by hand are deterministic.
+    `health` replaces the built-in health assessment for all services. `actuators` (by substrate), `observers`,
+    `configuration`, `store`, `notifier`, `clock` and `ids` replace what the settings would build. `tick(name)` runs one
+    pass manually; `start()` runs all passes on threads until `stop()`. With an injected clock, calls run on the
+    caller's thread without timeout threads or real waits, so manual passes are deterministic.
     """
 
     def __init__(
@@ -133,7 +132,7 @@ class Plane:
         self.ids: IdSource = ids or SystemIds()
         self.configuration = configuration or configuration_of(settings, self.clock)
         if store is not None:
-            require_capabilities(store)  # one that was opened here has shown them already
+            require_capabilities(store)  # a store opened here has already been tested
         self.store: Store = store if store is not None else open_migrated(settings, self.clock)
         if isinstance(self.configuration, ConfigurationFolder):
             try:
@@ -153,26 +152,26 @@ class Plane:
         )
         if self.neighbours is not None:
             self.configuration = self.neighbours.configuration
-        self.push: ReconcileTrigger | None = None  # there is none yet while the substrates are built
+        self.push: ReconcileTrigger | None = None  # not available while the substrates are built
         built = substrates.Substrates(settings, self.clock, fleet_id(settings, self.store, self.ids), self._ended)
         self._substrates = built
         if self.neighbours is not None and built.observers:
             self.neighbours.register(self.ids.new())
         served = {**built.actuators, **put.actuators} if actuators is None else dict(actuators)
-        self._actuators = {name: self._bounded(one) for name, one in served.items()}
+        self._actuators = {name: self._bounded(actuator) for name, actuator in served.items()}
         kept = [observer for observer in built.observers if type(observer) not in map(type, put.observers)]
         watching = [*kept, *put.observers] if observers is None else observers
         sources = (*built.evidence, *watching, *served.values())
         self._capturing = CaptureCollector(substrates.evidence_of(sources, None if self._by_hand else self.clock))
         self.sightings = ObservationCollector(
             self.store,
-            [one if self._by_hand else DeadlineObserver(self.clock, one) for one in watching],
+            [observer if self._by_hand else DeadlineObserver(self.clock, observer) for observer in watching],
             max_age_s=evidence_age_s(settings),
             clock=self.clock,
             slow_s=settings.fleet_reconciler_interval,
             published=published_elsewhere(self.neighbours.host) if self.neighbours is not None else None,
         )
-        self.acting = frozenset(name for name, one in served.items() if not one.simulates)
+        self.acting = frozenset(name for name, actuator in served.items() if not actuator.simulates)
         self._build_controllers()
         self._build_operations()
 
@@ -180,7 +179,7 @@ class Plane:
         return actuator if self._by_hand else DeadlineActuator(self.clock, actuator)
 
     def _ended(self, service: str) -> None:
-        """An instance ended: a targeted pass looks at its service at once.  Called from the substrate's thread."""
+        """Trigger a targeted pass when an instance exits. Called from the substrate's thread."""
         if self.settings.fleet_reconciler and self.push is not None:
             self.push.ended(service)
         else:
@@ -232,10 +231,10 @@ class Plane:
         self._build_passes()
 
     def _build_passes(self) -> None:
-        """What looks, proposes and carries on, over the gate and the executor."""
+        """Build the controllers that use the gate and the executor."""
         settings, store, files, shared = self.settings, self.store, self.configuration, self.neighbours
-        patience = approval_validity_of(settings)
-        self.desk = ApprovalService(self.ids, store, files, self.sightings, self.gate, self.wakes, patience=patience)
+        validity = approval_validity_of(settings)
+        self.desk = ApprovalService(self.ids, store, files, self.sightings, self.gate, self.wakes, patience=validity)
         self.expiry = Expiry(store, files, self.desk, self.wakes)
         self.restraint = ProposalFilter(store, rejected_hold_s=settings.fleet_rejected_hold_s)
         self.reconciler = Reconciler(
@@ -319,12 +318,12 @@ class Plane:
         return self.loop.lease(RECONCILER)
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
-        """Why nothing here carries this out, or None; what belongs to another host is for that host's plane to say."""
+        """Return why no actuator here can execute the request, or None. Services on other hosts are not checked."""
         elsewhere = self.neighbours is not None and not self.neighbours.configuration.is_here(service)
         return None if elsewhere else self.executor.refusal(request, service)
 
     def _subscriptions(self) -> list[Subscription]:
-        """Everything that runs.  Read this to know what a plane does."""
+        """Return all periodic passes of the plane."""
         settings, shared = self.settings, self.neighbours  # one plane executes for the fleet, or one for each host
         monitor = ConfigurationMonitor(self.store, self.configuration, str(settings.fleet_registry_path.absolute()))
         every = [
@@ -351,10 +350,10 @@ class Plane:
             every.append(Subscription(name=RECONCILER, interval_s=interval, run=self._reconcile))
             every.append(Subscription(name=PUSH, interval_s=1.0, run=self._pushed, leased=False, vital=False))
         else:
-            onlooking = ObserveOnlyMode(
+            observe_only = ObserveOnlyMode(
                 self.configuration, self.sightings, self.reconciler, looked=self._looked, pausing=self._pausing
             )
-            every += onlooking.subscriptions(settings.fleet_reconciler_interval if shared is None else None)
+            every += observe_only.subscriptions(settings.fleet_reconciler_interval if shared is None else None)
         return every
 
     def _pausing(self) -> bool:
@@ -370,7 +369,7 @@ class Plane:
             self._mark.advance(self.store)
 
     def _looked(self, services: Sequence[Service], look: Observation) -> None:
-        """Health rests on looks also where another plane leads."""
+        """Update health from an observation, even on a standby plane."""
         self.supervision.looked(look, self.sightings.asked(services))
         if not self.settings.fleet_reconciler:
             self._outages.observe(look)
@@ -388,7 +387,7 @@ class Plane:
         return self.reconciler.run(fence)
 
     def _execute(self, fence: LeaseFence | None) -> int:
-        """Settle what is unknown before anything new is begun."""
+        """Recover unknown outcomes, then start prepared actions."""
         assert fence is not None
         self.executor.only_stops = self.neighbours is not None and self.stopping.pausing()
         return self.recovery.run(fence) + self.executor.run_prepared(fence)
@@ -407,7 +406,7 @@ class Plane:
         return changed
 
     def _supervise(self, _: LeaseFence | None) -> list[str]:
-        """What health rests on besides the fleet itself, also where no reconciler looks."""
+        """Record configuration health, sample trends and run the watchdog, even with the reconciler off."""
         self.supervision.configured(self.store.read(lambda tx: tx.now()), self.configuration.current())
         self.trends.sample()
         return self.loop.watch_over()
@@ -420,8 +419,10 @@ class Plane:
 
     def _facts(self) -> PlaneFacts:
         host = "" if self.neighbours is None else self.neighbours.host
-        told = (*self._plugin_warnings, *self._substrates.fallbacks)
-        return plane_facts(self.settings, self.store.health().dialect, acting=self.acting, fallbacks=told, host=host)
+        warnings = (*self._plugin_warnings, *self._substrates.fallbacks)
+        return plane_facts(
+            self.settings, self.store.health().dialect, acting=self.acting, fallbacks=warnings, host=host
+        )
 
     def _build_operations(self) -> None:
         settings, facts, shared = self.settings, self._facts(), self.neighbours
@@ -495,13 +496,13 @@ class Plane:
         return authenticate(self.store, secret)
 
     def recognise(self, digest: str) -> Caller:
-        """The caller behind a token's digest: what a browser's session keeps.  Raises as `authenticate` does."""
+        """Authenticate by token digest, as kept in a browser session. Raises like `authenticate`."""
         return authenticate_digest(self.store, digest)
 
     def tick(self, name: str) -> object:
-        """One pass of one subscription by hand: `fleet_reconciler`, `action_executor`, `worker`, …
+        """Run one pass manually: `fleet_reconciler`, `action_executor`, `worker`, …
 
-        `fleet_event_triage` is what the worker does.  Raises NotFound for a pass that this plane does not run.
+        `fleet_event_triage` is an alias of `worker`. Raises NotFound for a pass that this plane does not run.
         """
         return self.loop.tick("worker" if name == TRIAGE else name)
 
@@ -516,9 +517,9 @@ class Plane:
         self.loop.start()
 
     def stop(self, timeout_s: float = 30.0) -> bool:
-        """Drain: let passes and calls in flight end, give leases back, close.  Services keep running.
+        """Shut down gracefully: drain passes and calls, release leases and close. Services keep running.
 
-        Returns whether everything ended in time; what did not is settled by recovery on the next start.
+        Returns whether everything finished in time. Recovery settles the rest on the next start.
         """
         self._ending = self.reconciler.paused = True
         ended = self.loop.stop(timeout_s)
