@@ -329,7 +329,7 @@ def test_replicas_that_fall_in_turns_do_not_hide_each_others_falls(world: Watche
     world.pass_by()
     world.bench.watch()
     world.run_out()
-    for _ in range(8):
+    for _ in range(16):  # backoff spaces the repairs out
         falls(world, 0, 10)
         falls(world, 1, 10)
     told = [one for one in world.bench.notices() if "failed 3 times in a row" in one]
