@@ -84,8 +84,10 @@ class History:
             self.site.restart()
 
     def change_load(self):
-        self.load = self.rng.randint(1, 6)
-        self.site.signals.set("web", "q", self.load)
+        load = self.rng.randint(1, 6)
+        self.site.signals.set("web", "q", load)
+        self.site.run(2)  # the plane cannot know the new load before its next sample
+        self.load = load
 
     def crash(self):
         self.substrate.crash("web", self.rng.randint(0, 2))

@@ -194,6 +194,10 @@ class Driver(People):
     def do_remove(self, name: str) -> None:
         (Path(self.plan["config"]) / name).unlink(missing_ok=True)
 
+    def do_link(self, name: str, target: str) -> None:
+        self.do_remove(name)
+        (Path(self.plan["config"]) / name).symlink_to(target)
+
     def do_lose(self, service: str, index: int) -> None:
         """kill -9 of one instance."""
         processes.lose(self.plan["world"], service, index, self.folder / "lost")
@@ -319,7 +323,8 @@ class Driver(People):
 
         states = self.plane.loop.states
         away = [name for name in (*self.also, *LED) if name in states and not states[name].leader]
-        return bool(away) or self.plane.store.read(run)
+        backing_off = any(each["reason_code"] == "backing_off" for each in self.plane.fleet.status(PERSON)["services"])
+        return bool(away) or backing_off or self.plane.store.read(run)
 
     @staticmethod
     def _uses(tx: Tx) -> Json:

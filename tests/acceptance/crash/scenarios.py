@@ -177,17 +177,17 @@ def _dry_run(world: World) -> Steps:
     return [["settle"]]
 
 
-def _not_found(world: World) -> Steps:
+def _not_found(world: World, broken: str = "no-such-command") -> Steps:
     """The command is gone when a replica is lost; once it is back, and the budget too, the replica is repaired."""
-    broken = _text(world, Service("shop", 2, command="./no-such-command"), QUEUE)
-    mended = _text(world, SHOP, QUEUE)
+    world.declare(Service("shop", 2, command="./shell"), QUEUE)
     return [
+        ["link", "shell", "/bin/sh"],
         ["settle"],
         ["arm"],
-        ["write", "fleet.yml", broken],
+        ["link", "shell", broken],
         ["lose", "shop", 1],
         ["settle"],
-        ["write", "fleet.yml", mended],
+        ["link", "shell", "/bin/sh"],
         ["advance", 3700],
         ["settle"],
     ]
@@ -198,18 +198,7 @@ def _cannot_run(world: World) -> Steps:
     script: Path = world.folder / "broken-command"
     script.write_text("#!/no/such/interpreter\n", encoding="ascii")
     script.chmod(0o755)
-    broken = _text(world, Service("shop", 2, command=str(script)), QUEUE)
-    mended = _text(world, SHOP, QUEUE)
-    return [
-        ["settle"],
-        ["arm"],
-        ["write", "fleet.yml", broken],
-        ["lose", "shop", 1],
-        ["settle"],
-        ["write", "fleet.yml", mended],
-        ["advance", 3700],
-        ["settle"],
-    ]
+    return _not_found(world, str(script))
 
 
 SCENARIOS = (

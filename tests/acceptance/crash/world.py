@@ -89,7 +89,7 @@ class Service:
         sick = starts.with_name("sick-{index}")
         cure = f'rm -f "{sick}"; ' if self.curable else ""
         noted = f'{trap}{cure}{self.first}echo "$FLEETWARDEN_INSTANCE $$" >> "{starts}"; exec sleep 900'
-        command = [self.command] if self.command else ["/bin/sh", "-c", noted]
+        command = [self.command or "/bin/sh", "-c", noted]
         process: dict[str, Any] = {"command": command, "stop_grace_s": 0.2}
         if self.curable:
             looked = ["/bin/sh", "-c", f'test ! -e "{sick}"']

@@ -14,7 +14,7 @@ __all__ = ["shadow"]
 
 shadow = typer.Typer(
     name="shadow",
-    help="Evaluations that nothing follows from: mode observe, external_hpa, external_keda.",
+    help="Compare autoscaling recommendations without acting on them: mode observe, external_hpa, external_keda.",
     no_args_is_help=True,
     rich_markup_mode=None,
 )
@@ -22,7 +22,7 @@ shadow = typer.Typer(
 
 @shadow.callback()
 def main() -> None:
-    """Evaluations that nothing follows from: mode observe, external_hpa, external_keda."""
+    """Compare autoscaling recommendations without acting on them: mode observe, external_hpa, external_keda."""
 
 
 @shadow.command("report")
