@@ -88,7 +88,7 @@ def test_whatever_stands_in_a_file_is_a_recording_or_a_plain_refusal(text: str, 
     ("text", "signals", "line", "words"),
     [
         ("when,q\n1,2\n", ["q"], 1, "such as time,q"),
-        ("time,q,q\n1,2,3\n", ["q"], 1, "stands here twice"),
+        ("time,q,q\n1,2,3\n", ["q"], 1, "appears twice"),
         ("time,value\n1,2\n", ["q", "cpu"], 1, "no column q"),
         ("time,q\n1790000000000000,5\n", ["q"], 2, "seconds or milliseconds"),
         ("time,q\n1,5\n1,6\n", ["q"], 3, "not later than the line before"),

@@ -98,7 +98,8 @@ class History:
         with contextlib.suppress(FleetError):
             response = self.site.propose(kind, **({"version": version} if kind in ("deploy", "rollback") else params))
             if response["decision"] == "allow" and kind in ("start", "scale", "stop"):
-                self.requested = params.get("replicas", 0)
+                count = params.get("replicas", 0)
+                self.requested = None if count == self.declared else count  # the declared count needs no override
 
     @property
     def declared(self):

@@ -183,7 +183,7 @@ class _Reading:
             self._refuse(line, f"begins with {heads[0]!r}: the first line is a header such as {wanted}")
         doubled = sorted({heading for heading in heads if heads.count(heading) > 1})
         if doubled:
-            self._refuse(line, f"column {doubled[0]!r} stands here twice")
+            self._refuse(line, f"column {doubled[0]!r} appears twice")
         others = [head for head in heads[1:] if head and head.casefold() != REPLICAS]
         for signal in self._signals:
             named = [head for head in others if signal in re.findall(r"[\w.:-]+", head)]

@@ -148,7 +148,7 @@ def test_cases_pass_or_are_named_with_their_line(shell: Shell, folder: Path) -> 
         (CASES.replace("verdict: deny", "verdit: deny"), 7, "did you mean 'verdict'?"),
         (CASES.replace("verdict: deny", "verdict: denied"), 7, "verdict"),
         (CASES.replace('{verdict: deny, code: rate, rule: "restart_service web-*"}', "{}"), 7, "nothing is expected"),
-        (CASES.replace("now: 2026-12-02T03:00:00Z", "version: 1"), 2, "stands here twice"),
+        (CASES.replace("now: 2026-12-02T03:00:00Z", "version: 1"), 2, "appears twice"),
         (CASES.replace("2026-12-02T03:00:00Z", "noon"), 2, "is no time"),
         (CASES.replace("ago_s: 120", "ago: 120"), 6, "did you mean 'ago_s'?"),
         (CASES.replace("ago_s: 120", "ago_s: 120, at: 2026-12-02T03:00:00Z"), 6, "either at, or ago_s"),

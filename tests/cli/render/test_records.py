@@ -131,7 +131,7 @@ def test_what_was_done_about_an_event_is_a_row_a_step_with_the_ids_that_can_be_g
     assert [" ".join(line.split()) for line in paper.lines] == [
         "id E-3",
         "what was done about it, by the playbook gentle",
-        "TIME STEP CAME TO SAID",
+        "TIME STEP OUTCOME MESSAGE",
         "14:00:00 triage answered confirm → wait 1 min → decide restart; outages 2",
         "14:00:00 confirm confirmed it is down",
         "14:00:00 decide authorised D-2, X-3: allowed",

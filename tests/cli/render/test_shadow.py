@@ -37,7 +37,7 @@ def test_a_report_says_both_sides_and_never_rounds_to_full_agreement(paper: Pape
     assert paper.lines[2] == "left out: 30 s without a usable sample or observation"
     table = [" ".join(line.split()) for line in paper.lines[3:8]]
     assert table == [
-        "FLEETWARDEN THE OTHER",
+        "FLEETWARDEN EXTERNAL",
         "replica-hours 8.00 7.25",
         "actions 1 4",
         "reversals 0 2",

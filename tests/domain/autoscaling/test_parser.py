@@ -120,7 +120,7 @@ def test_a_doubled_key_makes_the_block_invalid() -> None:
     from fleetwarden.adapters.files.yaml_tree import parse
 
     error = read_block(parse("max: 3\nsignal: cpu\ntarget: 5\nmax: 4", "fleet.yml"), external_scaling=False)
-    assert error == ScalingError(field="max", reason="stands here twice", line=4, file="fleet.yml")
+    assert error == ScalingError(field="max", reason="appears twice", line=4, file="fleet.yml")
 
 
 SCALARS = st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=5)

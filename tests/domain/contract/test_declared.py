@@ -89,7 +89,7 @@ def test_a_pool_that_nobody_declared_is_never_made_up() -> None:
         ("pools: {a: {capacity: 5, colour: red}}", "unknown key 'colour'"),
         ("pools: [a]", "pools: this is a list, a mapping of names is needed"),
         ("pools: {a b: {capacity: 5}}", "pools: 'a b' is no name"),
-        ("pools: {a: {capacity: 5}, a: {capacity: 6}}", "pools.a stands here twice"),
+        ("pools: {a: {capacity: 5}, a: {capacity: 6}}", "pools.a appears twice"),
         ("workloads: {w: {max_units: 5}}", "workloads.w: pool is missing"),
         ("workloads: {w: {pool: a, max_units: 5, burst_units: 6}}", "workloads.w.burst_units: 6 is out of range"),
         ("workloads: {w: {pool: a, max_units: 5, cadence: engine_local}}", "workloads.w.cadence"),

@@ -60,7 +60,7 @@ def test_every_route_that_matches_is_used_and_each_target_once() -> None:
         ("targets: {a: {url: 7}}\n", "targets.a.url: a whole number, text is needed"),
         ("targets: {a: {url: hook}}\n", "targets.a.url: this is no address of the form scheme://…"),
         ("targets: {a b: {url: x://y}}\n", 'targets: "a b" is no name'),
-        ("targets:\n  a: {url: x1://y}\n  a: {url: x1://z}\n", "notify.yml:3  targets.a stands here twice"),
+        ("targets:\n  a: {url: x1://y}\n  a: {url: x1://z}\n", "notify.yml:3  targets.a appears twice"),
         ("routes: {}\n", "routes: this is a mapping, a list of routes is needed"),
         ("routes: [{to: [b]}]\n", 'routes[0].to: "b" is no target of this file'),
         ("targets: {oncall: {url: x1://y}}\nroutes: [{to: [oncal]}]\n", "(did you mean 'oncall'?)"),

@@ -68,7 +68,7 @@ def test_lines_are_counted_and_comments_and_blank_lines_passed_over() -> None:
         ("A=$(id)", "A: variables and commands are not filled in here"),
         ("A=`id`", "A: variables and commands are not filled in here"),
         ('A="$HOME"', "A: variables and commands are not filled in here"),
-        ("A=1\nA=2", "A stands here twice, first in line 1"),
+        ("A=1\nA=2", "A appears twice, first in line 1"),
     ],
 )
 def test_a_line_that_others_would_read_in_another_way_is_refused(line: str, reason: str) -> None:

@@ -69,7 +69,7 @@ def test_a_playbook_is_a_list_of_steps() -> None:
         ("playbooks:\n- {name: a, on: [x], steps: []}", 2, "at least one step"),
         ("playbooks:\n- {name: a, on: [x], steps: [act]}", 2, "a decide step has to stand before it"),
         ("playbooks:\n- {name: a, on: [x], steps: [decide, watch]}", 2, "an act step has to stand before it"),
-        ("playbooks:\n- {name: a, on: [x], steps: [decide, decide]}", 2, "stands here twice"),
+        ("playbooks:\n- {name: a, on: [x], steps: [decide, decide]}", 2, "appears twice"),
         ("playbooks:\n- {name: a, on: [x], steps: [{decide: stop_service}]}", 2, "restart_service"),
         ("playbooks:\n- {name: a, on: [x], steps: [{wait: 0}]}", 2, "wait"),
         ("playbooks:\n- {name: a, on: [x], steps: [{wait: 4000}]}", 2, "wait"),
@@ -80,7 +80,7 @@ def test_a_playbook_is_a_list_of_steps() -> None:
         ("playbooks:\n- {name: a, on: [x], steps: [{notify: hello}]}", 2, "a mapping such as"),
         (
             "playbooks:\n- {name: a, on: [x], steps: [confirm]}\n- {name: a, on: [x], steps: [confirm]}", 3,
-            "stands here twice, first at playbooks.yml:2",
+            "appears twice, first at playbooks.yml:2",
         ),
     ],
 )  # fmt: skip

@@ -78,7 +78,7 @@ def test_who_depends_on_a_ring_is_in_none_and_stands() -> None:
 
 @pytest.mark.req("REC-11", "REC-8")
 def test_a_name_stands_once_and_a_list_has_an_end() -> None:
-    assert "'db' stands here twice" in told(read("{name: web, depends_on: [db, db]}", "{name: db}"))[0]
+    assert "'db' appears twice" in told(read("{name: web, depends_on: [db, db]}", "{name: db}"))[0]
     many = ", ".join(f"s{number}" for number in range(DEPENDENCIES_MAX + 1))
     assert f"at most {DEPENDENCIES_MAX}" in told(read(f"{{name: web, depends_on: [{many}]}}"))[0]
 

@@ -42,7 +42,7 @@ def test_what_is_not_written_is_left_to_the_settings() -> None:
         ({"checks": [{"signal": "a", "max": True}]}, "true/false"),
         ({"checks": [{"signal": "a", "max": float("nan")}]}, "out of range"),
         ({"checks": [{"signal": "a", "max": 1, "min": 2}]}, "lies above max 1"),
-        ({"checks": [{"signal": "a", "max": 1}, {"signal": "a", "min": 0}]}, "stands here twice"),
+        ({"checks": [{"signal": "a", "max": 1}, {"signal": "a", "min": 0}]}, "appears twice"),
         ({"checks": [{"signal": f"s{one}", "max": 1} for one in range(9)]}, "the limit is 8"),
     ],
 )

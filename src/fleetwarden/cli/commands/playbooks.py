@@ -36,7 +36,7 @@ def list_them(call: Call) -> None:
         ]
         for one in body["items"]
     ]
-    call.screen.table(("PLAYBOOK", "ANSWERS", "CLASS", "SERVICES", "STEPS", "FROM"), rows)
+    call.screen.table(("PLAYBOOK", "TRIGGER", "CLASS", "SERVICES", "STEPS", "SOURCE"), rows)
     for problem in body["problems"]:
         call.screen.line(f"! playbooks.yml is rejected, the last good one stays in force: {problem}", tone="warn")
 

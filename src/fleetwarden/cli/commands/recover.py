@@ -39,7 +39,7 @@ def list_(call: Call) -> None:
         failed = f"as failed from {shown(one['horizon_at'], now)}" if waits else "either way"
         told = localised(str(one.get("note") or one.get("detail") or ""), now)
         rows.append((one["id"], asked_for(one), ago(one["started_at"], now), failed, told))
-    call.screen.table(("ID", "WHAT", "CALLED", "CAN BE SETTLED", "WHAT IS KNOWN"), rows)
+    call.screen.table(("ID", "CHANGE", "STARTED", "CAN BE SETTLED", "DETAIL"), rows)
     example = f'recover settle {items[0]["id"]} --as succeeded --reason "…"'
     call.screen.line(f"look at the service, then say what you saw:  {call.command(example)}", indent=2)
 

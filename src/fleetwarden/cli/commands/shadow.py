@@ -14,7 +14,7 @@ __all__ = ["shadow"]
 
 shadow = typer.Typer(
     name="shadow",
-    help="Compare autoscaling recommendations without acting on them: mode observe, external_hpa, external_keda.",
+    help="Compare autoscaling recommendations without acting on them.",
     no_args_is_help=True,
     rich_markup_mode=None,
 )
@@ -22,7 +22,7 @@ shadow = typer.Typer(
 
 @shadow.callback()
 def main() -> None:
-    """Compare autoscaling recommendations without acting on them: mode observe, external_hpa, external_keda."""
+    """Compare autoscaling recommendations without acting on them."""
 
 
 @shadow.command("report")
@@ -30,15 +30,15 @@ def main() -> None:
 def report(
     call: Call,
     service: Annotated[
-        str | None, typer.Argument(metavar="[SERVICE]", help="Its name.  Default: all that are in shadow.")
+        str | None, typer.Argument(metavar="[SERVICE]", help="Default: all services in shadow mode.")
     ] = None,
     since: Annotated[
-        str | None, typer.Option("--since", metavar="TIME", help="Only since then: 2h, or 2027-01-31T12:00:00Z.")
+        str | None, typer.Option("--since", metavar="TIME", help="Start of the period: 2h, or 2027-01-31T12:00:00Z.")
     ] = None,
-    limit: Annotated[int, typer.Option("--limit", min=1, max=500, help="Services of one page.")] = 50,
-    cursor: Annotated[str | None, typer.Option("--cursor", metavar="C", help="Go on behind there.")] = None,
+    limit: Annotated[int, typer.Option("--limit", min=1, max=500, help="Page size.")] = 50,
+    cursor: Annotated[str | None, typer.Option("--cursor", metavar="C", help="Cursor from the previous page.")] = None,
 ) -> None:
-    """Compare the kept evaluations with what the controller in charge did: nothing is changed."""
+    """Compare recorded recommendations with the counts that another controller set."""
     from fleetwarden.app.storage.data_dir import system_clock
     from fleetwarden.cli.render.shadow import show_report, show_reports
 

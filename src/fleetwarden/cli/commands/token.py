@@ -163,7 +163,7 @@ def list_(call: Call) -> None:
         teams = ", ".join(one.get("teams") or ()) or "–"
         rows.append((one["name"], one["person"], ", ".join(one["roles"]), teams, f"made {ago(one['at'], now)}", state))
     if rows:
-        call.screen.table(("NAME", "ACTS AS", "ROLES", "TEAMS", "MADE", "STATE"), rows)
+        call.screen.table(("NAME", "ACTS AS", "ROLES", "TEAMS", "CREATED", "STATE"), rows)
     else:
         call.screen.line("no token exists")
 

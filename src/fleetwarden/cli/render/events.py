@@ -25,7 +25,7 @@ def show_log(screen: Screen, entries: Sequence[Item], now: Any) -> None:
         (shown(entry.get("at"), now), str(entry.get("kind", "")), _word(entry), localised(_told(entry), now))
         for entry in entries
     ]
-    screen.table(("TIME", "STEP", "CAME TO", "SAID"), rows, tones=TONES, indent=2)
+    screen.table(("TIME", "STEP", "OUTCOME", "MESSAGE"), rows, tones=TONES, indent=2)
 
 
 def _word(entry: Item) -> str:

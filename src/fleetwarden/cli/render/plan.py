@@ -39,7 +39,7 @@ def show_overrides(screen: Screen, items: Sequence[Item], now: Any) -> None:
         (override["id"], shown(override["at"], now), override_words(override, now), _standing(override, now))
         for override in items
     ]
-    screen.table(("ID", "SINCE", "WHAT", "NOW"), rows, tones=TONES)
+    screen.table(("ID", "SINCE", "CHANGE", "STATE"), rows, tones=TONES)
 
 
 def _standing(item: Item, now: Any) -> str:
@@ -66,7 +66,7 @@ def show_plan(screen: Screen, body: Item) -> None:
         for step in body.get("steps") or ()
     ]
     if rows:
-        screen.table(("SERVICE", "WHAT", "WOULD", "BECAUSE", "NEEDED SINCE"), rows, tones=TONES)
+        screen.table(("SERVICE", "CHANGE", "VERDICT", "REASON", "NEEDED SINCE"), rows, tones=TONES)
     for grant in body.get("grants") or ():
         screen.line(f"granted, carried out first: {asked_for({**grant, 'target': grant['service']})}", indent=2)
     at_rest = body.get("at_rest") or {}
@@ -93,7 +93,7 @@ def show_history(screen: Screen, body: Item, now: Any) -> None:
         for entry in items
     ]
     screen.table(
-        ("ID", "TIME", "WHAT", "WHO", "SAID"),
+        ("ID", "TIME", "TYPE", "ACTOR", "MESSAGE"),
         [(*row[:4], localised(str(row[4]), now)) for row in rows],
         tones=TONES,
     )

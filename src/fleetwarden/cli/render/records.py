@@ -128,21 +128,29 @@ def _quarantine(item: Item, now: Any) -> Sequence[object]:
 
 LAYOUTS: Mapping[str, Layout] = {
     "events": Layout(
-        ("ID", "TIME", "SEVERITY", "ABOUT", "SAYS", "FROM", "THEN", "SUMMARY"), _event, "no event on record"
+        ("ID", "TIME", "SEVERITY", "SERVICE", "STATUS", "SOURCE", "REMEDIATION", "SUMMARY"),
+        _event,
+        "no event on record",
     ),
-    "intents": Layout(("ID", "TIME", "WHAT", "STATE", "DECISION", "NOTE"), _intent, "no scale intent on record"),
+    "intents": Layout(("ID", "TIME", "CHANGE", "STATE", "DECISION", "NOTE"), _intent, "no scale intent on record"),
     "decisions": Layout(
-        ("ID", "TIME", "WHAT", "VERDICT", "ASKED BY", "LED TO", "WHY"), _decision, "no decision on record"
+        ("ID", "TIME", "CHANGE", "VERDICT", "REQUESTER", "RESULT", "REASON"), _decision, "no decision on record"
     ),
-    "executions": Layout(("ID", "TIME", "WHAT", "STATE", "DECISION", "DETAIL"), _execution, "nothing was carried out"),
-    "actions": Layout(("ID", "TIME", "WHAT", "STATE", "DECISION", "DETAIL"), _action, "no action on record"),
-    "watches": Layout(("ID", "TIME", "WHAT", "AFTER", "STATUS", "LOOKS", "TOLD"), _watch, "no watch on record"),
-    "quarantines": Layout(("ID", "TIME", "VERSION", "STATE", "WATCH", "WHY"), _quarantine, "nothing is in quarantine"),
-    "work": Layout(("ID", "TIME", "WHAT", "STATE", "TRIES", "DETAIL"), _work, "no work on record"),
-    "reports": Layout(("ID", "TIME", "KIND", "STATUS", "WHAT"), _report, "no report yet"),
-    "foreign": Layout(("ID", "TIME", "WHAT", "NOW", "SET BY", "NOTE"), _foreign_change, "nobody else changed anything"),
-    "messages": Layout(("ID", "TIME", "TO", "STATE", "TRIES", "WHAT"), _message, "no message on record"),
-    "journal": Layout(("ID", "TIME", "SEVERITY", "TOPIC", "WHO", "WHAT"), _journal, "the journal is empty"),
+    "executions": Layout(
+        ("ID", "TIME", "CHANGE", "STATE", "DECISION", "DETAIL"), _execution, "nothing was carried out"
+    ),
+    "actions": Layout(("ID", "TIME", "CHANGE", "STATE", "DECISION", "DETAIL"), _action, "no action on record"),
+    "watches": Layout(("ID", "TIME", "SERVICE", "AFTER", "STATUS", "PROBES", "RESULT"), _watch, "no watch on record"),
+    "quarantines": Layout(
+        ("ID", "TIME", "VERSION", "STATE", "WATCH", "REASON"), _quarantine, "nothing is in quarantine"
+    ),
+    "work": Layout(("ID", "TIME", "TASK", "STATE", "ATTEMPTS", "DETAIL"), _work, "no work on record"),
+    "reports": Layout(("ID", "TIME", "KIND", "STATUS", "SUMMARY"), _report, "no report yet"),
+    "foreign": Layout(
+        ("ID", "TIME", "CHANGE", "STATE", "SET BY", "NOTE"), _foreign_change, "nobody else changed anything"
+    ),
+    "messages": Layout(("ID", "TIME", "TARGET", "STATE", "ATTEMPTS", "SUMMARY"), _message, "no message on record"),
+    "journal": Layout(("ID", "TIME", "SEVERITY", "TOPIC", "ACTOR", "SUMMARY"), _journal, "the journal is empty"),
 }
 
 

@@ -36,7 +36,7 @@ def show_report(screen: Screen, one: Item, now: Any) -> None:
         screen.line(f"left out: {spelled(one['unjudged_s'])} without a usable sample or observation", indent=2)
     ours, theirs = one["ours"], one["theirs"]
     screen.table(
-        ("", "FLEETWARDEN", "THE OTHER"),
+        ("", "FLEETWARDEN", "EXTERNAL"),
         [
             ("replica-hours", f"{ours['replica_hours']:.2f}", f"{theirs['replica_hours']:.2f}"),
             ("actions", ours["actions"], theirs["actions"]),
@@ -70,7 +70,7 @@ def show_reports(screen: Screen, items: Sequence[Item]) -> None:
         )
         for one in items
     ]
-    screen.table(("SERVICE", "WRITER", "AGREE", "REPLICA-HOURS", "ACTIONS", "REVERSALS", "TOO FEW"), rows)
+    screen.table(("SERVICE", "WRITER", "AGREE", "REPLICA-HOURS", "ACTIONS", "REVERSALS", "UNDERPROVISIONED"), rows)
     screen.line("pairs: what fleetwarden would have asked for / what the other did", tone="quiet")
 
 

@@ -24,7 +24,7 @@ from fleetwarden.presentation.times import ago, localised, parsed, shown, spelle
 __all__ = ["first_line", "last_action", "pid_of", "show_one", "show_status", "why"]
 
 Item = Mapping[str, Any]
-HEAD = ("SERVICE", "STATE", "READY", "VERSION", "WRITER", "LAST ACTION", "WHY NOTHING NOW")
+HEAD = ("SERVICE", "STATE", "READY", "VERSION", "WRITER", "LAST ACTION", "REASON")
 _STATES = ("up", "degraded", "down", "unknown", "stopped")
 _ASKED = ("queued", "waiting")  # the needed action is pending approval
 

@@ -40,7 +40,7 @@ def read_mapping(node: Node, field: str, known: tuple[str, ...], needed: tuple[s
         if name not in known:
             raise PartProblem(key, f"{field}.{name}", f"unknown key{close(name, known)}")
         if name in found:
-            raise PartProblem(key, f"{field}.{name}", "stands here twice")
+            raise PartProblem(key, f"{field}.{name}", "appears twice")
         found[name] = value
     for name in needed:
         if name not in found:
@@ -72,7 +72,7 @@ def read_signals(
                 raise PartProblem(keys[name], f"{field}.{name}", problem)
         name = keys["signal"].value
         if name in found:
-            raise PartProblem(item, field, f"signal {name!r} stands here twice")
+            raise PartProblem(item, field, f"signal {name!r} appears twice")
         found[name] = SignalTarget(signal=name, target=float(keys["target"].value))
     return tuple(found.values())
 

@@ -67,7 +67,7 @@ def read_block(node: Node, *, external_scaling: bool, most: int = REPLICAS_MAX) 
         if not isinstance(name, str) or name not in _CHECKS:
             return _error(key, str(name), f"unknown key{close(str(name), _CHECKS)}")
         if name in found:
-            return _error(key, name, "stands here twice")
+            return _error(key, name, "appears twice")
         found[name] = value
     for name in ("max",) if "signals" in found else ("max", "signal", "target"):
         if name not in found:

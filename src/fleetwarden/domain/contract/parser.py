@@ -113,7 +113,7 @@ def _named(
         if problem := name_problem(key.value):
             own.problem(key, f"{what}: {problem}")
         elif key.value in seen:
-            own.problem(key, f"{field} stands here twice: neither is used")
+            own.problem(key, f"{field} appears twice: neither is used")
             entries.pop(key.value, None)
         elif value.value is not None and not value.mapping:
             own.problem(value, f"{field}: {described(value)}, a mapping is needed")

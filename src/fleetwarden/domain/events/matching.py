@@ -66,7 +66,7 @@ def _labels(findings: Findings, field: str, item: Node) -> Match:
         if name is None or pattern is None:
             continue
         if name in labels:
-            findings.problem(key, f"{field}: {name!r} stands here twice")
+            findings.problem(key, f"{field}: {name!r} appears twice")
         if Glob(pattern).unclosed:
             findings.problem(value, f"{field}.{name}: a '[' that is never closed")
         if set(pattern) == {"*"} and len(item.pairs()) == 1:

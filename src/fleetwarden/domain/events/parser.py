@@ -103,7 +103,7 @@ def _sources(found: Findings, node: Node | None) -> dict[str, EventSource]:
         elif name != name.lower():
             found.problem(key, f"sources.{name}: names of sources are in lower case: {name.lower()}")
         elif name in sources:
-            found.problem(key, f"sources.{name} stands here twice")
+            found.problem(key, f"sources.{name} appears twice")
         elif (source := _source(found, name, value)) is not None:
             sources[name] = source
     return sources

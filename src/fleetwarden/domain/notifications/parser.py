@@ -93,7 +93,7 @@ def _targets(found: Findings, node: Node | None) -> tuple[set[str], dict[str, Ta
         if not isinstance(key.value, str) or not _NAME.fullmatch(key.value):
             found.problem(key, f"targets: {quoted(key)} is no name: letters, digits, '_', '.', '-', at most 63")
         elif key.value in names:
-            found.problem(key, f"targets.{key.value} stands here twice")
+            found.problem(key, f"targets.{key.value} appears twice")
         else:
             names.add(key.value)
             if (target := _target(found, key, value)) is not None:

@@ -49,7 +49,7 @@ def parse_env(text: str, file: str) -> tuple[list[Assignment], list[Problem]]:
         if problem:
             problems.append(Problem(file, number, f"{name}: {problem}"))
         elif name in first:
-            problems.append(Problem(file, number, f"{name} stands here twice, first in line {first[name]}"))
+            problems.append(Problem(file, number, f"{name} appears twice, first in line {first[name]}"))
         else:
             assignments.append(Assignment(name, value, number))
         first.setdefault(name, number)

@@ -104,7 +104,7 @@ class Findings:
             if not isinstance(name, str):
                 self.problem(key, f"key {key.text or name!r} is {key.shape}, a key is text")
             elif name in found:
-                self.problem(key, f"key {name!r} stands here twice")
+                self.problem(key, f"key {name!r} appears twice")
             elif name in later:
                 self.problem(key, f"{name!r} is not supported yet")
             elif name not in known:

@@ -88,7 +88,7 @@ def _entry(found: Findings, node: Node, entries: dict[str, PlaybookEntry]) -> No
     elif name in BUILT_IN:
         found.problem(keys["name"], f"name: {name!r} is a shipped playbook: take another name")
     elif name in entries:
-        found.problem(keys["name"], f"playbook {name!r} stands here twice, first at {entries[str(name)].where}")
+        found.problem(keys["name"], f"playbook {name!r} appears twice, first at {entries[str(name)].where}")
     on = texts(found, "on", keys["on"]) if "on" in keys else None
     for key in on or ():
         if problem := key_problem(key):
@@ -128,7 +128,7 @@ def _steps(found: Findings, node: Node) -> tuple[PlaybookStep, ...]:
         if (before := _NEEDS.get(step.kind)) is not None and before not in known:
             found.problem(item, f"{step.kind}: {_AN[before]} step has to stand before it")
         if step.kind in known and step.kind in (StepKind.DECIDE, StepKind.ACT, StepKind.WATCH):
-            found.problem(item, f"{step.kind}: stands here twice; a playbook asks for one action")
+            found.problem(item, f"{step.kind}: appears twice; a playbook asks for one action")
         known.add(step.kind)
     return tuple(step for _, step in parsed)
 
@@ -142,7 +142,7 @@ def steps_problem(steps: tuple[PlaybookStep, ...]) -> str | None:
         if (before := _NEEDS.get(step.kind)) is not None and before not in known:
             return f"{step.kind}: {_AN[before]} step has to stand before it"
         if step.kind in known and step.kind in (StepKind.DECIDE, StepKind.ACT, StepKind.WATCH):
-            return f"{step.kind} stands there twice: a playbook asks for one action"
+            return f"{step.kind} appears twice: a playbook asks for one action"
         if problem := _step_problem(step):
             return problem
         known.add(step.kind)

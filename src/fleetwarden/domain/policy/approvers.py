@@ -60,7 +60,7 @@ def _teams(findings: Findings, node: Node) -> tuple[str, ...]:
         elif problem := name_problem(item.value):
             findings.problem(item, f"approvers.teams: {problem}")
         elif item.value in named:
-            findings.problem(item, f"approvers.teams: {item.value!r} stands here twice")
+            findings.problem(item, f"approvers.teams: {item.value!r} appears twice")
         else:
             named.append(item.value)
     return tuple(named)

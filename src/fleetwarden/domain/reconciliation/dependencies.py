@@ -37,7 +37,7 @@ def read_depends_on(findings: Findings, node: Node) -> tuple[str, ...]:
         if name is None:
             continue
         if name in names:
-            findings.problem(item, f"depends_on: {name!r} stands here twice")
+            findings.problem(item, f"depends_on: {name!r} appears twice")
         names.append(name)
     return tuple(dict.fromkeys(names))
 

@@ -211,7 +211,7 @@ def _groups(found: Findings, node: Node | None) -> dict[str, Group]:
         if problem := name_problem(name):
             own.problem(key, f"groups: {problem}")
         elif name in groups:
-            own.problem(key, f"group {name!r} stands here twice, first at {groups[name].where}: neither is used")
+            own.problem(key, f"group {name!r} appears twice, first at {groups[name].where}: neither is used")
         if value.value is not None and not value.mapping:
             own.problem(value, f"group {name}: {described(value)}, a mapping such as {{mode: live}} is needed")
         elif value.mapping:

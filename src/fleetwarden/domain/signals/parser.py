@@ -137,7 +137,7 @@ def _mapping(found: Findings, node: Node | None, what: str, most: int) -> tuple[
     for key, value in node.pairs():
         name = str(key.value)
         if name in seen:
-            found.problem(key, f"{what}.{name} stands here twice")
+            found.problem(key, f"{what}.{name} appears twice")
         elif not isinstance(key.value, str) or not _NAME.fullmatch(key.value):
             found.problem(key, f"{what}: {quoted(key)} is no name: letters, digits, '_', '.', ':', '-', at most 128")
         elif not value.mapping:

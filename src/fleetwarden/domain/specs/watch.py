@@ -82,7 +82,7 @@ def _checks(findings: Findings, node: Node) -> tuple[SignalCheck, ...]:
     for item in node.items():
         check = _check(findings, item)
         if check is not None and any(check.signal == other.signal for other in found):
-            findings.problem(item, f"watch checks: {check.signal} stands here twice")
+            findings.problem(item, f"watch checks: {check.signal} appears twice")
         elif check is not None:
             found.append(check)
     return tuple(found)

@@ -229,7 +229,7 @@ def _days(node: Node, findings: Findings) -> frozenset[int]:
             hint = f" (did you mean {guess}?)" if guess in DAYS else ""
             findings.problem(item, f"{name}: {quoted(item)} is none of {', '.join(DAYS)}{hint}")
         elif (day := DAYS.index(item.value)) in days:
-            findings.problem(item, f"{name}: {item.value} stands there twice")
+            findings.problem(item, f"{name}: {item.value} appears twice")
         else:
             days.add(day)
     return frozenset(days)

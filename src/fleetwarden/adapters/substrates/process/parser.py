@@ -60,7 +60,7 @@ def _name(findings: Findings, key: Node, found: dict[str, VersionSpec]) -> str |
     elif len(name) > VERSION_CHARACTERS_MAX:
         findings.problem(key, f"versions: a version of {len(name)} characters, the limit is {VERSION_CHARACTERS_MAX}")
     elif name in found:
-        findings.problem(key, f"versions: {name} stands here twice")
+        findings.problem(key, f"versions: {name} appears twice")
     else:
         return name
     return None
@@ -228,7 +228,7 @@ def _env(findings: Findings, node: Node | None, filled: _Filled | None) -> dict[
         if not isinstance(name, str) or not _VARIABLE.fullmatch(name):
             findings.problem(key, f"env: {quoted(key)} is no name of a variable: letters, digits and '_'")
         elif name in env:
-            findings.problem(key, f"env: {name} stands here twice")
+            findings.problem(key, f"env: {name} appears twice")
         elif name.startswith(OWN_VARIABLES):
             findings.problem(key, f"env: names that begin with {OWN_VARIABLES} are fleetwarden's own")
         elif isinstance(value.value, (str, int, float)) and "\0" not in value.text:
