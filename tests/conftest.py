@@ -25,11 +25,17 @@ settings.register_profile("full", _UNHURRIED, max_examples=150)
 settings.register_profile("explore", _UNHURRIED, max_examples=2_000, derandomize=False)
 settings.load_profile(DEPTH)
 
+ENGINES = ("docker", "kubernetes")
 _LACKING = "needs "
 
 
 def pytest_addoption(parser):
     parser.addoption("--tier", choices=["fast", "integration"], help="run only this tier (default: both)")
+    parser.addoption("--engine", choices=[*ENGINES, "none"], help="run only the tests that need this container engine")
+
+
+def engine_of(item):
+    return next((name for marker in item.iter_markers("needs") for name in marker.args if name in ENGINES), "none")
 
 
 def tier_of(item):
@@ -43,8 +49,10 @@ def tier_of(item):
 def pytest_collection_modifyitems(config, items):
     chosen = config.getoption("--tier", None)
     tiers = {chosen} if chosen else {"fast", "integration", *(["deep"] if DEPTH == "full" else [])}
-    config.hook.pytest_deselected(items=[item for item in items if tier_of(item) not in tiers])
-    items[:] = [item for item in items if tier_of(item) in tiers]
+    engine = config.getoption("--engine", None)
+    selected = {item for item in items if tier_of(item) in tiers and engine in (None, engine_of(item))}
+    config.hook.pytest_deselected(items=[item for item in items if item not in selected])
+    items[:] = [item for item in items if item in selected]
 
 
 def pytest_collection_finish() -> None:

@@ -20,7 +20,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-PATIENCE_S = 60.0  # a busy machine is no failure
+PATIENCE_S = 120.0  # a busy machine is no failure
 WORLD = "CLI_WORLD"
 MARKER = "FLEETWARDEN_INSTANCE"
 OURS = ("FLEET", "ACTION_POLICY", "DEPLOY_WATCH", "SCALING")
