@@ -22,7 +22,7 @@ from fleetwarden.controllers.state.watch_start import ATTEMPTS_MAX, key_of_attem
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source, Verdict
 from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummaryRef
 from fleetwarden.domain.contract.records import RollbackPolicy
-from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service
+from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, seconds
 from fleetwarden.domain.policy.external import LASTING
 from fleetwarden.domain.reconciliation.planner import PlannedAction
@@ -151,7 +151,9 @@ class WatchFollowUp:
         count = max(block.min, min(count, block.max))
         if count == seen.total:
             return self._escalated(watch, f"{watch.service} has {count} replicas by now", severity="warning")
-        if seen.ready > count:  # under overload a signal check fails although the added replicas work
+        # Overload or a crash of older replicas fails the watch although the added ones work.
+        removed = () if service.capabilities.adopts else seen.instances[count:]  # an orchestrator picks for itself
+        if seen.ready > count or any(replica.status is InstanceStatus.UP for replica in removed):
             return self._escalated(watch, f"{seen.ready} replicas are ready, and going back to {count} would stop some")
         if service.unit is not None and service.unit.rollback is RollbackPolicy.MANUAL:
             command = f"fleetwarden override set {watch.service} --replicas {count}"
