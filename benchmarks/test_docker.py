@@ -99,8 +99,10 @@ def test_unhealthy_to_restart_begun(benchmark, engine, tmp_path):
         world.up(DOCKER_HOST=rig.address)
         for job in (record, poll):
             threading.Thread(target=job, daemon=True).start()
-        benchmark.pedantic(measure, rounds=1)
-        stop.set()
+        try:
+            benchmark.pedantic(measure, rounds=1)
+        finally:
+            stop.set()
     delays = [times[f"c{n}", "kill"] - times[f"c{n}", "health_status: unhealthy"] for n in range(2 * ROUNDS)]
     for name, values in (("fleetwarden", delays[::2]), ("polling", delays[1::2])):
         benchmark.extra_info[name] = {"median_ms": round(statistics.median(values)), "max_ms": round(max(values))}

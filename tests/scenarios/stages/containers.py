@@ -9,7 +9,7 @@ from tests.acceptance.cli.world import eventually
 from tests.scenarios.stages import Stage
 
 RELEASE = """\
-HEALTHCHECK --interval=1s --start-period=60s CMD wget -qO- http://127.0.0.1:8080/
+HEALTHCHECK --interval=1s --retries=30 CMD wget -qO- http://127.0.0.1:8080/
 CMD test {0} != bad -a ! -e /faults/active || exit 1; trap 'exit 0' TERM; echo {0} >/tmp/index.html; \
 httpd -f -p 8080 -h /tmp & wait $!
 """
