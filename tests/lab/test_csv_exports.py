@@ -19,7 +19,7 @@ PLAIN = '"Time","jobs"\n2026-11-02 08:00:00,1.5\n2026-11-02 08:01:00,\n2026-11-0
         PLAIN.replace(",", "\t"),
         PLAIN.replace("jobs", 'sum(queue{a=""b""})'),
         PLAIN.replace("1500", '"1,500"').replace(",\n", ",null\n"),
-        "time,jobs\n1793606520000,1500\n1793606460000,\n1793606400000,1.5",
+        "jobs,time\n1500,1793606520000\n,1793606460000\n1.5,1793606400000",
     ],
 )
 def test_an_export_equals_the_plain_file(tmp_path, text, encoding):
@@ -34,6 +34,7 @@ def test_an_export_equals_the_plain_file(tmp_path, text, encoding):
     [
         ("0,1.50 K", "unformatted"),
         ("0,9%", "unformatted"),
+        ("0;1,5\n1;1.500", "thousands or decimals"),
         ("0;1,500", "thousands or decimals"),
         ("20261101,1\n20261102,1", "YYYYMMDD"),
         ("46328.0,1\n46328.04,1", "day numbers"),

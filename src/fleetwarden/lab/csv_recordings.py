@@ -32,7 +32,7 @@ _SEP_LINE = re.compile(r'"?sep=([,;|\t])"?(?=[\r\n])')
 _THOUSANDS = re.compile(r"[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?")
 _UNFORMATTED = "export unformatted data (in Grafana, turn off 'Formatted data')"
 _WORDS = {
-    **dict.fromkeys(("nan", "null", "undefined", "#n/a"), math.nan),
+    **dict.fromkeys(("nan", "null", "undefined", "n/a", "#n/a"), math.nan),
     "inf": math.inf,
     "+inf": math.inf,
     "-inf": -math.inf,
@@ -73,7 +73,7 @@ def parse_csv(text: str, name: str, signals: Sequence[str], zone: tzinfo = UTC) 
     else:
         delimiter = next(iter(re.findall("[,;\t]", text[:1000].lstrip())), ",")  # the time column contains none
     rows = csv.reader(io.StringIO(text, newline=""), strict=True, delimiter=delimiter)
-    reader = _Reading(name, signals, zone, decimal_comma=delimiter != ",")
+    reader = _Reading(name, signals, zone, decimal_comma=delimiter != "," and bool(re.search("[0-9],[0-9]", text)))
     try:
         for row in rows:
             if any(map(str.strip, row)):
@@ -94,7 +94,7 @@ class _Reading:
         self._signals = tuple(signals)
         self._problems: list[Problem] = []
         self._bad = 0
-        self._width = 0
+        self._width = self._time_column = 0
         self._columns: list[tuple[int, list[float], Callable[[str], float]]] = []
         self._values: dict[str, list[float]] = {}
         self._replicas: list[float] | None = None
@@ -108,6 +108,10 @@ class _Reading:
 
     def take(self, line: int, row: list[str]) -> None:
         """Parse a non-empty row."""
+        if not self._width:
+            self._time_column = next((n for n, cell in enumerate(row) if cell.strip().casefold() in TIME_HEADS), 0)
+        if 0 < self._time_column < len(row):
+            row.insert(0, row.pop(self._time_column))
         if not self._width:
             self._width = len(row)
             if not self._headless(row):
@@ -252,6 +256,8 @@ def _mistaken_dates(times: Sequence[Micros]) -> str:
 
 
 def _value(text: str, *, decimal_comma: bool) -> float:
+    if decimal_comma and re.fullmatch(r"[1-9][0-9]{0,2}[.,][0-9]{3}", text.strip()):
+        raise _BadCell(f"the separator in {_short(text)} could mark thousands or decimals: {_UNFORMATTED}")
     number = _number(text)
     if number is not None:
         return number
@@ -259,8 +265,6 @@ def _value(text: str, *, decimal_comma: bool) -> float:
     if not stripped:
         return math.nan
     if _THOUSANDS.fullmatch(stripped):
-        if decimal_comma and stripped.count(",") == 1 and "." not in stripped:
-            raise _BadCell(f"the comma in {_short(text)} could mark thousands or decimals: {_UNFORMATTED}")
         return float(stripped.replace(",", ""))
     if decimal_comma and (number := _number(stripped.replace(",", "."))) is not None:
         return number
