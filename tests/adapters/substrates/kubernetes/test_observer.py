@@ -197,3 +197,13 @@ def test_usage_comes_from_the_metrics_api_and_a_missing_sample_is_not_zero(proxy
         ReplicaUsage(**requests),
     }
     assert usage.at == at.timestamp() * 1e6
+
+
+@pytest.mark.req("ASC-10")
+@pytest.mark.parametrize(("kind", "spec"), [("Deployment", {"strategy": {"type": "Recreate"}}), ("StatefulSet", {})])
+def test_a_rollout_lasts_until_its_last_pod_is_ready(bench, kube, kind, spec):
+    kube.create(replicas=1, kind=kind, **spec)
+    service = bench.declare(kind=kind)
+    assert not bench.see(service).rolling_out
+    assert bench.act(Kind.DEPLOY, service, version=MISSING).ok
+    assert wait_for(bench, service, "ErrImageNeverPull").rolling_out

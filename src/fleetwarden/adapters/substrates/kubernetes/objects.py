@@ -19,6 +19,7 @@ FIELD_MANAGER = "fleetwarden"
 ACTION = "fleetwarden/action"  # annotation: the key of our last write; on the pod template, of our last restart
 ZEROED = "fleetwarden/zeroed"  # annotation: "KIND PREVIOUS_COUNT KEY" of our write of 0 replicas
 USED_VERSION = "fleetwarden/resource-version"  # annotation: the declared resource_version that a write has used up
+_PROGRESSING = ("NewReplicaSetCreated", "FoundNewReplicaSet", "ReplicaSetUpdated")
 
 
 class Fields(msgspec.Struct, rename="camel", gc=False):
@@ -217,8 +218,12 @@ class Workload(Object):
     def rolling_out(self) -> bool:
         """Until `observedGeneration` catches up, the status describes the previous spec."""
         status = self.status
-        outdated = status.updated_replicas < status.replicas and not self.rollout_blocker
-        return status.observed_generation < self.metadata.generation or outdated
+        unfinished = (
+            status.updated_replicas < status.replicas
+            or status.current_revision != status.update_revision
+            or any(condition.reason in _PROGRESSING for condition in status.conditions)
+        )
+        return status.observed_generation < self.metadata.generation or (unfinished and not self.rollout_blocker)
 
     def container(self, declared: str) -> str:
         """The container whose image is the version; "" if that is ambiguous."""
