@@ -14,6 +14,7 @@ import pytest
 
 from scripts.components import COMPONENTS
 from tests.adapters.substrates.kubernetes.bench import KubernetesBench
+from tests.adapters.substrates.kubernetes.test_observer import observed
 from tests.kubernetes_rig.cluster import run, running_cluster, until, workload_spec
 from tests.kubernetes_rig.plane import SCALING, plane_for
 from tests.kubernetes_rig.proxy import proxied
@@ -91,7 +92,7 @@ def test_quiet_pass(benchmark, fleet, tmp_path):
     kube, names = fleet
     with proxied(kube) as proxy, closing(KubernetesBench(tmp_path, kube)) as bench:
         services = [bench.declare(name) for name in names]
-        until(lambda: len(bench.see_all(*services)) == len(names))
+        until(lambda: len(observed(bench, services)) == len(names))
         proxy.requests.clear()
         benchmark.pedantic(bench.see_all, services, rounds=10)
         requests = [path for path in proxy.requests if "watch=" not in path and "keda.sh" not in path]
@@ -108,11 +109,13 @@ def test_pushed_signal_to_changed_replicas(benchmark, fleet, tmp_path):
         web = {"name": "web", "kubernetes": kube.block(), "scaling": {**SCALING, "max": 10}}
         plane.declare(web, *({"name": name, "replicas": 0, "kubernetes": kube.block(name)} for name in names[1:]))
         plane.up(
+            until="",
             FLEET_RECONCILER_INTERVAL="120",
             FLEET_AUTOSCALER_INTERVAL="60",
             FLEET_CONFIG_POLL_S="5",
             DEPLOY_WATCH_POLL="15",
         )
+        until(lambda: "Console " in plane.planes[-1].text, lambda: plane.planes[-1].text, patience_s=600)
 
         def rest():
             count = kube.settle()["spec"]["replicas"]
