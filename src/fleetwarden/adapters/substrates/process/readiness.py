@@ -81,7 +81,7 @@ class ReadinessWaiter:
         assert spec is not None
         began = self._clock.monotonic()
         ends = min(deadline, began + arrival_s(spec.health))
-        detail, start_ticks = "", _ticks(pid)
+        up, detail, start_ticks = False, "", _ticks(pid)
         while True:
             if spec.health.kind is not HealthKind.ALIVE:
                 probed = self._prober.probe(service, spec, index, None)
