@@ -72,7 +72,7 @@ def test_a_block_within_its_limits_is_kept_as_it_was_written(value: dict[str, An
         (VALID | {"max": "lots"}, "max", "text"),
         (VALID | {"max": 3.0}, "max", "a number, a whole number from 0 to 100,000 is needed"),
         (VALID | {"max": 100_001}, "max", "out of range"),
-        (VALID | {"max": None}, "max", "nothing"),
+        (VALID | {"max": None}, "max", "the value is missing"),
         (VALID | {"scale_down_stabilization_samples": 61}, "scale_down_stabilization_samples", "out of range"),
         (VALID | {"signal": "a b"}, "signal", "no signal's name"),
         (VALID | {"signal": 5}, "signal", "no signal's name"),
