@@ -260,6 +260,10 @@ class EventsAuditor:
             self._find(f"{name} says that people were told, and nobody was")
         if line["kind"] == "decide" and line["outcome"] == "authorised":
             decided = self._asked.get((name, str(line["step"])))
+            shared = records.get(int(str(line["action"])[2:]), {})
+            restarted = ("restart_service", self.rows[int(name[2:])]["service"], "succeeded")
+            if decided is None and tuple(map(shared.get, ("kind", "target", "state"))) == restarted:
+                decided = shared["decision_seq"]  # the alerts of one outage share its restart
             if line["decision"] != f"D-{decided}":
                 self._find(f"{name} says that {line['decision']} authorised its step {line['step']}")
             row = records.get(int(str(line["action"])[2:]))

@@ -22,7 +22,7 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Verdict
 from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
-from fleetwarden.domain.identifiers import JsonValue, parse_id, rfc3339
+from fleetwarden.domain.identifiers import JsonValue, parse_id, rfc3339, show_id
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
 from fleetwarden.domain.playbooks.model import End, PlaybookStep, StepKind
 from fleetwarden.domain.policy.external import LASTING
@@ -352,6 +352,7 @@ def _restart_of_outage(tx: Tx, run: PlaybookRun, request: ActionRequest) -> Step
         done = record.state is OutboxState.SUCCEEDED and (record.finished_at or 0) > began
         if done and record.request_digest == request.digest() and _watched(tx, record.seq) != WatchStatus.SUCCESS:
             detail = {"action": record.id, "reason": f"{record.id} has restarted it for this outage"}
+            detail["decision"] = show_id("D", record.decision_seq)
             return StepOutcome(word="authorised", detail=detail)
     return None
 
