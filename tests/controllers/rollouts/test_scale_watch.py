@@ -70,9 +70,11 @@ def test_the_unit_says_whether_a_failed_growth_is_taken_back(sqlite: Database, u
 
 
 @pytest.mark.req("DWH-8")
-def test_a_signal_check_that_fails_under_overload_removes_no_healthy_replica(sqlite):
+@pytest.mark.parametrize("start_s", [0, 200])
+def test_a_signal_check_that_fails_under_overload_removes_no_healthy_replica(sqlite, start_s):
     bench = Bench(sqlite.open(), sqlite.clock)
     bench.substrate.boot("web", 2)
+    bench.substrate.start_s = start_s
     world = Scaling(
         bench, msgspec.structs.replace(scaled(), watch=WatchBlock(checks=(SignalCheck(signal="errors", max=0.01),)))
     )
