@@ -52,6 +52,7 @@ MATRIX: dict[tuple[str, str], tuple[set[Role], Any]] = {
     ("put", "/services/{name}/override"): (OPERATE, {"replicas": 2, "reason": "load"}),
     ("delete", "/services/{name}/override"): (OPERATE, None),
     ("post", "/services/{name}/adopt"): (OPERATE, {"reason": "right"}),
+    ("post", "/services/{name}/handover"): (OPERATE, {"to": "native"}),
     ("post", "/services/{name}/reassert"): (OPERATE, {"reason": "wrong"}),
     ("get", "/plan"): (LOOK, None),
     ("get", "/status"): (LOOK, None),

@@ -88,7 +88,7 @@ def test_a_role_that_is_limited_to_a_group_changes_nothing_outside_it(two: World
     for name, status in (("web", 200), ("db", 403)):
         override = client.put(f"/services/{name}/override", json={"replicas": 3, "reason": "sale"})
         assert override.status_code == status, override.text
-    page = two.browser_of(two.token("ann-page", "approver:front", person="ann")).page()
+    page = two.browser_of(two.token("ann-page", "approver:front", person="ann")).page("approvals")
     assert 'value="approved"' in page  # the answer itself is checked when it is sent
 
 
