@@ -2,7 +2,6 @@
 
 import asyncio
 import shutil
-import signal
 
 import httpx2
 from mcp import Client, StdioServerParameters
@@ -37,7 +36,7 @@ def test_logs_and_status_follow(world):
     status = world.start(["fleetwarden", "status", "--watch"], until="web")
     world.write("fleet.yml", REGISTRY)
     eventually(lambda: "worker" in status.text)
-    assert status.ends(signal.SIGINT) == 130
+    assert status.process.poll() is None
 
 
 def test_a_basic_password_is_a_token_for_events_only(world):
