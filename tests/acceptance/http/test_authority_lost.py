@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import itertools
+
 import pytest
 
 from fleetwarden.app.auth.identity import Role
+from fleetwarden.web.console import pages
 from tests.acceptance.http.test_roles import MATRIX, address
 from tests.acceptance.http.world import World
 
@@ -47,12 +50,35 @@ def test_a_change_that_is_not_committed_is_a_503_and_has_not_happened(world: Wor
     assert not world.ended.is_set()
 
 
-def test_the_page_says_that_it_cannot_read_and_shows_no_empty_fleet(world: World) -> None:
-    browser = world.browser(Role.VIEWER)
-    for reads_before in range(4):
-        world.store.breaks_after(reads_before)
-        shown = browser.http.get("/")
-        assert shown.status_code == 503
-        assert "the database does not answer" in shown.text
-        assert "Nothing has been done yet" not in shown.text
+CONSOLE_PAGES = {
+    "/": ["/"],
+    "/services/{name}": ["/services/web"],
+    "/services/{name}/logs": ["/services/web/logs"],
+    "/propose": ["/propose?kind=restart_service&target=web"],
+    "/approvals": ["/approvals"],
+    "/activity": [f"/activity?topic={topic}" for topic in pages.ACTIVITY],
+    "/records/{id}": ["/records/A-1", "/records/D-1", "/records/X-1"],
+    "/policy": ["/policy"],
+    "/freezes": ["/freezes"],
+}
+
+
+def test_a_console_page_is_a_503_if_any_one_of_its_reads_fails(world: World) -> None:
+    assert set(CONSOLE_PAGES) == {route.path for route in pages.router.routes}
+    world.client().post("/approvals/grant", json={"job_id": world.ask_for_restart(), "decision": "approved"})
+    world.look()
+    world.client().post("/actions", json={"kind": "stop_service", "target": "web", "reason": "retired"})
+    browser = world.browser(Role.OPERATOR)
+    assert "Approving needs" in browser.page("approvals")
+    for path in itertools.chain(*CONSOLE_PAGES.values()):
+        for reads_before in itertools.count():
+            world.store.breaks_after(reads_before, once=True)
+            shown = browser.http.get(path)
+            if not world.store.failures:
+                break
+            assert shown.status_code == 503, (path, reads_before)
+            assert "the database does not answer" in shown.text
+            assert "<table" not in shown.text
+        assert (shown.status_code, reads_before >= 2) == (200, True), path  # the token, and the page's own data
+    world.store.breaks_after(0)
     assert world.bare.get("/livez").status_code == 200

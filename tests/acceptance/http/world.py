@@ -50,15 +50,19 @@ class BreakableStore:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._left: int | None = None
+        self._once = False
+        self.failures = 0
 
-    def breaks_after(self, transactions: int | None) -> None:
-        """`None` mends it."""
-        self._left = transactions
+    def breaks_after(self, transactions: int | None, *, once: bool = False) -> None:
+        """`None` restores the store. With `once`, a single transaction fails."""
+        self._left, self._once, self.failures = transactions, once, 0
 
     def _count(self) -> None:
         if self._left is None:
             return
         if self._left == 0:
+            self.failures += 1
+            self._left = None if self._once else 0
             raise StoreUnavailable("the database does not answer")
         self._left -= 1
 

@@ -21,9 +21,9 @@ from fleetwarden.controllers.reconciler.controller import Reconciler, ReconcileS
 from fleetwarden.controllers.runtime.scheduler import TickState
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Kind
-from fleetwarden.domain.errors import NotFound
+from fleetwarden.domain.errors import NotFound, StoreUnavailable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service, ServiceStatus
-from fleetwarden.domain.health import HealthStatus
+from fleetwarden.domain.health import FleetHealthEvidence, HealthStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import freezes
@@ -274,6 +274,9 @@ class FleetViews:
     def _status(self, names: Sequence[str] | None) -> dict[str, JsonValue]:
         services, rows = self._rows(names)
         items = [self._service(service, rows) for service in services.values()]
+        health = self._supervision.evidence()
+        if (store := health.dependencies["store"]).status is HealthStatus.UNAVAILABLE:
+            raise StoreUnavailable("; ".join(store.diagnostics))
         counts = {state: sum(1 for item in items if item["status"] == state) for state in map(str, ServiceStatus)}
         return {
             "at": rfc3339(rows.now),
@@ -289,9 +292,9 @@ class FleetViews:
             "freeze_file": rows.freeze_file or None,
             "approvals_waiting": rows.pending,
             "outcome_unknown": sum(1 for record in rows.open.values() if record.state is OutboxState.RECOVERY_PENDING),
-            "health": self._supervision.evidence().status.value,
+            "health": health.status.value,
             "policy": self._policy(),
-            "warnings": [*storm_warnings(rows.storms), *self.warnings()],
+            "warnings": [*storm_warnings(rows.storms), *self.warnings(health)],
             "controllers": {name: self._tick(state) for name, state in self._ticks.items()},
             "config_dir": self.facts.config_dir,
             "data_dir": self.facts.data_dir,
@@ -337,7 +340,7 @@ class FleetViews:
             "problems": [str(problem) for problem in problems],
         }
 
-    def warnings(self) -> list[str]:
+    def warnings(self, health: FleetHealthEvidence | None = None) -> list[str]:
         """Return the warnings shown by `status`."""
         configuration = self._configuration.current()
         warnings = [*self.facts.fallbacks]
@@ -377,7 +380,7 @@ class FleetViews:
         warnings += [
             f"{name} is {dependency.status.value}, so nothing is proposed: "
             f"{'; '.join(dependency.diagnostics) or 'no evidence'}"
-            for name, dependency in self._supervision.evidence().dependencies.items()
+            for name, dependency in (health or self._supervision.evidence()).dependencies.items()
             if dependency.status is not HealthStatus.HEALTHY and not name.startswith("controller:")
         ]
         return warnings
