@@ -5,12 +5,13 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.lab.csv_cells import DateOrder
 from fleetwarden.lab.csv_recordings import parse_csv, read_csv
 
 PLAIN = '"Time","jobs"\n2026-11-02 08:00:00,1.5\n2026-11-02 08:01:00,\n2026-11-02 08:02:00,1500\n'
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
 @pytest.mark.parametrize(
     "text",
     [
@@ -19,6 +20,13 @@ PLAIN = '"Time","jobs"\n2026-11-02 08:00:00,1.5\n2026-11-02 08:01:00,\n2026-11-0
         PLAIN.replace(",", "\t"),
         PLAIN.replace("jobs", 'sum(queue{a=""b""})'),
         PLAIN.replace("1500", '"1,500"').replace(",\n", ",null\n"),
+        PLAIN.replace("jobs", "Aufträge"),
+        PLAIN.replace(",", "|"),
+        "Queue report, November\nDate,2026-11-03\n\n" + PLAIN.replace(",", ";"),
+        PLAIN.replace(",", ";").replace("1.5", "1,5").replace("1500", "1.500,00"),
+        PLAIN.replace(",", ";").replace("1.5", "1,5").replace("1500", "1\xa0500"),
+        *(PLAIN.replace("2026-11-02", day) for day in ("02.11.2026", "2026/11/02", "2 Nov 2026", "2-Nov-26")),
+        PLAIN.replace(":00,", ":00 UTC,"),
         "jobs,time\n1500,1793606520000\n,1793606460000\n1.5,1793606400000",
     ],
 )
@@ -36,6 +44,9 @@ def test_an_export_equals_the_plain_file(tmp_path, text, encoding):
         ("0,9%", "unformatted"),
         ("0;1,5\n1;1.500", "thousands or decimals"),
         ("0;1,500", "thousands or decimals"),
+        ("11/2/2026 8:00,1\n11/2/2026 8:01,1", "day first or month first"),
+        ("46328.0,1\n46328.04,1\n46328.08,1\n46358.0,1", "day numbers"),
+        ("time,jobs\n0,1\nTotal,1", "rows of totals"),
         ("20261101,1\n20261102,1", "YYYYMMDD"),
         ("46328.0,1\n46328.04,1", "day numbers"),
     ],
@@ -43,6 +54,25 @@ def test_an_export_equals_the_plain_file(tmp_path, text, encoding):
 def test_an_ambiguity_is_named(text, reason):
     with pytest.raises(Misconfigured, match=reason):
         parse_csv(text, "", ["jobs"])
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "order"),
+    [
+        ("11/2/2026 12:00 AM", "11/13/2026 1:00 PM", None),
+        ("02/11/26 00:00", "13/11/26 13:00", None),
+        ('"Nov 2, 2026"', '"November 13, 2026, 1:00:00 pm"', None),
+        ("2/11/2026", "2026-11-13 13:00", DateOrder.DMY),
+        ("11/2/2026", "2026-11-13 13:00", DateOrder.MDY),
+    ],
+)
+def test_day_and_month_follow_from_the_file_or_the_option(first, second, order):
+    read = parse_csv(f"{first},1\n{second},1", "", ["a"], date_order=order)
+    assert read.times == parse_csv("2026-11-02,1\n2026-11-13 13:00,1", "", ["a"]).times
+
+
+def test_another_cell_shows_that_a_comma_is_decimal():
+    assert parse_csv("0;1,125\n9;12,5", "", ["a"]).values["a"] == [1.125, 12.5]
 
 
 def test_local_times_across_the_end_of_summer_time():

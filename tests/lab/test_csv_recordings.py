@@ -91,13 +91,13 @@ def test_whatever_stands_in_a_file_is_a_recording_or_a_plain_refusal(text: str, 
         ("time,q,q\n1,2,3\n", ["q"], 1, "appears twice"),
         ("time,value\n1,2\n", ["q", "cpu"], 1, "no column q"),
         ("time,q\n1790000000000000,5\n", ["q"], 2, "seconds or milliseconds"),
-        ("time,q\n1,5\n1,6\n", ["q"], 3, "not later than the line before"),
+        ("time,q\n1,5\n1,6\n", ["q"], 3, "repeats the time of the line before"),
         ("time,q\n2,5\n1,6\n3,7\n", ["q"], 4, "not earlier than the line before"),
-        ("time,q\n1,many\n", ["q"], 2, "empty cell says that nothing was measured"),
-        ("time,q\n1,1e999\n", ["q"], 2, "is no number"),
+        ("time,q\n1,many\n", ["q"], 2, "leave the cell empty"),
+        ("time,q\n1,1e999\n", ["q"], 2, "invalid number"),
         ("time,q\n1969-12-31T23:59:59Z,1\n", ["q"], 2, "before 1970"),
-        ('time,q\n1,"5\n', ["q"], 2, "is no CSV"),
-        ("time,q,replicas\n1,5,2.5\n", ["q"], 2, "no count of replicas"),
+        ('time,q\n1,"5\n', ["q"], 2, "invalid CSV"),
+        ("time,q,replicas\n1,5,2.5\n", ["q"], 2, "invalid replica count"),
     ],
 )
 def test_refusals_say_where_and_why(text: str, signals: list[str], line: int, words: str) -> None:
@@ -118,9 +118,7 @@ def test_several_columns_a_plain_value_column_and_no_header_at_all() -> None:
 
 @pytest.mark.req("ASC-14")
 def test_files_that_cannot_be_read_are_told_as_such(tmp_path: Path) -> None:
-    latin = tmp_path / "latin.csv"
-    latin.write_bytes(b"time,q\n1,2\n2,\xff\n")
-    for path, words in ((tmp_path / "none.csv", "does not exist"), (tmp_path, "no regular file"), (latin, ":3  byte")):
+    for path, words in ((tmp_path / "none.csv", "does not exist"), (tmp_path, "not a regular file")):
         with pytest.raises(Misconfigured, match="cannot be read") as caught:
             read_csv(path, ["q"])
         assert words in str(caught.value)
@@ -133,5 +131,5 @@ def test_files_that_cannot_be_read_are_told_as_such(tmp_path: Path) -> None:
 @pytest.mark.req("ASC-14")
 def test_a_line_of_spaces_is_empty_and_a_time_at_the_end_of_the_calendar_is_named() -> None:
     assert len(parse_csv("0,1\n15,2\n  \n", "load.csv", ["q"]).times) == 2
-    with pytest.raises(Misconfigured, match="1 line"):
+    with pytest.raises(Misconfigured, match="1 invalid line"):
         parse_csv("0,1\n9999-12-31T23:59:59-23:00,2\n", "load.csv", ["q"])

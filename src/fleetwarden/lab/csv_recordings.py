@@ -1,4 +1,4 @@
-"""Reads a recording from CSV, as Grafana and spreadsheets save it. Unusable lines are reported, never skipped.
+"""Reads a recording from CSV, as Grafana and spreadsheets save it. Invalid rows are reported, never skipped.
 
 time,jobs_waiting            any heading if there is one signal and one value column; also without a header
 2026-12-01T08:00:00Z,120     or seconds or milliseconds since 1970
@@ -9,46 +9,35 @@ from __future__ import annotations
 
 import csv
 import io
-import math
 import re
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime, tzinfo
-from functools import partial
+from datetime import UTC, tzinfo
+from itertools import pairwise
 from pathlib import Path
+from typing import NoReturn
 
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.lab.csv_cells import AmbiguousDate, BadCell, Cells, DateOrder, short
 from fleetwarden.lab.recordings import TICKS_MAX, Recording
 
 __all__ = ["parse_csv", "read_csv"]
 
 PROBLEMS_SHOWN = 20
 BYTES_MAX = 512 * 1024 * 1024
-SECONDS_MAX = 1e11  # larger timestamps are milliseconds or invalid
-TIME_HEADS = ("time", "timestamp", "at", "date", "ts")
+TIME_HEADS = ("time", "timestamp", "at", "date", "ts", "datetime")
 REPLICAS = "replicas"
-COUNT_MAX = 1e9
+TITLE_LINES_MAX = 20
 _SEP_LINE = re.compile(r'"?sep=([,;|\t])"?(?=[\r\n])')
-_THOUSANDS = re.compile(r"[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?")
-_UNFORMATTED = "export unformatted data (in Grafana, turn off 'Formatted data')"
-_WORDS = {
-    **dict.fromkeys(("nan", "null", "undefined", "n/a", "#n/a"), math.nan),
-    "inf": math.inf,
-    "+inf": math.inf,
-    "-inf": -math.inf,
-}
+_HEADER = re.compile(rf'(?i)(?:^|[,;|\t]) *"?(?:{"|".join(TIME_HEADS)})"? *(?:[,;|\t]|$)')
 
 
-class _BadCell(Exception):
-    """An invalid CSV cell."""
-
-
-def read_csv(path: Path, signals: Sequence[str], zone: tzinfo = UTC) -> Recording:
+def read_csv(path: Path, signals: Sequence[str], zone: tzinfo = UTC, date_order: DateOrder | None = None) -> Recording:
     """The recording in that file.  Raises Misconfigured naming each bad line."""
     name = str(path)
     try:
         if not path.is_file():
-            reason = "is no regular file" if path.exists() else "does not exist"
+            reason = "is not a regular file" if path.exists() else "does not exist"
             raise Misconfigured(f"{name} cannot be read", [Problem(name, 0, reason)])
         with path.open("rb") as file:
             data = file.read(BYTES_MAX + 1)
@@ -56,39 +45,57 @@ def read_csv(path: Path, signals: Sequence[str], zone: tzinfo = UTC) -> Recordin
         raise Misconfigured(f"{name} cannot be read", [Problem(name, 0, error.strerror or str(error))]) from error
     if len(data) > BYTES_MAX:
         raise Misconfigured(f"{name} cannot be read", [Problem(name, 0, f"it is larger than {BYTES_MAX:,} bytes")])
-    encoding = "UTF-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "UTF-8"
+    # Only headings and ignored columns can hold other characters than ASCII, so a legacy code page does no harm.
+    encoding = "utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig"
     try:
-        text = data.decode(encoding).removeprefix("\ufeff")
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        problem = Problem(name, line, f"byte 0x{data[error.start]:02x} is not {encoding}")
-        raise Misconfigured(f"{name} cannot be read", [problem]) from error
-    return parse_csv(text, name, signals, zone)
+        text = data.decode(encoding)
+    except UnicodeDecodeError:
+        text = data.decode("cp1252", errors="replace")
+    return parse_csv(text, name, signals, zone, date_order)
 
 
-def parse_csv(text: str, name: str, signals: Sequence[str], zone: tzinfo = UTC) -> Recording:
+def parse_csv(
+    text: str, name: str, signals: Sequence[str], zone: tzinfo = UTC, date_order: DateOrder | None = None
+) -> Recording:
     """The recording in that text.  `signals`: which columns are wanted.  Raises Misconfigured naming each bad line."""
     if declared := _SEP_LINE.match(text):
-        delimiter, text = declared[1], text[declared.end() :]
-    else:
-        delimiter = next(iter(re.findall("[,;\t]", text[:1000].lstrip())), ",")  # the time column contains none
-    rows = csv.reader(io.StringIO(text, newline=""), strict=True, delimiter=delimiter)
-    reader = _Reading(name, signals, zone, decimal_comma=delimiter != "," and bool(re.search("[0-9],[0-9]", text)))
+        text = text[declared.end() :]
+    lines = io.StringIO(text, newline="")
+    title = _skip_title(lines)
+    first_line = text[lines.tell() : lines.tell() + 1000].lstrip()
+    delimiter = declared[1] if declared else next(iter(re.findall("[,;|\t]", re.sub('"[^"]*"', "", first_line))), ",")
+    rows = csv.reader(lines, strict=True, delimiter=delimiter, skipinitialspace=True)
+    reader = _Reading(name, signals, Cells(text[lines.tell() :], delimiter, zone, date_order))
+    if title and not declared:
+        reader.notes.append(f"the header is in line {title + 1}; the lines above it are ignored")
     try:
         for row in rows:
             if any(map(str.strip, row)):
-                reader.take(rows.line_num, row)
+                reader.take(title + rows.line_num, row)
     except csv.Error as error:
-        reader.problem(rows.line_num, f"is no CSV: {error}")
+        reader.problem(title + rows.line_num, f"invalid CSV: {error}")
     return reader.recording()
+
+
+def _skip_title(lines: io.StringIO) -> int:
+    """Move to the header, past any title or export details, and return the number of lines skipped."""
+    for skipped in range(TITLE_LINES_MAX):
+        position, line = lines.tell(), lines.readline()
+        if _HEADER.search(line.rstrip("\r\n")) and not re.search(r"[,;|\t] *\"?[0-9]+[-/.:][0-9]+[-/.:]", line):
+            lines.seek(position)
+            return skipped
+        if re.match(r'"?[0-9][^a-zA-Z]*[,;|\t]', line):  # data without a header
+            break
+    lines.seek(0)
+    return 0
 
 
 class _Reading:
     """Accumulates CSV rows into a recording and collects errors."""
 
-    def __init__(self, name: str, signals: Sequence[str], zone: tzinfo, *, decimal_comma: bool) -> None:
-        self._zone, self._decimal_comma = zone, decimal_comma
-        self._notes: list[str] = []
+    def __init__(self, name: str, signals: Sequence[str], cells: Cells) -> None:
+        self._cells = cells
+        self.notes: list[str] = []
         self._descending = False
         self._name = name
         self._signals = tuple(signals)
@@ -124,7 +131,9 @@ class _Reading:
             at = self._next_time(row[0])
             self._last = at
             cells = [read(row[place]) for place, _, read in self._columns]
-        except _BadCell as error:
+        except AmbiguousDate as error:
+            self._refuse(line, str(error))
+        except BadCell as error:
             self.problem(line, str(error))
             return
         self._times.append(at)
@@ -140,8 +149,8 @@ class _Reading:
         if self._bad:
             more = self._bad - len(self._problems)
             shown = [*self._problems, Problem(self._name, 0, f"and {more:,} more lines")] if more else self._problems
-            count_text = "1 line" if self._bad == 1 else f"{self._bad:,} lines"
-            raise Misconfigured(f"{self._name} cannot be used: {count_text} to put right", shown)
+            count_text = "1 invalid line" if self._bad == 1 else f"{self._bad:,} invalid lines"
+            raise Misconfigured(f"{self._name} cannot be used: {count_text}", shown)
         if not self._times:
             raise Misconfigured(
                 f"{self._name} has no samples", hint=f"a header such as time,{','.join(self._signals)}, then rows"
@@ -152,29 +161,33 @@ class _Reading:
                 column.reverse()
         if kind := _mistaken_dates(self._times):
             self._refuse(0, f"the times look like {kind}: export them in the form 2026-12-01 08:00:00")
-        return Recording(self._name, self._times, self._values, self._replicas, tuple(self._notes))
+        return Recording(self._name, self._times, self._values, self._replicas, tuple(self.notes))
 
     def _next_time(self, cell: str) -> Micros:
         """The first two rows set the order. It also resolves the hour that repeats when summer time ends."""
-        earlier = _time(cell, self._zone)
+        earlier, zone = self._cells.time(cell), self._cells.zone
         if self._last < 0:
-            if _number(cell) is None and datetime.fromisoformat(cell.strip()).tzinfo is None:
-                self._notes.append(f"times without a zone are read as {self._zone}; --timezone selects another")
+            if self._cells.lacks_zone(cell):
+                self.notes.append(f"times without a zone are read as {zone}; --timezone selects another")
             return earlier
         if len(self._times) == 1 and not self._bad:
             self._descending = earlier < self._last
-        later = earlier if self._zone is UTC else _time(cell, self._zone, fold=1)
+        later = earlier if zone is UTC else self._cells.time(cell, fold=1)
         for at in (later, earlier) if self._descending else (earlier, later):
             if at != self._last and (at < self._last) == self._descending:
                 return at
+        if earlier == self._last:
+            raise BadCell(f"{cell.strip()} repeats the time of the line before: export one row per time, with seconds")
         order = "earlier" if self._descending else "later"
-        raise _BadCell(f"{cell.strip()} is not {order} than the line before: sort the rows by time")
+        raise BadCell(f"{cell.strip()} is not {order} than the line before: sort the rows by time")
 
     def _headless(self, row: list[str]) -> bool:
         """Whether the first row is data (a time and the only signal's value) instead of a header."""
         try:
-            _time(row[0])
-        except _BadCell:
+            self._cells.time(row[0])
+        except AmbiguousDate:
+            pass  # reported when the row is read
+        except BadCell:
             return False
         if len(self._signals) == 1 and len(row) == 2:
             self._add(self._signals[0], 1)
@@ -198,18 +211,18 @@ class _Reading:
                 self._add(signal, place)
             elif len(candidates) == 1:
                 self._add(signal, heads.index(candidates[0]))
-                self._notes.append(f"column {_short(candidates[0])} is used for {signal}")
+                self.notes.append(f"column {short(candidates[0])} is used for {signal}")
             else:
                 self._refuse(line, f"no column {signal}: the header has to name each signal, such as {wanted}")
         if REPLICAS not in self._signals and (place := _place(heads, REPLICAS)):
             self._replicas = []
-            self._columns.append((place, self._replicas, _count))
+            self._columns.append((place, self._replicas, self._cells.count))
 
     def _add(self, signal: str, place: int) -> None:
         self._values[signal] = []
-        self._columns.append((place, self._values[signal], partial(_value, decimal_comma=self._decimal_comma)))
+        self._columns.append((place, self._values[signal], self._cells.value))
 
-    def _refuse(self, line: int, reason: str) -> None:
+    def _refuse(self, line: int, reason: str) -> NoReturn:
         raise Misconfigured(f"{self._name} cannot be used", [Problem(self._name, line, reason)])
 
 
@@ -218,74 +231,10 @@ def _place(heads: Sequence[str], name: str) -> int:
     return next((place for place, heading in enumerate(heads) if place and heading.casefold() == name), 0)
 
 
-def _number(text: str) -> float | None:
-    """A decimal number such as 12, -0.5 or 1e3, or None; Python would also take 1_000, nan and digits of any script."""
-    try:
-        number = float(text)
-    except ValueError:
-        return None
-    return number if text.isascii() and "_" not in text and math.isfinite(number) else None
-
-
-def _time(text: str, zone: tzinfo = UTC, fold: int = 0) -> Micros:
-    at = _number(text)
-    if at is not None:
-        at = at / 1000 if at > SECONDS_MAX else at
-        if not 0 <= at <= SECONDS_MAX:
-            raise _BadCell(f"{text.strip()} is no time: expected seconds or milliseconds since 1970")
-        return round(at * SECOND)
-    try:
-        when = datetime.fromisoformat(text.strip())
-        when = when if when.tzinfo else when.replace(tzinfo=zone, fold=fold)
-        at = when.timestamp()
-    except (ValueError, OverflowError):
-        raise _BadCell(f"{_short(text)} is no time: seconds since 1970, or such as 2026-12-01T08:00:00Z") from None
-    if at < 0:
-        raise _BadCell(f"{text.strip()} lies before 1970")
-    if at > SECONDS_MAX:
-        raise _BadCell(f"{text.strip()} lies thousands of years ahead")
-    return round(at * SECOND)
-
-
 def _mistaken_dates(times: Sequence[Micros]) -> str:
     """Name the date format of numbers that would otherwise be replayed as a few seconds of 1970."""
     if all(re.fullmatch("20[0-9]{2}(0[1-9]|1[0-2])(0[1-9]|[12][0-9]|3[01])0{6}", str(at)) for at in times):
         return "dates written as YYYYMMDD"
     in_this_century = 36_526 * SECOND <= times[0] <= times[-1] <= 73_050 * SECOND
-    return "a spreadsheet's day numbers" if in_this_century and times[-1] - times[0] < len(times) * SECOND else ""
-
-
-def _value(text: str, *, decimal_comma: bool) -> float:
-    if decimal_comma and re.fullmatch(r"[1-9][0-9]{0,2}[.,][0-9]{3}", text.strip()):
-        raise _BadCell(f"the separator in {_short(text)} could mark thousands or decimals: {_UNFORMATTED}")
-    number = _number(text)
-    if number is not None:
-        return number
-    stripped = text.strip()
-    if not stripped:
-        return math.nan
-    if _THOUSANDS.fullmatch(stripped):
-        return float(stripped.replace(",", ""))
-    if decimal_comma and (number := _number(stripped.replace(",", "."))) is not None:
-        return number
-    if re.fullmatch(r"[0-9][0-9.,]*\s?[^0-9.,]+", stripped):
-        raise _BadCell(f"{_short(text)} is no number, it has a unit: {_UNFORMATTED}")
-    word = _WORDS.get(stripped.casefold())
-    if word is None:
-        raise _BadCell(f"{_short(text)} is no number: an empty cell says that nothing was measured")
-    return word
-
-
-def _count(text: str) -> float:
-    stripped = text.strip()
-    if not stripped:
-        return math.nan
-    number = _number(stripped)
-    if number is None or not 0 <= number <= COUNT_MAX or number % 1:
-        raise _BadCell(f"{_short(text)} is no count of replicas")
-    return number
-
-
-def _short(text: str) -> str:
-    stripped = text.strip()
-    return repr(stripped if len(stripped) <= 40 else f"{stripped[:40]}…")
+    short_steps = sum(later - earlier <= SECOND for earlier, later in pairwise(times)) if in_this_century else 0
+    return "a spreadsheet's day numbers" if in_this_century and 2 * short_steps >= len(times) - 1 else ""

@@ -85,3 +85,18 @@ def test_settings(tmp_path):
     (tmp_path / ".env").write_text("\ufeffFLEET_RECONCILER_INTERVAL=5m\nFLEET_ACTUATOR=dry_run")
     settings = load_settings(tmp_path, {})
     assert (settings.fleet_reconciler_interval, settings.fleet_actuator) == (300, ("dryrun",))
+
+
+@pytest.mark.parametrize("ending", ["\r\n", "\r"])
+def test_line_endings_of_settings(tmp_path, ending):
+    (tmp_path / ".env").write_bytes(f"# settings{ending}FLEET_RECONCILER_INTERVAL=7{ending}".encode())
+    assert load_settings(tmp_path, {}).fleet_reconciler_interval == 7
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "cause"),
+    [(f"```yaml\n{PLAIN}```", 1, "code fence"), (PLAIN.replace("version: ", "version:\xa0"), 1, "no-break space")],
+)
+def test_damage_from_pasting_is_named(tmp_path, text, line, cause):
+    [problem] = load(tmp_path, fleet_yml=text).current().fleet.problems
+    assert (problem.line, cause in problem.reason) == (line, True)

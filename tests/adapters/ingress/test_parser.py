@@ -159,7 +159,7 @@ def test_a_byte_order_mark_before_a_body_is_no_part_of_it() -> None:
         (grafana_rule("paused"), "paused"),
         (heartbeat(2), "pending"),
         (heartbeat(3), "maintenance"),
-        (heartbeat("0"), "unknown"),
+        (heartbeat("n/a"), "unknown"),
         (heartbeat(True), "unknown"),
         ({"heartbeat": None, "monitor": None, "msg": "My Testing"}, "unknown"),
         ({"heartbeat": None, "monitor": None, "msg": "[a][https://a] certificate a expires in 7 days"}, "unknown"),
@@ -286,14 +286,14 @@ def test_secrets_are_taken_out_wherever_they_stand() -> None:
     [
         (b"", "empty"),
         (b" \n", "empty"),
-        (b"nonsense", "no JSON"),
+        (b"nonsense", "not JSON"),
         (b"[1, 2]", "a list"),
         (b'"text"', "a text"),
         (b"null", "nothing"),
         (b"7", "single value"),
-        (b'{"a": NaN}', "no JSON"),
-        (b'{"a": "\xff"}', "no JSON"),
-        (b'{"a": 1', "no JSON"),
+        (b'{"a": NaN}', "not JSON"),
+        (b'{"a": "\xff"}', "not JSON"),
+        (b'{"a": 1', "not JSON"),
         (b'{"a":' * 40 + b"1" + b"}" * 40, "deeper"),
         (b"[" * 200_000, "deeper"),
         (encoded({"version": "4", "alerts": {"a": 1}}), "no list"),
@@ -424,3 +424,17 @@ def test_of_too_many_labels_those_that_name_the_service_are_kept() -> None:
     told = alert(labels={f"a{number}": "v" for number in range(500)} | {"service": "web", "severity": "page"})
     event = one(group({**told, "labels": dict(sorted(told["labels"].items()))}))  # as Alertmanager sends them
     assert (event.labels["service"], event.subject, event.severity, len(event.labels)) == ("web", "web", "critical", 64)
+
+
+@pytest.mark.parametrize("status", ["0", 0.0])
+def test_a_heartbeat_status_may_be_text_or_a_float(status):
+    assert one({"heartbeat": {"status": status}, "monitor": {"name": "web"}}).status == "down"
+
+
+def test_terminal_colour_codes_are_dropped():
+    assert one({"name": "web", "summary": "\x1b[1;31mERROR\x1b[0m disk"}).summary == "ERROR disk"
+
+
+def test_invalid_json_is_reported_with_its_cause_and_position():
+    with pytest.raises(UnreadableEvents, match=r"trailing comma.*byte 9"):
+        normalise(b'{"a": 1, }')

@@ -100,6 +100,6 @@ def test_single_quotes_keep_any_text(text: str) -> None:
 @given(st.text(max_size=100))
 def test_any_text_is_read_or_refused(text: str) -> None:
     assignments, problems = parse_env(text, ".env")
-    lines = text.split("\n")
+    lines = text.replace("\r\n", "\n").replace("\r", "\n").split("\n")
     places = [*(one.line for one in assignments), *(one.line for one in problems)]
     assert all(1 <= line <= len(lines) for line in places)

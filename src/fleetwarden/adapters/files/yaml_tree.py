@@ -314,6 +314,12 @@ def _problem(error: yaml.YAMLError, file: str, text: str) -> Problem:
         mark = context_mark  # report where it was opened, not where the error was detected
     last = text.rstrip().count("\n") + 1
     line = 0 if mark is None else min(mark.line + 1, last)  # report EOF at the last non-empty line
+    nearby = text.split("\n")[max(0, line - 2) : line]
+    if nearby and nearby[-1].startswith("```"):
+        return Problem(file, line, "a Markdown code fence is not YAML: remove the ``` lines")
+    for number, content in enumerate(nearby, line - len(nearby) + 1):
+        if re.search(r"(?:^ *-?|:)\xa0", content):
+            return Problem(file, number, "a no-break space (U+00A0), as in text copied from a web page: use a space")
     if context_mark is not None and context_mark.line + 1 < line:
         plain += f" (begun in line {context_mark.line + 1})"
     return Problem(file, line, plain)

@@ -106,7 +106,8 @@ def _decoded(body: bytes) -> Mapping[str, Any]:
     try:
         value = _DECODE(_ESCAPE.sub(lambda escape: rb"\ufffd" if escape[1] else escape[0], body))
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise UnreadableEvents("the body is no JSON in UTF-8", hint="send one JSON object") from error
+        cause = f": {str(error).removeprefix('JSON is malformed: ')}" if type(error) is msgspec.DecodeError else ""
+        raise UnreadableEvents(f"the body is not JSON in UTF-8{cause}", hint="send one JSON object") from error
     if isinstance(value, str) and value.startswith("{"):  # a template that encodes its JSON twice
         return _decoded(value.encode())
     if not isinstance(value, dict):

@@ -6,6 +6,7 @@ Documented types are not trusted. Non-text values are dropped or rendered as JSO
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, Final, TypeGuard
@@ -60,6 +61,7 @@ SHORT: Final = 128
 _KNOWN_MAX = 8192
 _NO_SECRET: set[str] = set()  # cache of short texts that need no redaction, since labels repeat
 _NAMES: dict[str, bool] = {}
+_COLOUR = re.compile(r"\x1b\[[0-9;]*m")  # terminal colour codes in quoted log lines
 _ZERO_YEAR = 2
 _LATEST: Final[Micros] = 10**17  # the year 5138; later times are treated as invalid
 
@@ -71,7 +73,7 @@ def clean(value: Any, longest: int = VALUE_MAX) -> str:
     text: str = value if isinstance(value, str) else json_text(without_secrets(value))
     if text in _NO_SECRET:
         return text
-    kept = redact(text[: longest + 1].replace("\r", " ").replace("\n", " "))
+    kept = redact(_COLOUR.sub("", text)[: longest + 1].replace("\r", " ").replace("\n", " "))
     if len(kept) > longest:
         kept = kept[:longest] + "…"
     if kept == text and len(text) <= SHORT:

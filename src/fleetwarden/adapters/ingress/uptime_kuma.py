@@ -17,7 +17,7 @@ from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Sever
 __all__ = ["SOURCE", "from_template", "is_heartbeat", "is_notice", "monitor_fingerprint", "read"]
 
 SOURCE: Final = "uptime-kuma"
-_STATES: Final = {0: "down", 1: "up", 2: "pending", 3: "maintenance"}
+_STATES: Final = {"0": "down", "1": "up", "2": "pending", "3": "maintenance"}
 _PHASES: Final = {"down": Phase.FIRING, "up": Phase.RESOLVED}
 _KEPT: Final = {
     "id": "monitor_id",
@@ -52,8 +52,7 @@ def read(body: Mapping[str, Any]) -> list[FleetEvent]:
     """Parse a heartbeat into one event."""
     beat = body["heartbeat"]
     monitor = body["monitor"] if isinstance(body["monitor"], Mapping) else {}
-    code = beat.get("status")
-    status = _STATES.get(code, "unknown") if type(code) is int else "unknown"
+    status = _STATES.get(first_text(beat.get("status")).removesuffix(".0"), "unknown")  # a template may quote it
     phase = _PHASES.get(status, Phase.NOTE)
     name = first_text(monitor.get("name"), monitor.get("pathName"))
     summary = one_line(body.get("msg")) or one_line(beat.get("msg")) or f"monitor {status}"

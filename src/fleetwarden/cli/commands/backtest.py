@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from datetime import UTC, tzinfo
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Literal
 from zoneinfo import ZoneInfo
 
 import typer
@@ -74,6 +74,9 @@ RecordedReplicasOption = Annotated[
 ZoneOption = Annotated[
     str | None, typer.Option("--timezone", metavar="ZONE", help="Zone of CSV times that have none. Default: UTC.")
 ]
+DateOrderOption = Annotated[
+    Literal["dmy", "mdy"] | None, typer.Option("--date-order", help="Order of day and month in ambiguous CSV dates.")
+]
 PageOption = Annotated[Path | None, typer.Option("--html", metavar="OUT", help="Write an HTML report with charts.")]
 
 
@@ -123,6 +126,7 @@ def backtest(
     recorded_replicas: RecordedReplicasOption = None,
     page: PageOption = None,
     timezone: ZoneOption = None,
+    date_order: DateOrderOption = None,
 ) -> None:
     """Replay recorded load against a service's autoscaling configuration."""
     from fleetwarden.cli.render.backtest import show
@@ -137,7 +141,7 @@ def backtest(
     blocks = _blocks(call, service, compare or ())
     names = wanted_signals(blocks)
     document = _document(call)
-    recording, notes = _recording(call, asked, service, names, document, timezone)
+    recording, notes = _recording(call, asked, service, names, document, timezone, date_order)
     max_age_s = min((one.max_age_s for name in names if (one := document.definition(service, name))), default=120.0)
     ticks = at_ticks(recording, every_us=None if every is None else round(every * SECOND), max_age_s=max_age_s)
     if every is not None and ticks.filled * 10 > len(ticks.times):
@@ -202,15 +206,22 @@ def _aggregations(service: str, names: Sequence[str], document: SignalsDocument)
 
 
 def _recording(
-    call: Call, asked: _Asked, service: str, names: Sequence[str], document: SignalsDocument, zone: str | None
+    call: Call,
+    asked: _Asked,
+    service: str,
+    names: Sequence[str],
+    document: SignalsDocument,
+    zone: str | None,
+    date_order: str | None,
 ) -> tuple[Recording, list[str]]:
     if asked.csv is not None:
+        from fleetwarden.lab.csv_cells import DateOrder
         from fleetwarden.lab.csv_recordings import read_csv
 
-        recording = read_csv(asked.csv, names, _zone(zone))
+        recording = read_csv(asked.csv, names, _zone(zone), DateOrder(date_order) if date_order else None)
         return recording, list(recording.notes)
-    if zone:
-        raise Misconfigured("--timezone applies to --signals only")
+    if zone or date_order:
+        raise Misconfigured("--timezone and --date-order apply to --signals only")
     from fleetwarden.app.storage.data_dir import system_clock
     from fleetwarden.lab.prometheus_recordings import Range, definitions_for, read_range, source_of
 

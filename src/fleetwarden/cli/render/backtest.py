@@ -22,9 +22,10 @@ def show(screen: Screen, found: Comparison) -> None:
     """Print the whole comparison."""
     ticks = found.load.ticks
     began, ended = _at(int(ticks.times[0])), _at(int(ticks.times[-1]))
+    zone = instant_of(int(ticks.times[-1])).astimezone().tzname()
     empty = f"{found.empty_ticks:,} without a sample" if found.empty_ticks else "a sample at each"
     screen.line(
-        f"{found.service} · {found.source} · {began} to {ended} ({span_words(found.seconds)}) ·"
+        f"{found.service} · {found.source} · {began} to {ended} {zone} ({span_words(found.seconds)}) ·"
         f" {len(ticks.times):,} ticks, one every {ticks.step_us / SECOND:g} s, {empty}"
     )
     names = [name for name, _ in found.runs]

@@ -1,0 +1,162 @@
+"""Parses the times and numbers in CSV cells. Their notation is inferred from the whole file, and never guessed."""
+
+from __future__ import annotations
+
+import math
+import re
+from datetime import UTC, datetime, tzinfo
+from enum import StrEnum
+
+from fleetwarden.domain.identifiers import SECOND, Micros
+
+__all__ = ["AmbiguousDate", "BadCell", "Cells", "DateOrder", "short"]
+
+SECONDS_MAX = 1e11  # larger timestamps are milliseconds or invalid
+COUNT_MAX = 1e9
+_UNFORMATTED = "export unformatted data (in Grafana, turn off 'Formatted data')"
+_WORDS = {
+    **dict.fromkeys(("", "nan", "null", "undefined", "n/a", "#n/a"), math.nan),
+    "inf": math.inf,
+    "+inf": math.inf,
+    "-inf": -math.inf,
+}
+_MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
+_LOCAL_TIME = re.compile(
+    r"(?P<first>\d{1,4}|[a-z]{3,9})(?P<separator>[./ -])(?P<second>\d{1,2}|[a-z]{3,9}),?[./ -](?P<third>\d{1,4})"
+    r"(?:,? (?P<hour>\d{1,2})(?P<rest>:\d\d(?::\d\d(?:[.,]\d+)?)?) ?(?P<half>[ap]m)?)?"
+    r" ?(?P<zone>utc|gmt|z|[+-][\d:]+)?",
+    re.ASCII,
+)
+_DAY_FIRST = re.compile(r"(?<![\d/-])(?:1[3-9]|[23]\d)([/-])\d{1,2}\1\d{2}")
+_MONTH_FIRST = re.compile(r"(?<![\d/-])\d{1,2}([/-])(?:1[3-9]|[23]\d)\1\d{2}")
+_AMBIGUOUS = re.compile(r"[1-9][0-9]{0,2}[.,][0-9]{3}")
+_DECIMAL_COMMA = re.compile(r"(?<![\d,])(?:0,\d|\d{4,},\d|\d+,(?:\d{1,2}|\d{4,})(?![\d,]))")
+_GROUPED = {
+    mark: re.compile(rf"[1-9][0-9]{{0,2}}(?:{separators}[0-9]{{3}})+(?:[{mark}][0-9]+)?")
+    for mark, separators in ((".", r"[,\s'\u2019]"), (",", r"[.\s'\u2019]"))
+}
+
+
+class DateOrder(StrEnum):
+    """The order of day and month in a date such as 02/11/2026."""
+
+    DMY = "dmy"
+    MDY = "mdy"
+
+
+class BadCell(Exception):
+    """An invalid CSV cell."""
+
+
+class AmbiguousDate(BadCell):
+    """A date whose day and month could be swapped."""
+
+
+class Cells:
+    """The cell parser for one file, whose content is `text`."""
+
+    def __init__(self, text: str, delimiter: str, zone: tzinfo = UTC, date_order: DateOrder | None = None) -> None:
+        self.zone = zone
+        self._text = text
+        self._date_order = date_order
+        self._has_commas = delimiter != "," and bool(re.search("[0-9],[0-9]", text))
+        self._decimal_comma = self._has_commas and bool(_DECIMAL_COMMA.search(text))
+        self._thousands_point = self._has_commas and bool(re.search(r"[0-9]\.[0-9]{3},[0-9]", text))
+
+    def time(self, text: str, *, fold: int = 0) -> Micros:
+        """`fold` selects the second occurrence of a local time that repeats."""
+        at = _number(text)
+        if at is not None:
+            at = at / 1000 if at > SECONDS_MAX else at
+            if not 0 <= at <= SECONDS_MAX:
+                raise BadCell(f"invalid time {short(text)}: expected seconds or milliseconds since 1970")
+            return round(at * SECOND)
+        try:
+            when = self._datetime(text)
+            at = (when if when.tzinfo else when.replace(tzinfo=self.zone, fold=fold)).timestamp()
+        except (ValueError, OverflowError):
+            expected = "a time such as 2026-12-01 08:00:00, or Unix seconds; remove rows of totals or units"
+            raise BadCell(f"invalid time {short(text)}: expected {expected}") from None
+        if not 0 <= at <= SECONDS_MAX:
+            raise BadCell(f"{text.strip()} is {'before 1970' if at < 0 else 'thousands of years ahead'}")
+        return round(at * SECOND)
+
+    def lacks_zone(self, text: str) -> bool:
+        """Whether a valid time is read in `zone`."""
+        return _number(text) is None and self._datetime(text).tzinfo is None
+
+    def _datetime(self, text: str) -> datetime:
+        try:
+            return datetime.fromisoformat(text.strip())
+        except ValueError:
+            if not (parts := _LOCAL_TIME.fullmatch(" ".join(text.lower().split()))):
+                raise
+        year, month, day = self._date(parts)
+        hour = int(parts["hour"] or 0)
+        if parts["half"]:
+            hour = hour % 12 + (12 if parts["half"] == "pm" else 0)
+        zone = "Z" if (parts["zone"] or "").isalpha() else parts["zone"] or ""
+        return datetime.fromisoformat(f"{year}-{month:02}-{day:02}T{hour:02}{parts['rest'] or ':00'}{zone}")
+
+    def _date(self, parts: re.Match[str]) -> tuple[int, int, int]:
+        first, second, third = parts.group("first", "second", "third")
+        if first.isalpha():
+            year, month, day = third, first, second
+        elif len(first) == 4:
+            year, month, day = first, second, third
+        elif second.isalpha() or int(first) == int(second) or self._order(parts) is DateOrder.DMY:
+            year, month, day = third, second, first
+        else:
+            year, month, day = third, first, second
+        month_number = _MONTHS.index(month[:3]) + 1 if month.isalpha() else int(month)
+        return int(year) + (2000 if len(year) == 2 else 0), month_number, int(day)
+
+    def _order(self, parts: re.Match[str]) -> DateOrder:
+        if self._date_order is None:
+            if parts["separator"] == "." or _DAY_FIRST.search(self._text):
+                self._date_order = DateOrder.DMY
+            elif _MONTH_FIRST.search(self._text):
+                self._date_order = DateOrder.MDY
+            else:
+                raise AmbiguousDate(f"{short(parts[0])} could be day first or month first: add --date-order dmy or mdy")
+        return self._date_order
+
+    def value(self, text: str) -> float:
+        """A sample, or NaN for a gap."""
+        text = text.strip()
+        decided = self._thousands_point or (self._decimal_comma and "," in text)
+        if self._has_commas and not decided and _AMBIGUOUS.fullmatch(text):
+            raise BadCell(f"the separator in {short(text)} could mark thousands or decimals: {_UNFORMATTED}")
+        if not self._thousands_point and (number := _number(text)) is not None:
+            return number
+        for mark in ",." if self._has_commas else ".":
+            digits = re.sub(f"[^0-9{mark}]", "", text) if _GROUPED[mark].fullmatch(text) else text
+            if (number := _number(digits.replace(mark, "."))) is not None:
+                return number
+        if re.fullmatch(r"[0-9][0-9.,]*\s?[^0-9.,]+", text):
+            raise BadCell(f"invalid number {short(text)}: it has a unit; {_UNFORMATTED}")
+        if (word := _WORDS.get(text.casefold())) is None:
+            raise BadCell(f"invalid number {short(text)}: leave the cell empty if nothing was measured")
+        return word
+
+    def count(self, text: str) -> float:
+        """A replica count, or NaN for a gap."""
+        number = self.value(text)
+        if not math.isnan(number) and (not 0 <= number <= COUNT_MAX or number % 1):
+            raise BadCell(f"invalid replica count {short(text)}: expected a whole number")
+        return number
+
+
+def _number(text: str) -> float | None:
+    """A decimal number such as 12, -0.5 or 1e3, or None; Python would also take 1_000, nan and digits of any script."""
+    try:
+        number = float(text)
+    except ValueError:
+        return None
+    return number if text.isascii() and "_" not in text and math.isfinite(number) else None
+
+
+def short(text: str) -> str:
+    """Quote a cell for a message."""
+    stripped = text.strip()
+    return repr(stripped if len(stripped) <= 40 else f"{stripped[:40]}…")
