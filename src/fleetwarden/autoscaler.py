@@ -89,14 +89,16 @@ def recommend(
         field = f"{block.field}: " if block.field else ""
         raise Misconfigured(f"scaling block: {field}{block.reason}")
     if not _count(current):
-        raise Misconfigured(f"current: {current!r} is no count of replicas", hint=f"0 to {COUNT_MAX:,}")
+        raise Misconfigured(f"current: {current!r} is not a replica count", hint=f"0 to {COUNT_MAX:,}")
     if not (_pair(streak) and streak[0] in ("", "up", "down") and _count(streak[1])):
-        raise Misconfigured(f"streak: {streak!r} is none that was returned", hint='such as ("down", 2)')
+        raise Misconfigured(
+            f"streak: {streak!r} is not a value that an earlier call returned", hint='such as ("down", 2)'
+        )
     if not (_number(now) and 0 <= now <= SECONDS_MAX):
-        raise Misconfigured(f"now: {now!r} is no time", hint="seconds since 1970")
+        raise Misconfigured(f"now: {now!r} is not a valid time", hint="seconds since 1970")
     for name, value in signals.items():
         if not _number(value):
-            raise Misconfigured(f"signal {name}: {value!r} is no number")
+            raise Misconfigured(f"signal {name}: {value!r} is not a number")
     known = {one.signal for one in block.signals}
     kinds = {name: _aggregation(name, text) for name, text in aggregation.items()}
     return recommendation_for(
@@ -113,16 +115,16 @@ def recommend(
 
 def _require_mapping(what: str, given: object) -> None:
     if not isinstance(given, Mapping):
-        raise Misconfigured(f"{what}: {type(given).__name__} was given, a mapping is needed")
+        raise Misconfigured(f"{what}: {type(given).__name__} was given, expected a mapping")
 
 
 def _entries(what: str, given: object, least: int) -> list[tuple[float, int]]:
     if not isinstance(given, Iterable):
-        raise Misconfigured(f"{what}: {type(given).__name__} was given, a list is needed")
+        raise Misconfigured(f"{what}: {type(given).__name__} was given, expected a list")
     entries = list(given)
     for one in entries:
         if not (_pair(one) and _number(one[0]) and 0 <= one[0] <= SECONDS_MAX and _count(one[1], least)):
-            raise Misconfigured(f"{what}: {one!r} is no entry", hint="(age in seconds, a count)")
+            raise Misconfigured(f"{what}: {one!r} is not a valid entry", hint="(age in seconds, a count)")
     return [(float(age), int(count)) for age, count in entries]
 
 
@@ -151,5 +153,5 @@ def _aggregation(name: str, text: str) -> Aggregation:
         return Aggregation(text)
     except ValueError:
         raise Misconfigured(
-            f"aggregation of {name}: {text!r} is none", hint="fleet_total (the default) or per_replica"
+            f"aggregation of {name}: {text!r} is invalid", hint="fleet_total (the default) or per_replica"
         ) from None

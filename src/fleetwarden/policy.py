@@ -117,7 +117,7 @@ def _policy(policy: str | Mapping[str, JsonValue]) -> Policy:
     try:
         tree, text_digest = located(dict(policy), FILE), digest(policy)
     except (TypeError, ValueError, RecursionError, OverflowError, msgspec.MsgspecError) as error:
-        raise Misconfigured(f"the policy is no plain mapping ({type(error).__name__}: {error})") from error
+        raise Misconfigured(f"the policy is not a plain mapping ({type(error).__name__}: {error})") from error
     return read_policy(tree, text_digest=text_digest)
 
 
@@ -144,7 +144,7 @@ def _rule(
         situation = Situation(freezes=tuple(freezes))
     except (KeyError, TypeError, ValueError, AttributeError, OverflowError, FleetError) as error:
         said = f"{type(error).__name__}: {error}"
-        return refuse(policy, "error", f"denied, what was given beside the request cannot be read ({said})")
+        return refuse(policy, "error", f"denied, the request's context cannot be read ({said})")
     return decide(policy, rules, asked, rows, situation, at)
 
 

@@ -109,7 +109,7 @@ def test_a_target_whose_given_up_call_still_runs_is_not_called_and_others_are() 
         inner = Actuator(lambda one: hang() if one.request.target == "web" else OK)
         bounded = DeadlineActuator(FakeClock(), inner)
         assert bounded.actuate(call("web")).unknown_outcome
-        with pytest.raises(NotCalled, match="has not ended yet"):
+        with pytest.raises(NotCalled, match="is still running"):
             bounded.actuate(call("web"))
         assert inner.calls == ["web"]
         other = DeadlineActuator(SystemClock(), inner)
@@ -158,7 +158,7 @@ def test_a_look_that_hangs_is_given_up_and_says_nothing_about_any_service() -> N
     clock = FakeClock()
     with hanging() as hang:
         bounded = DeadlineObserver(clock, Observer(hang), bound_s=10)
-        with pytest.raises(Retryable, match="did not answer within 10 s"):
+        with pytest.raises(Retryable, match="did not respond within 10 s"):
             bounded.observe([], 5)
     assert clock.monotonic() == 10
 

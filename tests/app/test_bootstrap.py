@@ -122,9 +122,9 @@ def test_status_names_what_makes_the_picture_other_than_it_seems(folder: Path) -
     told = "\n".join(plane.fleet.warnings())
     web = plane.fleet.service(local_admin(), "web")
     plane.stop()
-    assert web["scaling_warning"].startswith("fleet.yml:3: no controller consumes the scaling block")
-    assert "nothing will change, except what other systems do themselves" in told
-    assert "the reconciler is off: nothing is proposed; what people grant is done" in told
+    assert web["scaling_warning"].startswith("fleet.yml:3: the scaling block has no effect")
+    assert "nothing will change, except that external actions" in told
+    assert "the reconciler is off: nothing is proposed, but approved actions are executed" in told
 
 
 @pytest.mark.req("ORC-1")

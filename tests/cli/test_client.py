@@ -153,7 +153,7 @@ def test_a_refusal_without_json_still_has_words(plane: Plane) -> None:
 
 def test_something_else_that_answers_is_called_no_plane(plane: Plane) -> None:
     plane.answers(200, b"<html>")
-    with pytest.raises(FleetError, match="is no fleetwarden plane"):
+    with pytest.raises(FleetError, match="is not a fleetwarden plane"):
         PlaneClient(plane.url, "t").get("/status")
 
 
@@ -175,7 +175,7 @@ def test_nobody_there_is_said_with_what_to_do() -> None:
 def test_a_lost_answer_to_a_change_is_an_unknown_outcome(plane: Plane) -> None:
     plane.handler.silent = threading.Event()
     client = PlaneClient(plane.url, "t", timeout_s=0.2)
-    with pytest.raises(OutcomeUnknown, match="did not answer: no answer within"):
+    with pytest.raises(OutcomeUnknown, match="did not respond: no answer within"):
         client.post("/freeze", {"on": True})
     with pytest.raises(Unreachable, match="no answer within"):
         client.get("/status")
@@ -184,7 +184,7 @@ def test_a_lost_answer_to_a_change_is_an_unknown_outcome(plane: Plane) -> None:
 
 @pytest.mark.parametrize("url", ["", "ftp://host", "http://", "http://host:port", "http://host:99999"])
 def test_what_is_no_address_is_refused(url: str) -> None:
-    with pytest.raises(Misconfigured, match="is no address of a plane"):
+    with pytest.raises(Misconfigured, match="is not a valid plane URL"):
         PlaneClient(url, "t")
 
 

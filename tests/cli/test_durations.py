@@ -26,13 +26,13 @@ def test_a_number_without_a_unit_is_refused_and_told_so() -> None:
     "typed", ["", "h", "2 hours", "-2h", "2H", "1e3s", "inf", "nan", "٢h", "2h30", "0x2h", "9" * 12 + "s"]
 )
 def test_everything_else_is_no_span(typed: str) -> None:
-    with pytest.raises(ValueError, match="is no duration: write a number and a unit"):
+    with pytest.raises(ValueError, match="is not a valid duration: write a number and a unit"):
         span_s(typed)
 
 
 @pytest.mark.parametrize("typed", ["0s", "0.0h"])
 def test_no_time_at_all_is_refused(typed: str) -> None:
-    with pytest.raises(ValueError, match="is no time at all"):
+    with pytest.raises(ValueError, match="must be longer than zero"):
         span_s(typed)
 
 

@@ -71,5 +71,5 @@ def test_since_takes_a_span_or_a_time_with_its_zone() -> None:
 
 @pytest.mark.parametrize("typed", ["yesterday", "2", "2027-01-31T12:00:00", "2027-01-31"])
 def test_since_refuses_what_names_no_moment(typed: str) -> None:
-    with pytest.raises(Misconfigured, match="is no time"):
+    with pytest.raises(Misconfigured, match="is not a valid time"):
         since_of(typed, 0)

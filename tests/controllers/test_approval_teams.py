@@ -74,7 +74,9 @@ def test_an_empty_list_is_nobody_and_the_request_can_only_be_rejected(bench: Ben
 def test_two_people_of_a_team_grant_together_and_one_person_counts_once(bench: Bench) -> None:
     seq = ask(bench, a_rule(("dba",), 2))
     assert grant(bench, seq, "ada", "dba") is VoteResult.NOTED
-    with pytest.raises(Conflict, match=r"ada has answered A-\d+ already: 1 of 2 needed have granted it") as again:
+    with pytest.raises(
+        Conflict, match=r"ada has already voted on A-\d+: 1 of 2 required approvers have granted it"
+    ) as again:
         grant(bench, seq, "ada", "dba", "platform")  # another token of the same person
     assert again.value.code == "already_voted"
     bench.settle_down()
@@ -179,7 +181,7 @@ def test_people_are_told_once_before_an_approval_expires_and_it_ends_as_expired(
     assert ends.run() == 0
     bench.clock.advance(2)
     assert (ends.run(), ends.run()) == (1, 0)
-    assert [one for one in bench.notices() if "0 of 2 needed have granted it" in one]
+    assert [one for one in bench.notices() if "0 of 2 required approvers have granted it" in one]
     bench.clock.advance(3_600)
     assert (ends.run(), ends.run()) == (1, 0)
     assert bench.approvals()[0].status is ApprovalState.EXPIRED
@@ -197,7 +199,7 @@ def test_a_freeze_that_ends_by_itself_says_so_once(bench: Bench) -> None:
     threading.Event().wait(0.01)  # on a server real time passes
     ends = expiry(bench)
     assert (ends.run(), ends.run()) == (1, 0)
-    assert [one for one in bench.notices() if one.startswith("the freeze of group web by ada ended by itself")]
+    assert [one for one in bench.notices() if one.startswith("the freeze of group web by ada expired")]
 
 
 @pytest.mark.req("POL-12")

@@ -155,7 +155,7 @@ def test_policy_that_forbids_after_the_grant_voids_it_before_the_call(asked: Ben
 def test_a_grant_for_a_service_that_is_healthy_by_now_is_refused_and_says_so(asked: Bench) -> None:
     asked.substrate.revive("web", 1)
     voiced, _, why = asked.desk.grant(the(asked), by="ada", reason="go")
-    assert (voiced, why) == (VoteResult.VOIDED, "web#1 is up by now")
+    assert (voiced, why) == (VoteResult.VOIDED, "web#1 is up now")
     asked.settle_down()
     assert asked.calls() == 0
 
@@ -209,7 +209,7 @@ def test_a_grant_names_one_declaration_and_does_not_carry_over_to_another(bench:
     changed = msgspec.structs.replace(first, process=msgspec.structs.replace(first.process, command=("/srv/other",)))
     bench.files.declare(fleet=a_fleet(changed))
     voiced, _, why = bench.desk.grant(the(bench), by="ada", reason="go")
-    assert (voiced, why) == (VoteResult.VOIDED, "web is declared differently by now")
+    assert (voiced, why) == (VoteResult.VOIDED, "web has a changed declaration")
 
 
 @pytest.mark.req("AUT-24")

@@ -66,7 +66,7 @@ def test_changes_are_laid_over_the_declared_block_and_null_takes_a_key_out(folde
     assert [one.signal for one in several.signals] == ["a"]
     _, alone = alternative("{max: 3, signal: q, target: 7}", "plain", None)
     assert alone.max == 3
-    with pytest.raises(Misconfigured, match="cannot stand beside behavior"):
+    with pytest.raises(Misconfigured, match="cannot be combined with behavior"):
         alternative("{behavior: {}, deadband: 0.1}", "shop", own)
 
 
@@ -91,7 +91,7 @@ def test_a_file_is_a_block_or_holds_one(folder: Path, text: str) -> None:
     ("text", "words"),
     [
         ("max: 8\nsignal: q\ntarget: -1\n", "other.yml:3  scaling.target"),
-        ("- a\n", "is no mapping"),
+        ("- a\n", "is not a mapping"),
         ("services: [{name: shop}]", "has no scaling block"),
         ("services: [{name: mail}]", "declares no service 'shop'"),
         ("{max: ", "other.yml:1"),

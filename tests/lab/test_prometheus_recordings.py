@@ -116,7 +116,7 @@ def test_long_ranges_are_asked_in_parts_and_holes_stay_holes(server: Server) -> 
     assert len(found) == 25_001
     assert {value for at, value in found if 9_000 <= at < 12_000} == {None}
     assert {value for at, value in found if not 9_000 <= at < 12_000} == {7}  # series of a total are summed
-    assert "nothing says when" in notes[0]
+    assert "it is unknown when" in notes[0]
 
 
 @pytest.mark.req("ASC-14")
@@ -139,7 +139,7 @@ def test_a_short_history_is_no_long_quiet_one(server: Server) -> None:
         (200, matrix(), Misconfigured, "has no sample for shop"),
         (400, {"status": "error", "error": "parse error: unclosed"}, Misconfigured, "parse error"),
         (503, {"status": "error", "error": "not ready"}, Retryable, "not ready"),
-        (200, b"<html>", Retryable, "something else than"),
+        (200, b"<html>", Retryable, "without a query result"),
         (200, matrix(*MANY), Misconfigured, "101 series"),
         (200, matrix(({}, [(START, "NaN"), (START + 15, "abc")])), Misconfigured, "has no sample for shop"),
     ],

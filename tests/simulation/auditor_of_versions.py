@@ -19,8 +19,8 @@ ROLLBACK = "rollback_service"
 ALLOWS = ("allow", "allow_notify", "queue_approval")
 ATTEMPTS_MAX = 3
 LEFT_ALONE = (  # what a failed watch may lead to instead of a rollback, in the words that people are told
-    "does not run any more", "mode is observe", "not in the registry", "left to watch", "was not allowed",
-    "nothing came of",
+    "no longer running", "mode is observe", "no longer in the registry", "left to watch", "was not allowed",
+    "gave up after",
 )  # fmt: skip
 Row = Mapping[str, Any]
 Rows = Mapping[int, dict[str, Any]]

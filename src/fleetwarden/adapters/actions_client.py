@@ -40,9 +40,9 @@ class ActionsOverHttp:
 
     def __init__(self, url: str, token: str, *, timeout_s: float = 10.0) -> None:
         if not url.startswith(("http://", "https://")):
-            raise Misconfigured("the plane's address begins with http:// or https://", hint="nothing was asked")
+            raise Misconfigured("the plane's URL must begin with http:// or https://", hint="no request was sent")
         if not token.isascii() or not token.isprintable() or not token:
-            raise Misconfigured("the token is empty, or has characters that no header can carry")
+            raise Misconfigured("the token is empty, or has characters that are invalid in a header")
         self._url = url.rstrip("/") + PREFIX
         self._headers = {"Authorization": f"Bearer {token}"}
         self._timeout_s = timeout_s
@@ -75,20 +75,20 @@ class ActionsOverHttp:
                 for part in response.iter_bytes():
                     content += part
                     if len(content) > ANSWER_BYTES_MAX:
-                        raise Retryable("the plane answers with more than an answer")
+                        raise Retryable("the plane's response is too large")
                 return _read(response.status_code, bytes(content))
         except (httpx2.HTTPError, httpx2.InvalidURL, OSError, UnicodeError) as error:
-            raise Retryable(f"the plane cannot be asked: {type(error).__name__}") from error
+            raise Retryable(f"the plane cannot be reached: {type(error).__name__}") from error
 
 
 def _read(status: int, body: bytes) -> Mapping[str, Any]:
     try:
         payload = _ANSWER.decode(body)
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise Retryable(f"the plane answers with status {status}, and no JSON object") from error
+        raise Retryable(f"the plane responded with status {status}, and no JSON object") from error
     if status == 200:
         return payload
-    message, code = str(payload.get("detail") or f"the plane answers with status {status}"), payload.get("code")
+    message, code = str(payload.get("detail") or f"the plane responded with status {status}"), payload.get("code")
     refusal = _ERRORS.get(status, Retryable)(message, hint=str(payload.get("hint") or ""))
     if isinstance(code, str):
         refusal.code = code

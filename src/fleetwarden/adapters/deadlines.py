@@ -91,7 +91,7 @@ class DeadlineActuator:
         target = call.request.target
         with self._lock:
             if target in self._running:
-                raise NotCalled(f"an earlier action on {target} was given up and has not ended yet")
+                raise NotCalled(f"an earlier action on {target} timed out and is still running")
             running = _Call(f"actuate-{target}", lambda: self._inner.actuate(call), lambda _: self._end(target))
             try:
                 running.start()
@@ -101,8 +101,8 @@ class DeadlineActuator:
         left = call.deadline + (self._inner.lateness_s or 0.0) + self._slack_s - self._clock.monotonic()
         if self._clock.wait(running.done, max(0.0, left)):
             return running.answer()
-        log.error("action given up", target=target, kind=call.request.kind, key=call.key)
-        detail = f"{call.request.kind} {target} did not come back in time; it may or may not have been carried out"
+        log.error("action timed out", target=target, kind=call.request.kind, key=call.key)
+        detail = f"{call.request.kind} {target} timed out; it may or may not have been executed"
         return Outcome(ok=False, unknown_outcome=True, code="deadline", detail=detail)
 
     def _end(self, target: str) -> None:
@@ -130,7 +130,7 @@ class DeadlineObserver:
         """See FleetObserver. Raises Retryable on timeout."""
         with self._lock:
             if len(self._abandoned) >= self._abandoned_max:
-                raise Retryable(f"observer {self.name} has {len(self._abandoned)} looks hanging", code="deadline")
+                raise Retryable(f"observer {self.name} has {len(self._abandoned)} calls hanging", code="deadline")
         running = _Call(f"observe-{self.name}", lambda: self._inner.observe(services, at), self._end)
         try:
             running.start()
@@ -141,8 +141,8 @@ class DeadlineObserver:
         with self._lock:
             if not running.ended:
                 self._abandoned.add(running)
-        log.warning("look given up", observer=self.name, services=len(services))
-        raise Retryable(f"observer {self.name} did not answer within {self._bound_s:g} s", code="deadline")
+        log.warning("observation timed out", observer=self.name, services=len(services))
+        raise Retryable(f"observer {self.name} did not respond within {self._bound_s:g} s", code="deadline")
 
     def _end(self, call: _Call[Mapping[str, ObservedService]]) -> None:
         with self._lock:
@@ -230,7 +230,7 @@ class DeadlineChannel:
         with self._lock:
             if not running.ended:
                 self._abandoned.setdefault(target.name, set()).add(running)
-        raise Retryable(f"{target.name} did not answer within {self._bound_s:g} s", code="deadline")
+        raise Retryable(f"{target.name} did not respond within {self._bound_s:g} s", code="deadline")
 
     def _end(self, name: str, call: _Call[None]) -> None:
         with self._lock:
@@ -261,5 +261,5 @@ class DeadlineNotifier:
             self._hanging = None
             return running.answer()
         self._hanging = running
-        log.warning("notice given up", notifier=self.name)
+        log.warning("notification timed out", notifier=self.name)
         return False

@@ -67,10 +67,10 @@ class ClusterPeers:
         known = self._store.transact("host", lambda tx: tx.hosts.register(self.host, own_folder, self._holder))
         if known.folder != own_folder:
             raise Misconfigured(
-                f"host {self.host} is looked after from another data folder than {self._settings.fleet_data_dir}: "
-                "two planes with a folder each would start everything twice",
-                hint="give this plane that folder (FLEET_DATA_DIR), or another host name (FLEET_HOST); where that "
-                "folder is lost for good, the host gets a new name, and `host:` in fleet.yml moves its services there",
+                f"host {self.host} is managed from a different data folder than {self._settings.fleet_data_dir}: two "
+                "planes with separate folders would start everything twice",
+                hint="give this plane that folder (FLEET_DATA_DIR), or another host name (FLEET_HOST); if that folder "
+                "is lost, rename the host and move its services with `host:` in fleet.yml",
             )
 
     def publisher(
@@ -101,11 +101,11 @@ class ClusterPeers:
         for host in sorted(used):
             looked_at = None if host not in hosts else hosts[host].looked_at
             if looked_at is None:
-                warnings.append(f"no plane of host {host} was ever heard of: its services are unobserved")
+                warnings.append(f"no plane of host {host} has ever registered: its services are unobserved")
             elif now - looked_at > int(evidence_age_s(self._settings) * SECOND):
                 warnings.append(
-                    f"host {host} has not been heard of since {rfc3339(looked_at)}: its services are unobserved and "
-                    "nothing is done about them"
+                    f"host {host} has sent no heartbeat since {rfc3339(looked_at)}: its services are unobserved, so "
+                    "no action is taken"
                 )
         return warnings
 
@@ -140,7 +140,9 @@ def folder_id(folder: Path, fresh: str) -> str:
             own.unlink(missing_ok=True)
         found = file.read_text(encoding="ascii").strip()
     except (OSError, UnicodeDecodeError) as error:
-        raise Misconfigured(f"{file} cannot be used: {error}", hint="FLEET_DATA_DIR names another folder") from error
+        raise Misconfigured(f"{file} cannot be used: {error}", hint="set FLEET_DATA_DIR to another folder") from error
     if not found:
-        raise Misconfigured(f"{file} is empty", hint="take it from a backup, or give the host a new name (FLEET_HOST)")
+        raise Misconfigured(
+            f"{file} is empty", hint="restore it from a backup, or give the host a new name (FLEET_HOST)"
+        )
     return found

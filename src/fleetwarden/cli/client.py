@@ -65,7 +65,7 @@ class PlaneClient:
         except ValueError:
             port = -1
         if parts.scheme not in ("http", "https") or not parts.hostname or port == -1:
-            raise Misconfigured(f"{url!r} is no address of a plane", hint="such as http://127.0.0.1:8800")
+            raise Misconfigured(f"{url!r} is not a valid plane URL", hint="such as http://127.0.0.1:8800")
         self.url = f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/')}"
         self._secure = parts.scheme == "https"
         self._host, self._port, self._path = parts.hostname, port, parts.path.rstrip("/")
@@ -106,11 +106,11 @@ class PlaneClient:
         if status >= 400 and status not in accept:
             raise as_error(status, payload, self.url)
         if payload is None and status != 204:
-            raise FleetError(f"what answers at {self.url} is no fleetwarden plane (status {status}, not JSON)")
+            raise FleetError(f"the server at {self.url} is not a fleetwarden plane (status {status}, not JSON)")
         field = _CONFIRMS.get(path) if method == "POST" or path == "/freeze" else None
         if 300 <= status < 400 or (field and not (isinstance(payload, dict) and field in payload)):
             raise FleetError(
-                f"what answers at {self.url} is no fleetwarden plane (status {status}, unexpected response)",
+                f"the server at {self.url} is not a fleetwarden plane (status {status}, unexpected response)",
                 hint="check --url or FLEET_URL; redirects are not followed",
             )
         return Answered(status, payload, date)
@@ -129,7 +129,9 @@ class PlaneClient:
             response = connection.getresponse()
             content = response.read(ANSWER_MAX + 1)
             if len(content) > ANSWER_MAX:
-                raise FleetError(f"the answer of {self.url} is over {ANSWER_MAX // 2**20} MiB", hint="ask for less")
+                raise FleetError(
+                    f"the response of {self.url} is over {ANSWER_MAX // 2**20} MiB", hint="narrow the request"
+                )
             return response.status, content, _date(response.getheader("Date"))
         except TimeoutError as error:
             raise self._lost(method, connected, f"no answer within {self._timeout_s:.0f} s") from error
@@ -148,7 +150,8 @@ class PlaneClient:
     def _lost(self, method: str, begun: bool, why: str) -> FleetError:
         if begun and method != "GET":
             return OutcomeUnknown(
-                f"{self.url} took the request and did not answer: {why}", hint="look before you repeat it"
+                f"{self.url} received the request and did not respond: {why}",
+                hint="check whether it took effect before retrying",
             )
         return Unreachable(f"no plane answers at {self.url}: {why}", hint="is it running?  fleetwarden up starts one")
 
@@ -192,7 +195,7 @@ def as_error(status: int, body: Any, url: str) -> FleetError:
     if status in (400, 413, 422):
         return Misconfigured(detail, _findings(payload), hint=hint)
     if status == 503:
-        return StoreUnavailable(detail, code=code, hint=hint or "nothing was changed; ask again")
+        return StoreUnavailable(detail, code=code, hint=hint or "nothing was changed; try again")
     return FleetError(f"the plane failed: {detail}" if status >= 500 else detail, code=code, hint=hint)
 
 

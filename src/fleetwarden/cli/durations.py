@@ -22,9 +22,9 @@ def span_s(text: str) -> float:
     if seconds is None:
         if re.fullmatch(r"\d+(?:\.\d+)?", stripped, re.ASCII):
             raise ValueError(f"{text!r} has no unit: {_EXPECTED}")
-        raise ValueError(f"{text!r} is no duration: {_EXPECTED}")
+        raise ValueError(f"{text!r} is not a valid duration: {_EXPECTED}")
     if seconds <= 0:
-        raise ValueError(f"{text!r} is no time at all: {_EXPECTED}")
+        raise ValueError(f"{text!r} must be longer than zero: {_EXPECTED}")
     return float(seconds)
 
 
@@ -43,5 +43,6 @@ def since_of(text: object, now_micros: int) -> str | None:
         return rfc3339(now_micros - int(span_s(stripped) * SECOND))
     except ValueError as error:
         raise Misconfigured(
-            f"--since {stripped!r} is no time", hint="a span such as 2h, or a time with its zone: 2027-01-31T12:00:00Z"
+            f"--since {stripped!r} is not a valid time",
+            hint="a duration such as 2h, or a time with its zone: 2027-01-31T12:00:00Z",
         ) from error

@@ -106,27 +106,31 @@ class ApprovalService:
             now = self._answerable(tx, seq, by)
             if now.request.requested_by == by and not configuration.policy.options.allow_self_approval:
                 raise Refused(
-                    f"{by} asked for {now.id} and cannot approve it",
+                    f"{by} requested {now.id} and cannot approve it",
                     code="self_approval",
-                    hint="another approver grants it, or the policy sets options.allow_self_approval",
+                    hint="ask another approver, or set options.allow_self_approval in the policy",
                 )
             self._still_wanted(tx, now)
             voted = tx.approvals.vote(seq, Vote(by=by, decision="approved", reason=reason, at=tx.now(), teams=teams))
             in_favour = sum(vote.decision == "approved" for vote in voted.votes)
             self._note(tx, voted, by, "granted", reason)
             if in_favour < voted.needed.count:
-                return VoteResult.NOTED, voted, f"{in_favour} of {voted.needed.count} needed have granted {voted.id}"
+                return (
+                    VoteResult.NOTED,
+                    voted,
+                    (f"{in_favour} of {voted.needed.count} required approvers have granted {voted.id}"),
+                )
             granted = tx.approvals.move(seq, came_from=ApprovalState.PENDING, to=ApprovalState.GRANTED)
             ruling = evaluate_policy(tx, configuration, freeze_file, granted.request, waives=frozenset(granted.waives))
             if (void_reason := _ends_it(granted, ruling, seen, configuration)) is not None:
                 approval_ended(tx, granted, void_reason)
-                end_approval(tx, granted, ApprovalState.VOIDED, f"not carried out: {void_reason}")
+                end_approval(tx, granted, ApprovalState.VOIDED, f"not executed: {void_reason}")
                 return VoteResult.VOIDED, tx.approvals.get(seq), void_reason
             tx.after_commit(self._wakes.waker("fleet_reconciler"))
-            next_ = "may be claimed" if executed_externally(granted.request) else "carried out on the next pass"
+            next_ = "may be claimed" if executed_externally(granted.request) else "will be executed on the next pass"
             if ruling.verdict is Verdict.QUEUE_APPROVAL:
                 next_ = f"it needs another approval, because {ruling.reason}"
-            waits = f"; it waits: {ruling.reason}" if ruling.verdict is Verdict.DENY else f": {next_}"
+            waits = f"; deferred: {ruling.reason}" if ruling.verdict is Verdict.DENY else f": {next_}"
             return VoteResult.GRANTED, granted, f"{granted.id} is granted{waits}"
 
         return self._store.transact("grant", run)
@@ -139,8 +143,8 @@ class ApprovalService:
             raise Conflict(
                 f"{approval.id} is not granted: {reason}",
                 code="evidence_gone",
-                hint=f"grant it when load asks for it again (fleetwarden explain {approval.request.target}); "
-                "if load does not, it is withdrawn by itself",
+                hint=f"grant it when the load requires it again (fleetwarden explain {approval.request.target}); "
+                "otherwise it is withdrawn automatically",
             )
 
     def show(self, seq: int) -> ActionApproval:
@@ -191,7 +195,9 @@ class ApprovalService:
                 return 0
             _drop_prepared(tx, now, f"{now.id} expired")
             note = (
-                "nobody answered in time" if now.status is ApprovalState.PENDING else "granted, but not begun in time"
+                "not approved or rejected in time"
+                if now.status is ApprovalState.PENDING
+                else "granted, but not begun in time"
             )
             approval_ended(tx, now, f"{now.id} expired: {note}")
             tx.approvals.move(seq, came_from=now.status, to=ApprovalState.EXPIRED, note=note)
@@ -283,7 +289,7 @@ class ApprovalService:
         if row is not None and row.state in (IntentState.INTENT_ACCEPTED, IntentState.RECOVERY_PENDING):
             return 0
         if approval_granted(tx, now) is None:
-            end_approval(tx, now, ApprovalState.VOIDED, "not carried out: another count is wanted by now")
+            end_approval(tx, now, ApprovalState.VOIDED, "not executed: the recommended count has changed")
             return 0
         tx.after_commit(self._wakes.waker("fleet_reconciler"))
         return 1
@@ -306,14 +312,16 @@ class ApprovalService:
                 return Step.done(f"{now.id} is {_told(now)}")
             self._gate.texts.keep(tx, configuration)
             if now.request.kind in PROPOSALS:  # nothing to execute: the grant is an acknowledgement
-                tx.approvals.move(seq, came_from=now.status, to=ApprovalState.CLOSED, note="taken up by a person")
-                return Step.done(f"{now.id} is taken up by a person")
+                tx.approvals.move(
+                    seq, came_from=now.status, to=ApprovalState.CLOSED, note="acknowledged by an approver"
+                )
+                return Step.done(f"{now.id} is acknowledged by an approver")
             if tx.outbox.by_approval(seq) is not None:
-                return Step.later(RETRY_S, "begun; its outcome ends the approval")
+                return Step.later(RETRY_S, "started; the approval closes with its outcome")
             request = msgspec.structs.replace(now.request, evidence=_evidence(now, seen[1]))
             ruling = evaluate_policy(tx, configuration, freeze_file, request, waives=frozenset(now.waives))
             if (reason := _ends_it(now, ruling, seen, configuration)) is not None:
-                end_approval(tx, now, ApprovalState.VOIDED, f"not carried out: {reason}")
+                end_approval(tx, now, ApprovalState.VOIDED, f"not executed: {reason}")
                 return Step.done(reason)
             if (reason := _holds_it(tx, now, seen, configuration)) is not None:
                 return Step.later(RETRY_S, reason)
@@ -353,13 +361,13 @@ class ApprovalService:
             approval.seq,
             came_from=ApprovalState.GRANTED,
             to=ApprovalState.SUPERSEDED,
-            note=f"asked again, since by now: {ruling.reason}",
+            note=f"approval requested again: {ruling.reason}",
         )
         new = request_approval(
             tx, self._configuration.current(), tx.decisions.get(decision_seq), ruling.reason, waives, ruling.approvers
         )
         tx.approvals.replaced(approval.seq, new.seq)
-        return Step.done(f"asked again as {new.id}: {ruling.reason}")
+        return Step.done(f"requested again as {new.id}: {ruling.reason}")
 
     def _answerable(self, tx: Tx, seq: int, by: str) -> ActionApproval:
         now = tx.approvals.get(seq)
@@ -370,9 +378,10 @@ class ApprovalService:
         if any(vote.by == by for vote in now.votes):
             in_favour = sum(vote.decision == "approved" for vote in now.votes)
             raise Conflict(
-                f"{by} has answered {now.id} already: {in_favour} of {now.needed.count} needed have granted it",
+                f"{by} has already voted on {now.id}: {in_favour} of {now.needed.count} required approvers have "
+                "granted it",
                 code="already_voted",
-                hint="somebody else has to answer",
+                hint="another approver must vote",
             )
         return now
 
@@ -432,7 +441,7 @@ def _holds_it(tx: Tx, approval: ActionApproval, seen: _Seen, configuration: Conf
     if configuration.fleet.error:
         return f"the registry cannot be read: {configuration.fleet.error}"
     if configuration.fleet.services.get(request.target) != seen[0]:
-        return f"{request.target} was declared anew a moment ago"
+        return f"{request.target} was just changed in the registry"
     return undecidable(request, seen[1]) or busy_reason(tx, request) or stale_reason(tx, request)
 
 

@@ -114,15 +114,18 @@ def parse_id(prefix: str, text: str) -> int:
         return int(body)
     noun = PREFIXES.get(prefix, "record")
     article = "an" if noun[0] in "aeiou" else "a"
-    raise Misconfigured(f"{text!r} is no id of {article} {noun}", hint=f"ids look like {prefix}-12")
+    raise Misconfigured(f"{text!r} is not the id of {article} {noun}", hint=f"ids look like {prefix}-12")
 
 
 def name_problem(name: object) -> str | None:
     """Why `name` cannot name a service or group, or None if it can: 1 to 63 of A-Z a-z 0-9 . _ -."""
     if not isinstance(name, str):
-        return f"a name is text, not {type(name).__name__}"
+        return f"a name must be text, not {type(name).__name__}"
     if not NAME.fullmatch(name):
-        return f"{name!r} is no name: 1 to 63 letters, digits, '.', '_' or '-', with a letter or digit at both ends"
+        return (
+            f"{name!r} is not a valid name: 1 to 63 letters, digits, '.', '_' or '-', with a letter or digit at both "
+            "ends"
+        )
     return None
 
 
@@ -138,4 +141,4 @@ _HOST = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,251}[A-Za-z0-9])?")
 
 def host_problem(name: str) -> str | None:
     """Why `name` cannot be a machine's name, or None if it can."""
-    return None if _HOST.fullmatch(name) else f"{name[:80]!r} is no host name"
+    return None if _HOST.fullmatch(name) else f"{name[:80]!r} is not a valid host name"

@@ -51,7 +51,7 @@ def content_digest(table: str, row: Mapping[str, int | str | None]) -> str:
 def merkle_root(leaves: Sequence[Leaf]) -> str:
     """Return the Merkle root, promoting an unpaired node unchanged. Raises ValueError if there are no leaves."""
     if not leaves:
-        raise ValueError("a seal covers one row at least")
+        raise ValueError("a seal must cover at least one row")
     level = [_hash(_LEAF, canonical_json([leaf.position, leaf.kind, leaf.ref, leaf.digest])) for leaf in leaves]
     while len(level) > 1:
         pairs = [_hash(_NODE, left + right) for left, right in zip(level[::2], level[1::2], strict=False)]

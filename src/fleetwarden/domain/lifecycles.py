@@ -88,7 +88,7 @@ class Lifecycle(Generic[S]):
     def advance(self, current: S, to: S) -> S:
         """Return `to` if the transition is allowed, else raise IllegalMove."""
         if to not in self.moves.get(current, frozenset()):
-            raise IllegalMove(f"{self.name}: no move from {current.value} to {to.value}")
+            raise IllegalMove(f"{self.name}: no transition from {current.value} to {to.value}")
         return to
 
     def is_end(self, state: S) -> bool:

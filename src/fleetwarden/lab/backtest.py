@@ -116,7 +116,7 @@ def load_of(
             totals[name] = values * max(recorded_replicas, 1)
         else:
             raise Misconfigured(
-                f"{name} is an average over replicas, and nothing says over how many it was recorded",
+                f"{name} is an average over replicas, and the recorded replica count is unknown",
                 hint="add a column replicas, or give --recorded-replicas N if there were always as many",
             )
     needed = np.full(len(ticks.times), -1, np.int64)

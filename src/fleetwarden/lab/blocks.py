@@ -77,7 +77,7 @@ def alternative(text: str, service: str, declared: ScalingBlock | None) -> tuple
 def _inner(node: Node, service: str) -> Node:
     """The block within a file."""
     if not node.mapping:
-        raise Misconfigured(f"{node.file} cannot be used", [Problem(node.file, node.line, "it is no mapping")])
+        raise Misconfigured(f"{node.file} cannot be used", [Problem(node.file, node.line, "it is not a mapping")])
     if (only := node.get("scaling")) is not None:
         return only
     services = node.get("services")

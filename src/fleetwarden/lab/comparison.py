@@ -100,18 +100,23 @@ def compare(
 def _doubts(ticks: Ticks, blocks: Sequence[tuple[str, ScalingBlock]], ready_after_s: float) -> list[str]:
     notes = []
     if ticks.unusable:
-        notes.append(f"{ticks.unusable:,} values are negative, infinite or absurd: each counts as no sample, as live")
+        notes.append(
+            f"{ticks.unusable:,} values are negative, infinite or out of range: each counts as a missing sample, as "
+            "in a live run"
+        )
     for name, block in blocks:
         if block.paused:
-            notes.append(f"{name} says paused: true, so nothing moves; lay {{paused: false}} over it to see what would")
+            notes.append(
+                f"{name} says paused: true, so nothing changes; compare with {{paused: false}} to see what would"
+            )
         if block.controller_mode != NATIVE:
-            notes.append(f"{name} leaves the count to {block.controller_mode}: played as if fleetwarden wrote it")
+            notes.append(f"{name} leaves the count to {block.controller_mode}: simulated as if fleetwarden managed it")
         if block.schedules and int(ticks.times[0]) < 86_400 * 365 * SECOND:
             notes.append(f"{name} has schedules, and the recording's times lie in 1970: they hold at those hours")
     ready = "at once" if not ready_after_s else f"{ready_after_s:g} s later"
     notes.append(
-        f"a change is carried out in the tick that wants it, new replicas are ready {ready};"
-        " policy, approvals, freezes and quotas are not played"
+        f"a change is executed in the tick that recommends it, new replicas are ready {ready}; policy, approvals, "
+        "freezes and quotas are not simulated"
     )
     return notes
 

@@ -35,7 +35,8 @@ class Range:
         """Validate the range and return its span. Raises Misconfigured."""
         if self.end <= self.start:
             raise Misconfigured(
-                f"the range from {rfc3339(self.start)} to {rfc3339(self.end)} is empty", hint="--end lies after --start"
+                f"the range from {rfc3339(self.start)} to {rfc3339(self.end)} is empty",
+                hint="--end must be after --start",
             )
         count = (self.end - self.start) // self.step_us + 1
         if count < 2:
@@ -124,7 +125,7 @@ def read_range(
     if last < first:
         raise Misconfigured(
             f"{source.name} has no sample for {service} from {where}",
-            hint="look whether the query answers for it: fleetwarden signals check",
+            hint="check that the query returns data for it: fleetwarden signals check",
         )
     if first > 0 or last < span.count - 1:
         notes.append(f"{source.name} has samples from {rfc3339(span.at(first))} to {rfc3339(span.at(last))} only")

@@ -170,7 +170,7 @@ def _growing(world: _World) -> None:
     world.round()
     world.look("each at 90: 3 × 90 / 60 = 4.5, which is 5, and max says 4", 4, world.count())
     [done] = world.executions()
-    world.look("carried out once, after a decision of policy", "done, with a decision", _decided(done))
+    world.look("executed once, after a decision of policy", "done, with a decision", _decided(done))
 
 
 def _decided(done: ActionExecution) -> str:
@@ -200,7 +200,9 @@ def _missing(world: _World) -> None:
     world.load(10)
     world.round()
     world.round()
-    world.look("two samples ask for fewer, a third is needed", "3 (stabilizing)", f"{world.count()} ({world.code()})")
+    world.look(
+        "two samples recommend fewer; a third is required", "3 (stabilizing)", f"{world.count()} ({world.code()})"
+    )
     world.signals.set_error("atlas", "load", SampleFault.MISSING, "nobody measured it")
     world.round()
     world.look("the third is missing: nothing moves", "3 (skip_metrics)", f"{world.count()} ({world.code()})")

@@ -35,21 +35,21 @@ _STATUS = {
     "proposed": "proposed, not accepted yet",
     "intent_accepted": "accepted",
     "observed": "seen once",
-    "verified": "seen to hold",
+    "verified": "verified",
     "pending": "waiting for approval",
     "queue_approval": "waits for approval",
     "allow": "allowed",
     "allow_notify": "allowed with notice",
     "deny": "denied",
     "prepared": "about to begin",
-    "closed": "carried out",
-    "voided": "not carried out",
+    "closed": "executed",
+    "voided": "not executed",
     "executed": "done",
     "succeeded": "done",
     "dead": "given up",
-    "leased": "in hand",
+    "leased": "in progress",
 }
-_WORK = {"approved_action": "carry out an approved action", "deploy_watch": "watch a service after a change"}
+_WORK = {"approved_action": "execute an approved action", "deploy_watch": "watch a service after a change"}
 TONES = {
     "up": "good",
     "degraded": "warn",
@@ -65,7 +65,7 @@ TONES = {
     "waiting for approval": "warn",
     "given up": "bad",
     "rejected": "bad",
-    "not carried out": "bad",
+    "not executed": "bad",
 }
 
 

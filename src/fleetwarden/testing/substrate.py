@@ -513,4 +513,4 @@ class FakeSubstrate:
 
 
 def _unheard() -> Outcome:
-    return Outcome(ok=False, unknown_outcome=True, code="timeout", detail="no answer before the deadline")
+    return Outcome(ok=False, unknown_outcome=True, code="timeout", detail="no response before the deadline")

@@ -18,15 +18,15 @@ __all__ = ["document"]
 
 SCHEMA = "ProblemDetails"
 REFUSALS = {
-    "400": "It cannot be read: malformed JSON, a wrong type, an unknown field, a bad id or query value.",
+    "400": "Invalid request: malformed JSON, a wrong type, an unknown field, a bad id or query value.",
     "401": "No valid token.",
     "403": "The token's roles do not allow it.",
-    "404": "What was named does not exist.",
+    "404": "The object does not exist.",
     "408": "The body did not arrive in time.",
-    "409": "It conflicts with what is there: already decided, expired, void, in use; `code` says which.",
+    "409": "Conflict with the current state: already decided, expired, void or in use; see `code`.",
     "413": "The body is over the limit.",
-    "500": "The plane failed; its log says why.",
-    "503": "The authority cannot be read or written now.",
+    "500": "Internal error; see the plane's log.",
+    "503": "The store is unavailable.",
 }
 OF_OPEN_ROUTES = frozenset({"500", "503"})
 OF_CHANGES = frozenset({"409"})

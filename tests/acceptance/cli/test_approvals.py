@@ -31,7 +31,7 @@ def test_a_granted_approval_is_carried_out_once_and_a_rejected_one_never(asking:
     assert "? web  0 of 1 ready" in plane.text
     grant = plane.tries()[1]
     assert grant == "fleetwarden approvals grant A-1"
-    assert "A-1  start_service  web  asked by reconciler" in asking.run("approvals").out
+    assert "A-1  start_service  web  requested by reconciler" in asking.run("approvals").out
     assert (
         "It would be allowed if: a person grants it (fleetwarden approvals grant A-1)"
         in asking.run("explain", "web").out
@@ -73,7 +73,7 @@ def test_a_freeze_holds_while_it_lasts_and_is_seen_everywhere(world: World) -> N
     plane = world.up(until="Try:")
     on = world.run("freeze", "on", "--reason", "lunch [b]", "--for", "2h")
     assert on.code == 0
-    assert on.lines[0] == "Frozen: nothing further is begun."
+    assert on.lines[0] == "Frozen: no new actions start."
     assert on.lines[1].startswith("  frozen by admin: lunch [b], until ")
     assert on.lines[-1] == "lift it:  fleetwarden freeze off"
     for pid in world.pids("worker"):
@@ -95,7 +95,7 @@ def test_a_freeze_holds_while_it_lasts_and_is_seen_everywhere(world: World) -> N
     assert "✗ worker  0 of 1 ready" in again.text
     assert world.run("freeze", "on", "--kind", "deploy_service", "--reason", "release").code == 0
     none = world.run("freeze", "off", "--kind", "stop_service")
-    assert (none.code, "no freeze of kind stop_service stands" in none.err) == (1, True), none
+    assert (none.code, "no freeze of kind stop_service is active" in none.err) == (1, True), none
     assert world.pids("worker") == []
     off = world.run("freeze", "off")
     assert (off.code, off.lines[0]) == (0, "The whole fleet is not frozen; parts of it are:"), off
@@ -106,7 +106,7 @@ def test_a_freeze_holds_while_it_lasts_and_is_seen_everywhere(world: World) -> N
     both = world.run("freeze", "off", "--all", "--kind", "deploy_service")
     assert (both.code, "--all and --kind together" in both.err) == (2, True), both
     rest = world.run("freeze", "off", "--all")
-    assert (rest.code, rest.lines[0]) == (0, "Nothing is frozen: what is needed is decided anew on the next pass.")
+    assert (rest.code, rest.lines[0]) == (0, "Nothing is frozen: actions resume on the next pass.")
     told = world.run("journal").out
     assert "admin lifted the freeze of the fleet" in told
     assert "admin lifted every freeze (F-2)" in told
@@ -134,7 +134,7 @@ def test_a_freeze_of_what_does_not_exist_freezes_nothing_and_one_of_a_service_ju
         refused = world.run("freeze", "on", scope, name)
         assert (refused.code, "nothing was frozen" in refused.err) == (code, True), refused
     both = world.run("freeze", "on", "--kind", "stop_service", "--service", "web")
-    assert (both.code, "a freeze is of one thing" in both.err) == (2, True), both
+    assert (both.code, "a freeze has one scope" in both.err) == (2, True), both
     assert "nothing is frozen" in world.run("freeze", "status").out
     assert world.run("freeze", "on", "--service", "web").code == 0
     assert "service web" in world.run("freeze", "status").out
@@ -277,7 +277,7 @@ def test_a_stop_that_waits_for_a_person_keeps_the_plane_up_and_names_the_command
     plane = world.up(until="Try:")
     ran = world.run("down", "--services")
     assert ran.code == 1
-    assert ran.lines[0].startswith("✗ web is not stopped: it waits for a person")
+    assert ran.lines[0].startswith("✗ web is not stopped: it waits for approval")
     assert ran.lines[0].endswith("fleetwarden approvals grant A-1")
     assert plane.process.poll() is None
     assert len(world.pids("web")) == 1
@@ -310,7 +310,7 @@ def test_a_storm_is_shown_denied_and_closed_by_a_person(world: World) -> None:
     eventually(lambda: world.json("storm")["open"] != [])
     world.run("freeze", "off")
     eventually(lambda: "denied, a storm since" in world.run("explain", "two").out)
-    assert "3 of 3 services of the fleet are sick" in world.run("status").out
+    assert "3 of 3 services of the fleet are unhealthy" in world.run("status").out
     assert "storm clear" in world.run("explain", "two").out
     assert world.run("storm", "clear").code == 2  # without a reason
     assert world.run("storm", "clear", "--reason", "power is back").code == 0

@@ -60,7 +60,7 @@ def test_a_recorded_load_is_played_against_two_blocks(shop: World) -> None:
     assert "180 ticks, one every 60 s, 10 without a sample" in ran.out
     for told in ("replica-hours", "under-provisioned", "reversals", "1 → 6", "6 → 5", "{cooldown_s: 600}", "needed"):
         assert told in ran.out
-    assert "policy, approvals, freezes and quotas are not played" in ran.out
+    assert "policy, approvals, freezes and quotas are not simulated" in ran.out
     assert page.read_text(encoding="utf-8").count("<svg") == 2
 
     body = shop.json(*words)
@@ -98,7 +98,7 @@ def test_what_is_wrong_is_named_and_nothing_is_written(shop: World) -> None:
         "backtest", "shop", "--prometheus", "http://127.0.0.1:1", "--query", "up", "--start", "1790000000", "--end",
         "1790000600",
     )  # fmt: skip
-    assert (ran.code, "cannot be asked" in ran.err) == (1, True), ran
+    assert (ran.code, "cannot be queried" in ran.err) == (1, True), ran
 
 
 @pytest.mark.needs("prometheus")
@@ -132,8 +132,8 @@ def test_a_range_of_a_real_prometheus_is_played(shop: World, tmp_path: Path) -> 
         [block] = body["blocks"]
         assert [one["to"] for one in block["actions"]] == [4]  # 320 jobs, and nothing of the other service
         assert body["recording"]["needed_replicas"] == {"lowest": 1, "highest": 4}
-    assert any("nothing says when" in one for one in found["notes"])
-    assert not any("nothing says when" in one for one in declared["notes"])
+    assert any("it is unknown when" in one for one in found["notes"])
+    assert not any("it is unknown when" in one for one in declared["notes"])
 
 
 @pytest.mark.req("ORC-6", "RUN-5")

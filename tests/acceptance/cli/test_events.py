@@ -13,7 +13,7 @@ def test_events_are_sent_listed_and_shown(world: World) -> None:
     assert world.run("events").lines == ["no event on record"]
     sent = world.run("events", "send", "--service", "web", "--name", "ServiceDown", "--label", "zone=a")
     assert sent.code == 0, sent.err
-    assert sent.lines[0] == "kept: 1 new, 0 known already"
+    assert sent.lines[0] == "stored: 1 new, 0 duplicate"
     assert "E-1  critical  web, step W-" in sent.lines[1]
     told = world.json("events", "send", "--shape", "uptime-kuma", "--service", "web", "--json")
     assert (told["accepted"], told["events"][0]["source"], told["events"][0]["service"]) == (1, "uptime-kuma", "web")

@@ -13,7 +13,7 @@ from tests.acceptance.cli.world import World, eventually
 def test_an_override_is_set_survives_the_plane_and_is_cleared(world: World) -> None:
     plane = world.up(until="Try:")
     eventually(lambda: len(world.pids("web")) == 2)
-    assert world.run("override").lines == ["nothing is overridden: the files say what is asked for"]
+    assert world.run("override").lines == ["no active overrides"]
     made = world.run("override", "set", "web", "--replicas", "3", "--reason", "sale", "--for", "2h")
     assert made.code == 0, made.err
     assert made.lines[0].startswith("O-1: web: 3 replicas, until ")
@@ -31,7 +31,7 @@ def test_an_override_is_set_survives_the_plane_and_is_cleared(world: World) -> N
     assert len(world.pids("web")) == 3
 
     told = world.run("override", "clear", "web", "--reason", "over")
-    assert (told.code, told.lines) == (0, ["O-1 of web is cleared: the files count again"])
+    assert (told.code, told.lines) == (0, ["O-1 of web is cleared: the files apply again"])
     eventually(lambda: len(world.pids("web")) == 2)
     history = world.run("history", "web")
     assert "admin overrides web" in history.out
@@ -56,8 +56,8 @@ def test_what_makes_no_sense_is_refused_with_what_would(world: World) -> None:
         (("override", "set", "web", "--replicas", "1001", "--reason", "x"), 2, "0 to 1000"),
         (("override", "set", "web", "--state", "off", "--reason", "x"), 2, "state"),
         (("override", "clear", "web"), 1, "web has no override"),
-        (("adopt", "web"), 1, "nothing that somebody else changed in web is held"),
-        (("reassert", "web"), 1, "nothing that somebody else changed in web is held"),
+        (("adopt", "web"), 1, "no drift of web is awaiting review"),
+        (("reassert", "web"), 1, "no drift of web is awaiting review"),
     ):
         refused = world.run(*words)
         assert (refused.code, refused.out) == (code, ""), (words, refused)
@@ -65,5 +65,5 @@ def test_what_makes_no_sense_is_refused_with_what_would(world: World) -> None:
     plan = world.run("plan")
     assert plan.code == 0
     assert plan.lines[0] == "Nothing would be done now."
-    assert world.run("foreign").lines == ["nobody else changed anything"]
+    assert world.run("foreign").lines == ["no drift on record"]
     assert len(world.pids("web")) == 2

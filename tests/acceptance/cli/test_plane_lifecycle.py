@@ -167,7 +167,7 @@ def test_a_second_ctrl_c_does_not_wait(world: World) -> None:
     world.write("fleet.yml", registry.replace("%s", "desired: stopped, "))
     eventually(lambda: [one["state"] for one in world.ask("/actions")["items"]][:1] == ["running"])
     plane.process.send_signal(signal.SIGINT)
-    eventually(lambda: "ending:" in plane.text)
+    eventually(lambda: "stopping:" in plane.text)
     assert plane.ends(signal.SIGINT) == 130
     assert "ended at once" in plane.text
 
@@ -221,7 +221,7 @@ def test_the_configuration_is_read_again_on_sighup_and_bad_files_are_named(world
     assert checked.lines[0].startswith("fleet/policy.yml:3  unknown key 'teir' (did you mean 'tier'?)")
     assert "; the policy in force stays sha256:" in checked.lines[-1]
     plane.process.send_signal(signal.SIGHUP)
-    told = "policy rejected, the one in force stays policy.yml"
+    told = "policy rejected, still using policy.yml"
     eventually(lambda: any(told in one for one in world.ask("/status")["warnings"]))
     assert told in world.run("status").out
 
@@ -251,7 +251,7 @@ def test_a_reconciler_that_is_off_and_a_scaling_block_that_nothing_consumes_are_
     told = world.run("status").out
     assert "reconciler off" in told.splitlines()[0]
     assert "! the reconciler is off: nothing is proposed" in told
-    assert "! fleet.yml:3: no controller consumes the scaling block" in told
+    assert "! fleet.yml:3: the scaling block has no effect" in told
 
 
 REGISTRY_WITH_SCALING = """\

@@ -63,7 +63,7 @@ def test_a_pipeline_merges_what_a_person_has_granted(world: World) -> None:
     assert granted.code == 0, granted.err
     assert (promote().state, promote().state, made) == (MergeState.MERGED, MergeState.MERGED, [("model-7", "1a2b")])
     shown = world.run("approvals", "show", asked.approval_id)
-    assert "carried out" in shown.out
+    assert "executed" in shown.out
 
 
 @pytest.mark.req("POL-11", "POL-20")
@@ -73,7 +73,7 @@ def test_whatever_is_no_answer_is_no_yes(world: World) -> None:
     told = none.promote("model-7", {}, reason="tests are green")
     assert (told.state, "token" in told.reason) == (MergeState.BLOCKED, True)
     nobody = GovernedAutoMerger(ActionsOverHttp("http://127.0.0.1:9", "fw_x"), lambda *_: pytest.fail("merged"))
-    assert nobody.promote("model-7", {}, reason="green").reason.startswith("nobody could be asked")
+    assert nobody.promote("model-7", {}, reason="green").reason.startswith("the request failed")
     with pytest.raises(Refused, match="token"):
         ActionsOverHttp(plane.url, "fw_wrong").claim("D-1")
     with page() as url, pytest.raises(Retryable, match="no JSON object"):
@@ -106,14 +106,14 @@ def test_a_person_claims_and_reports_at_a_terminal(world: World) -> None:
     ours = world.run("action", "propose", "restart", "web", "--own", "--reason", "x", *own)
     assert (ours.code, "leave out --own" in ours.err) == (2, True), ours
     early = world.run("action", "claim", asked["action_id"], *own)
-    assert (early.code, "waits for an answer" in early.err) == (1, True), early.err
+    assert (early.code, "is pending" in early.err) == (1, True), early.err
     assert world.run("approvals", "grant", asked["approval_id"], "--reason", "looked").code == 0
     claimed = world.run("action", "claim", asked["action_id"], *own)
     assert (claimed.code, "cut_over dns" in claimed.out) == (0, True), claimed.err
     told = world.json("action", "result", asked["action_id"], "--failed", "--code", "no_route", "--json", *own)
     assert (told["state"], told["code"], told["ok"]) == ("failed", "no_route", False)
     again = world.run("action", "result", asked["action_id"], *own)
-    assert (again.code, "has ended already" in again.err) == (1, True)
+    assert (again.code, "has already ended" in again.err) == (1, True)
     said = world.run("action", "propose", "cut_over", "mail", "--own", "--reason", "the move", *own)
     named = said.lines[0].split("(")[1].split(")")[0].split(", ")
     assert len(set(named)) == len(named) == 2, said.out  # the decision is the action: it is named once

@@ -84,4 +84,4 @@ def test_heartbeat_traces_links_and_headers(world, receiver):
 def test_another_server_is_not_taken_for_a_plane(world, receiver):
     ran = world.run("freeze", "on", "--reason", "a", "--url", receiver[0], "--token", "abc")
     assert (ran.code, ran.out) == (1, "")
-    assert "is no fleetwarden plane" in ran.err
+    assert "is not a fleetwarden plane" in ran.err

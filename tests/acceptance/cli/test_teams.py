@@ -82,9 +82,9 @@ def test_two_teams_each_answer_for_their_own(world: World) -> None:
     assert asked.code == 0, asked
     [db] = world.pids("db")
     first = as_(world, people["dirk"], "approvals", "grant", "A-2")
-    assert (first.code, "1 of 2 needed have granted A-2" in first.out) == (0, True), first
+    assert (first.code, "1 of 2 required approvers have granted A-2" in first.out) == (0, True), first
     twice = as_(world, people["dirk"], "approvals", "grant", "A-2")
-    assert (twice.code, "dirk has answered A-2 already" in twice.err) == (1, True), twice
+    assert (twice.code, "dirk has already voted on A-2" in twice.err) == (1, True), twice
     assert world.pids("db") == [db]
     assert as_(world, people["dan"], "approvals", "grant", "A-2").code == 0
     eventually(lambda: world.pids("db") not in ([], [db]))

@@ -162,11 +162,11 @@ def test_a_refusal_is_shown_with_its_reason_and_what_would_help(world: World) ->
     self_made = Browser(world)
     self_made.sign_in(world.token("robot", Role.APPROVER, person="reconciler"))
     self_made.send("/page/approvals", job_id=job_id, decision="approved")
-    assert "cannot approve it. What would help: another approver grants it" in self_made.message()
+    assert "cannot approve it. What would help: ask another approver" in self_made.message()
     world.configuration.declare(policy=a_policy(Tier.FORBIDDEN))
     browser = world.browser(Role.APPROVER)
     browser.send("/page/approvals", job_id=job_id, decision="approved")
-    assert "A-1 is not carried out" in browser.message()
+    assert "A-1 is not executed" in browser.message()
 
 
 @pytest.mark.req("POL-17")

@@ -160,7 +160,7 @@ def test_a_tier_that_tells_tells_when_it_is_claimed(world: World) -> None:
 
     assert not any("goes ahead" in one for one in told())
     claim(world, said)
-    assert any("goes ahead, carried out by operator-person" in one for one in told())
+    assert any("goes ahead, executed by operator-person" in one for one in told())
 
 
 @pytest.mark.req("POL-20")

@@ -51,7 +51,7 @@ def test_a_gate_waits_for_a_person_once_and_opens_for_that_revision(world: World
     for _ in range(3):
         halted = hook(world)
         assert (halted.status_code, halted.json()["go"]) == (403, False)
-        assert "waits" in halted.json()["reason"] or "asked" in halted.json()["reason"]
+        assert "approval" in halted.json()["reason"] or "is pending" in halted.json()["reason"]
     assert len(decisions(world)) == 1
     assert len(world.client().get("/approvals").json()["items"]) == 1
     answer_to(world, "approved")

@@ -68,7 +68,7 @@ def test_what_was_sent_and_what_waits_can_be_seen_and_no_address(world: World) -
         ("bad", "waiting", 1),
     }
     [bad] = client.get("/messages", params={"target": "bad", "state": "waiting"}).json()["items"]
-    assert bad["error"].startswith("bad did not take the message")
+    assert bad["error"].startswith("bad did not accept the message")
     assert client.get(f"/messages/{bad['id']}").json() == bad
     assert client.get("/messages", params={"state": "lost"}).status_code == 400
     overview = client.get("/notify").json()

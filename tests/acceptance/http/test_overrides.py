@@ -118,7 +118,7 @@ def test_only_an_override_sets_the_count_of_a_service_with_a_scaling_block(tmp_p
     ("name", "body", "status", "says"),
     [
         ("nobody", {"replicas": 1}, 404, "no service"),
-        ("web", {}, 400, "ask for something"),
+        ("web", {}, 400, "at least one value"),
         ("web", {"replicas": -1}, 400, "replicas"),
         ("web", {"replicas": 100_001}, 400, "replicas"),
         ("web", {"replicas": True}, 400, "replicas"),

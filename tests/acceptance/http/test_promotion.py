@@ -149,7 +149,7 @@ def test_a_lost_claim_merges_nothing_and_a_lost_report_is_told_again(world: Worl
     way.lost = ("report",)
     made = other.promote("model-8", {"revision": "7a"}, reason="tests are green")
     assert made.merged
-    assert "the plane has not heard it" in made.reason
+    assert "the result was not reported to the plane" in made.reason
     way.lost = ()
     assert other.promote("model-8", {"revision": "7a"}, reason="tests are green").merged
     assert pipeline.made == ["model-8"]
@@ -164,7 +164,7 @@ def test_where_nobody_can_be_asked_nothing_is_merged(world: World, pipeline: Pip
     world.store.breaks_after(0)
     told = ask(one)
     assert (told.state, pipeline.made) == (MergeState.BLOCKED, [])
-    assert told.reason.startswith("nobody could be asked: ")
+    assert told.reason.startswith("the request failed: ")
     world.store.breaks_after(None)
     viewer = GovernedAutoMerger(PlaneActions(world.plane, "eve", role=Role.VIEWER), pipeline.merge)
     assert ask(viewer).state is MergeState.BLOCKED

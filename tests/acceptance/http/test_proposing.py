@@ -195,7 +195,7 @@ def test_breaking_the_glass_passes_a_freeze_and_a_file_and_everybody_is_told(fre
     free.work()
     assert free.called() == ["restart_service web"]
     [loud] = [one for one in free.client().get("/journal").json()["items"] if one["severity"] == "critical"]
-    assert loud["summary"].startswith("admin-person broke the glass for restart_service web (allow): maintenance")
+    assert loud["summary"].startswith("admin-person used break-glass for restart_service web (allow): maintenance")
 
 
 @pytest.mark.req("POL-12")

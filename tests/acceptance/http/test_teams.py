@@ -52,7 +52,7 @@ def test_two_of_the_owning_team_grant_and_every_step_is_visible(two: World) -> N
     refused = answer(two, eve, approval)
     assert (refused.status_code, refused.json()["code"]) == (403, "not_an_approver")
     noted = answer(two, ada, approval).json()
-    assert (noted["outcome"], noted["message"]) == ("noted", "1 of 2 needed have granted A-1")
+    assert (noted["outcome"], noted["message"]) == ("noted", "1 of 2 required approvers have granted A-1")
     twice = answer(two, phone, approval)
     assert (twice.status_code, twice.json()["code"]) == (409, "already_voted")
     granted = answer(two, bob, approval).json()
@@ -136,7 +136,7 @@ def test_several_freezes_stand_side_by_side_and_each_shows_where_it_holds(two: W
     two.plane.tick("expiry")
     assert client.get("/services/web").json()["freeze"] == client.get("/services/db").json()["freeze"]
     told = [one["summary"] for one in client.get("/journal", params={"kind": "notice"}).json()["items"]]
-    assert any(one.startswith("the freeze of group front by admin-person ended by itself") for one in told)
+    assert any(one.startswith("the freeze of group front by admin-person expired") for one in told)
 
 
 @pytest.mark.req("POL-12")

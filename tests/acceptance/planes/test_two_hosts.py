@@ -30,7 +30,7 @@ def test_the_leader_proposes_and_the_plane_of_the_host_carries_out(make_hosts: M
     eventually(lambda: hosts.h1.services()["web"]["status"] == "up", hosts.told)
     far = hosts.h1.services()["far"]
     assert (far["observed"], far["reason_code"]) == (None, "host_silent")
-    assert "no plane of host h2 was ever heard of: its services are unobserved" in hosts.h1.ask("/status")["warnings"]
+    assert "no plane of host h2 has ever registered: its services are unobserved" in hosts.h1.ask("/status")["warnings"]
     assert [one["level"] for one in hosts.h1.ask("/doctor")["findings"] if "host h2" in one["told"]] == ["error"]
 
     second = hosts.h2.up()
@@ -136,5 +136,5 @@ def test_a_plane_of_the_same_host_with_another_folder_is_refused(make_hosts: Mak
     hosts.h1.up(until="Console ")
     refused = hosts.h2.world.run("up", FLEET_HOST="h1")
     assert refused.code == 2
-    assert "host h1 is looked after from another data folder" in refused.err
+    assert "host h1 is managed from a different data folder" in refused.err
     assert hosts.h2.pids("web") == []

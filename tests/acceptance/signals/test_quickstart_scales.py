@@ -175,14 +175,14 @@ def health(world: World) -> Any:
 
 @pytest.mark.req("SGP-3", "SGP-4", "HLT-2", "ASC-12")
 def test_under_a_source_that_fails_nothing_scales_restarts_go_on_and_the_plane_ends_cleanly(world: World) -> None:
-    reason, over = "cannot be asked", threading.Event()
+    reason, over = "cannot be queried", threading.Event()
 
     def answer(_: bytes) -> bytes:
         if reason == "nothing but warnings":
             return b'{"status": "success", "data": {"result": []}, "warnings": ["a store is away"]}'
         if reason == "101 series":
             return json.dumps({"status": "success", "data": {"result": [{"value": [1, "0"]}] * 101}}).encode()
-        if reason == "has not answered":
+        if reason == "did not respond":
             over.wait(5 * PATIENCE_S)
         raise OSError
 
@@ -197,7 +197,7 @@ def test_under_a_source_that_fails_nothing_scales_restarts_go_on_and_the_plane_e
     with answering(answer) as port:
         world.write("signals.yml", SIGNALS % port)
         plane = world.up(FLEET_AUTOSCALER="1", FLEET_AUTOSCALER_INTERVAL="1")
-        for way in ("cannot be asked", "nothing but warnings", "101 series", "has not answered"):
+        for way in ("cannot be queried", "nothing but warnings", "101 series", "did not respond"):
             reason = way
             holds()
         assert world.ask("/intents")["items"] == []

@@ -116,14 +116,14 @@ def test_a_server_that_is_down_or_hangs_is_bounded_and_says_so(monkeypatch: pyte
     found, failed = ask("http://127.0.0.1:9", definition("jobs"), "shop")
     assert isinstance(found["shop"], NoSample)
     assert found["shop"].fault is SampleFault.SOURCE_FAILED
-    assert "cannot be asked" in failed
+    assert "cannot be queried" in failed
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         silent.listen()
         found, failed = ask(f"http://127.0.0.1:{silent.getsockname()[1]}", definition("jobs"), "shop")
     assert isinstance(found["shop"], NoSample)
     assert found["shop"].fault is SampleFault.TIMED_OUT
-    assert "has not answered" in failed
+    assert "did not respond" in failed
 
 
 @pytest.mark.req("SGP-3")

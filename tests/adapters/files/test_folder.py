@@ -203,7 +203,7 @@ def test_a_file_that_never_stands_still_is_an_unreadable_one(folder: Path) -> No
     files = source(folder, clock)
     registry.write_text(FLEET + "# and more\n")
     assert files.refresh() is True
-    assert "does not stand still" in files.current().fleet.problems[0].reason
+    assert "kept changing" in files.current().fleet.problems[0].reason
     assert list(files.current().last_good_fleet.services) == ["web"]
     clock.writes.clear()
     assert files.refresh() is True
@@ -414,14 +414,14 @@ def test_a_file_that_is_always_being_written_is_unreadable(folder: Path, monkeyp
 
 def test_a_pipe_is_refused_instead_of_waited_for(folder: Path) -> None:
     os.mkfifo(folder / "pipe.yml")
-    assert read_document(folder / "pipe.yml", "pipe.yml").problem == "is no regular file"
+    assert read_document(folder / "pipe.yml", "pipe.yml").problem == "is not a regular file"
 
 
 def test_a_folder_in_place_of_a_file_is_refused(folder: Path) -> None:
     (folder / "policy.yml").mkdir()
     now = source(folder).current()
     assert now.policy is SHIPPED
-    assert now.policy_problems == (Problem("policy.yml", 0, "is no regular file"),)
+    assert now.policy_problems == (Problem("policy.yml", 0, "is not a regular file"),)
 
 
 def test_a_link_to_a_file_is_read(folder: Path) -> None:

@@ -102,7 +102,7 @@ def test_a_web_hook_gets_the_words_as_they_are_and_its_address_from_a_file(hook:
     [got] = hook.got
     assert (got["title"], got["message"], got["type"]) == (MESSAGE.title, MESSAGE.body, "failure")
     (tmp_path / "hook.url").write_text("one\ntwo\n")
-    with pytest.raises(Misconfigured, match="has to hold one line"):
+    with pytest.raises(Misconfigured, match="must contain exactly one line"):
         channel.send(target, MESSAGE)
     (tmp_path / "hook.url").unlink()
     with pytest.raises(Misconfigured, match=r"oncall cannot be read: .*hook.url: No such file"):
@@ -153,7 +153,7 @@ def test_words_of_the_library_are_not_taken_while_several_messages_are_on_their_
     channel, target = AppriseChannel(tmp_path, no_plugin), Target(name="oncall", url=hook.url)
     with _Listening(apprise_channel._library()) as other, pytest.raises(Retryable) as caught:
         channel.send(target, MESSAGE)
-    assert (str(caught.value), other.told("x1://elsewhere")) == ("oncall did not take the message", "")
+    assert (str(caught.value), other.told("x1://elsewhere")) == ("oncall did not accept the message", "")
 
 
 @pytest.mark.req("PLB-5")
@@ -190,7 +190,7 @@ def test_a_target_that_hangs_is_given_up_costs_two_threads_and_hinders_nobody_el
     channel = DeadlineChannel(SystemClock(), inner, bound_s=0.01)
     hangs, other = Target(name="hangs", url="x1://y"), Target(name="other", url="x1://y")
     for _ in range(2):
-        with pytest.raises(Retryable, match="did not answer within"):
+        with pytest.raises(Retryable, match="did not respond within"):
             channel.send(hangs, MESSAGE)
     with pytest.raises(Retryable, match="2 messages hanging"):
         channel.send(hangs, MESSAGE)

@@ -330,4 +330,4 @@ def test_a_label_set_that_is_returned_twice_is_no_data():
     twice = [{"metric": {"service": "web", prometheus.MARK: "value"}, "value": [1, value]} for value in ("200", "300")]
     answer = prometheus._ANSWER.decode(json.dumps({"data": {"result": twice}}))
     [reading] = prometheus._readings(USAGE["cpu"], [Pair(service="web", signal="cpu")], answer, "main").values()
-    assert reading.reason == "the answer repeats a label set"
+    assert reading.reason == "the response repeats a label set"

@@ -151,7 +151,7 @@ def test_only_a_server_of_the_declared_authority_is_believed(server: Server, key
     assert reading.value == 7
     for other in ("stranger.pem", ""):
         source = PrometheusSource(SourceSpec(name="main", url=server.url, ca_file=other), keys)
-        assert "cannot be asked" in why(ask(source))
+        assert "cannot be queried" in why(ask(source))
         source.close()
     trusting.close()
 
@@ -173,7 +173,7 @@ def test_basic_and_bearer_secrets_are_read_anew_when_their_file_changes(server: 
             secret.write_text(f"{word}\n")
             assert isinstance(ask(source), Sample)
     secret.unlink()
-    assert "cannot be asked" in why(ask(bearer))
+    assert "cannot be queried" in why(ask(bearer))
     basic.close()
     bearer.close()
 
@@ -185,7 +185,7 @@ def test_a_client_shows_its_certificate_and_an_exchanged_one_is_used(keys: Path,
         (tmp_path / name).write_bytes((keys / wanted).read_bytes())
     spec = SourceSpec(name="main", url=server.url, ca_file="ca.pem", cert_file="mine.pem", key_file="mine.key")
     source = PrometheusSource(spec, tmp_path)
-    assert "cannot be asked" in why(ask(source))
+    assert "cannot be queried" in why(ask(source))
     for kind in ("pem", "key"):
         path = tmp_path / f"mine.{kind}"
         changed = path.stat().st_mtime_ns + 1_000_000_000

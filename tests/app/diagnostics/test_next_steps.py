@@ -127,7 +127,7 @@ def test_doctor_names_a_service_without_samples_until_they_come(world: World) ->
     world.up(SCALED, FLEET_AUTOSCALER="1")
     world.run(2)
     [told] = world.findings()
-    assert told.startswith("web cannot follow its load: no usable sample")
+    assert told.startswith("web cannot be autoscaled: no usable sample")
     world.signals.set("web", "jobs", 80)
     world.run(2)
     assert world.findings() == []

@@ -47,6 +47,6 @@ def test_what_cannot_be_read_here_is_refused_with_the_reason() -> None:
     with pytest.raises(Refused, match="web runs on host h1") as elsewhere:
         logs(here=False).of(local_admin(), "web")
     assert elsewhere.value.code == "other_host"
-    with pytest.raises(Refused, match="its substrate gives none") as silent:
+    with pytest.raises(Refused, match="its substrate provides no logs") as silent:
         logs(source=False).of(local_admin(), "web")
     assert silent.value.code == "no_output"

@@ -84,7 +84,7 @@ def test_an_installed_notifier_is_told_what_is_routed_to_it(install: Install, tm
     assert (told.severity, told.summary, told.detail) == ("error", "t", {"body": "b"})
     with pytest.raises(Misconfigured, match=r"'empty' of acme-fleet cannot be used: it has no name, notify"):
         discovery.notifier("empty")
-    with pytest.raises(Misconfigured, match=r"brings 'other' in fleetwarden.notifiers \(installed: empty, pagers\)"):
+    with pytest.raises(Misconfigured, match=r"provides 'other' in fleetwarden.notifiers \(installed: empty, pagers\)"):
         discovery.notifier("other")
 
 
@@ -137,10 +137,10 @@ def test_an_installed_playbook_answers_once_it_is_chosen(install: Install, tmp_p
     assert [one.text for one in tells.steps] == ["call somebody"]
     assert (thinks.name, thinks.steps, set(written)) == ("thinks", (), {"thinks"})
     for chosen, told in (
-        (("absent",), "nothing that is installed brings 'absent'"),
+        (("absent",), "no installed package provides 'absent'"),
         (("wrong",), "the playbook wrong cannot be registered"),
         (("Nothing",), "it has no on, playbook, services"),
-        (("tells", "tells"), "is there already"),
+        (("tells", "tells"), "already exists"),
     ):
         with pytest.raises(Misconfigured, match=told):
             with_installed(chosen)

@@ -173,8 +173,8 @@ def test_the_env_file_cannot_name_its_own_folder(folder: Path) -> None:
         ("FLEET_RECONCILER_MAX_ACTIONS", "0", "greater than or equal to 1"),
         ("FLEET_CONFIG_POLL_S", "inf", "finite number"),
         ("FLEET_LOG_LEVEL", "chatty", "'debug', 'info', 'warning' or 'error'"),
-        ("FLEET_ID", "a/b", "no name"),
-        ("FLEET_HOST", "a b", "no host name"),
+        ("FLEET_ID", "a/b", "not a valid name"),
+        ("FLEET_HOST", "a b", "not a valid host name"),
         ("FLEET_URL", "plane:8800", "http:// or https://"),
         ("DEPLOY_WATCH_WINDOW", "-1", "greater than or equal to 1"),
         ("FLEET_STORE_URL", "mysql://h/d", "neither sqlite:///PATH nor postgresql://"),
@@ -259,20 +259,20 @@ def test_an_env_file_that_is_no_text_is_refused(folder: Path) -> None:
 
 def test_an_env_file_that_cannot_be_read_is_never_passed_over(folder: Path) -> None:
     (folder / ".env").mkdir()
-    assert problems(folder) == (Problem(".env", 0, "is no regular file"),)
+    assert problems(folder) == (Problem(".env", 0, "is not a regular file"),)
 
 
 # ------------------------------------------------------------------------------------------------ warnings and secrets
 def test_unknown_names_of_ours_in_the_environment_are_named_and_others_left_alone(folder: Path) -> None:
     environ = {"FLEET_RECONCILR": "1", "FLEET_PORT": "tcp://10.0.0.1:80", "PATH": "/bin", "SCALING_X": "1"}
     assert [one.reason for one in load(folder, **environ).warnings] == [
-        "FLEET_PORT is no setting, it has no effect (did you mean FLEET_HTTP_PORT?)",
-        "FLEET_RECONCILR is no setting, it has no effect (did you mean FLEET_RECONCILER?)",
+        "FLEET_PORT is not a setting and has no effect (did you mean FLEET_HTTP_PORT?)",
+        "FLEET_RECONCILR is not a setting and has no effect (did you mean FLEET_RECONCILER?)",
     ]
 
 
 def test_names_of_others_in_the_env_file_are_named(folder: Path) -> None:
-    assert load(folder, "TZ=Europe/Berlin").warnings == (Problem(".env", 1, "TZ is no setting, it has no effect"),)
+    assert load(folder, "TZ=Europe/Berlin").warnings == (Problem(".env", 1, "TZ is not a setting and has no effect"),)
 
 
 def test_a_token_that_can_be_guessed_is_named_without_being_shown(folder: Path) -> None:

@@ -39,7 +39,7 @@ def test_one_that_exists_keeps_its_permissions(tmp_path: Path) -> None:
 
 def test_what_stands_in_the_way_is_named(tmp_path: Path) -> None:
     (tmp_path / ".fleetwarden").write_text("")
-    with pytest.raises(Misconfigured, match="cannot be made") as caught:
+    with pytest.raises(Misconfigured, match="cannot be created") as caught:
         data_dir.prepare_data_folder(settings_in(tmp_path))
     assert "FLEET_DATA_DIR" in caught.value.hint
 

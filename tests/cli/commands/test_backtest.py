@@ -57,5 +57,5 @@ def test_times_have_a_zone_or_are_seconds() -> None:
     assert _moment("2026-09-21T14:13:20Z", "--start") == _moment("1790000000", "--start") == 1_790_000_000_000_000
     assert _moment("2026-09-21T16:13:20.5+02:00", "--start") == _moment("1790000000.5", "--end")
     for text in ("yesterday", "2026-09-21T14:13:20", "1e9", "-5", ""):
-        with pytest.raises(Misconfigured, match="is no time"):
+        with pytest.raises(Misconfigured, match="is not a valid time"):
             _moment(text, "--start")

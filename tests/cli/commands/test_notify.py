@@ -39,5 +39,5 @@ def test_doctor_names_the_same_and_no_address(tmp_path: Path) -> None:
     (tmp_path / "notify.yml").write_text("targets: {a: {url: 'json://u:CANARY1234@h'}}\nroutes: [{to: b}]\n")
     findings = examine_here(tmp_path, {"FLEET_DATA_DIR": str(tmp_path)}).findings
     [found] = [one for one in findings if one.check == "notify"]
-    assert found.told == 'notify.yml:2  routes[0].to: "b" is no target of this file'
+    assert found.told == 'notify.yml:2  routes[0].to: "b" is not a target in this file'
     assert "CANARY1234" not in "".join(one.told for one in findings)

@@ -83,7 +83,10 @@ def test_json_holds_the_same(shell: Shell) -> None:
 def test_a_folder_without_a_policy_says_what_holds(shell: Shell) -> None:
     (shell.folder / "fleet").mkdir()
     ran = shell("policy", "check")
-    assert (ran.code, ran.out) == (0, "fleet has no policy.yml: the shipped default holds, everything asks first\n")
+    assert (ran.code, ran.out) == (
+        0,
+        "fleet has no policy.yml: the built-in policy applies, and every change requires approval\n",
+    )
 
 
 def test_the_policy_that_the_settings_name_is_the_one(shell: Shell) -> None:

@@ -67,7 +67,7 @@ def test_every_matching_rule_is_told_the_deciding_one_first(shell: Shell, folder
         ("policy.yml:5", "outranked", "deny"),
         ("shipped default", "outranked", "queue_approval"),
     ]
-    assert rules[1]["why"] == "final, and stricter than the most specific rule: the answer is by this one"
+    assert rules[1]["why"] == "final, and stricter than the most specific rule, so it decides"
     assert rules[2]["why"] == "fewer literal characters in its target"
     assert rules[0]["compared"] == "looser"  # the final rule makes it tell people
     assert rules[2]["compared"] == "stricter"
@@ -98,7 +98,7 @@ def test_the_screen_names_file_line_limits_and_what_the_others_say(shell: Shell,
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["restart_service", "web-2", "--at", "noon"], "is no time"),
+        (["restart_service", "web-2", "--at", "noon"], "is not a valid time"),
         (["scale_service", "web-2", "--param", "replicas"], "is not K=V"),
         (["restart_service", "web-2", "--policy", "nowhere.yml"], "does not exist"),
     ],
@@ -147,9 +147,9 @@ def test_cases_pass_or_are_named_with_their_line(shell: Shell, folder: Path) -> 
         ("casses: []\n", 1, "did you mean 'cases'?"),
         (CASES.replace("verdict: deny", "verdit: deny"), 7, "did you mean 'verdict'?"),
         (CASES.replace("verdict: deny", "verdict: denied"), 7, "verdict"),
-        (CASES.replace('{verdict: deny, code: rate, rule: "restart_service web-*"}', "{}"), 7, "nothing is expected"),
+        (CASES.replace('{verdict: deny, code: rate, rule: "restart_service web-*"}', "{}"), 7, "is empty"),
         (CASES.replace("now: 2026-12-02T03:00:00Z", "version: 1"), 2, "appears twice"),
-        (CASES.replace("2026-12-02T03:00:00Z", "noon"), 2, "is no time"),
+        (CASES.replace("2026-12-02T03:00:00Z", "noon"), 2, "is not a valid time"),
         (CASES.replace("ago_s: 120", "ago: 120"), 6, "did you mean 'ago_s'?"),
         (CASES.replace("ago_s: 120", "ago_s: 120, at: 2026-12-02T03:00:00Z"), 6, "either at, or ago_s"),
         (CASES.replace("kind: restart_service, target: web-2", "kind: restart_service"), 5, "it has no target"),

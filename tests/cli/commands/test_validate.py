@@ -26,7 +26,7 @@ def folder(shell):
         ("fleet.yml", PROCESS % "command: run, env: {A: '${B}'}", 0, "literally"),
         ("policy.yml", "rules: [{kind: stop_service, target: [], tier: forbidden}]", 2, "policy.yml:1"),
         ("policy.yml", "defaults: {tier: auto_notify}", 0, "no notification target"),
-        ("signals.yml", "signals: {a: {source: Pushed}}", 2, "'Pushed' is none of"),
+        ("signals.yml", "signals: {a: {source: Pushed}}", 2, "'Pushed' is not one of"),
         (".env", "FLEET_RECONCILER=maybe", 2, ".env:1"),
         *((f"{name}.yaml", "a: b", 2, f"{name}.yaml:1") for name in ("signals", "events", "notify", "playbooks")),
     ],

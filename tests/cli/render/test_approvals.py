@@ -17,7 +17,7 @@ NOW = parsed(AT)
 def test_the_list_has_a_line_to_choose_by_and_a_line_to_decide_by(paper: Paper) -> None:
     show_approvals(paper.screen, [approval(needed={"count": 1, "teams": ["platform"]})], NOW, every_state=False)
     assert paper.lines == [
-        "A-17  stop_service  web  asked by reconciler 2 min ago  expires tomorrow 14:02  needs 1 of team platform",
+        "A-17  stop_service  web  requested by reconciler 2 min ago  expires tomorrow 14:02  needs 1 of team platform",
         (
             "      because: no rule matches and the shipped default asks a person first"
             " · need: declared stopped, 2 still running · changes: stop 2 replicas, pids 4711 4712, ports 9100 9101"
@@ -34,8 +34,8 @@ def test_an_empty_list_says_what_is_empty(paper: Paper) -> None:
 @pytest.mark.parametrize(
     ("status", "told"),
     [
-        ("closed", "carried out 1 min ago"),
-        ("voided", "not carried out 1 min ago"),
+        ("closed", "executed 1 min ago"),
+        ("voided", "not executed 1 min ago"),
         ("rejected", "rejected 1 min ago"),
         ("expired", "expired 1 min ago"),
         ("superseded", "superseded 1 min ago"),

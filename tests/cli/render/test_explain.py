@@ -117,7 +117,7 @@ def test_a_healed_service_shows_the_rule_numbers_and_evidence_that_healed_it() -
 
 def test_without_an_observation_nothing_is_pretended() -> None:
     told = lines_of(explanation(service(observed=None, status="unknown", reason="no observation")))
-    assert told[0] == "web: no observation, so its state is unknown and nothing is done"
+    assert told[0] == "web: no observation, so its state is unknown and no action is taken"
     assert told[1] == "Wanted: running, 2 replicas, version 1.0 (fleet.yml:8)."
 
 

@@ -41,7 +41,7 @@ def test_without_a_usable_sample_no_count_is_shown(code: str) -> None:
     missing = {**SIGNAL, "value": None, "reason": "missing: no sample of kind queue"}
     assert told(code=code, raw=0, signals=[missing]) == [
         "Load: jobs_waiting: no usable sample (missing: no sample of kind queue); target 50 a replica",
-        "  no count follows from that; 4 are there; at least 1, at most 6",
+        "  no recommendation; 4 are there; at least 1, at most 6",
     ]
 
 

@@ -67,7 +67,7 @@ def test_a_plan_never_calls_anything_done(paper: Paper):
     body = {"at": AT, "note": "", "steps": [STEP], "grants": [], "at_rest": {"api": {"reason": "as declared"}}}
     show_plan(paper.screen, body)
     assert "scale web to 3" in paper.text
-    assert "a person would be asked" in paper.text
+    assert "would require approval" in paper.text
     assert "done" not in paper.text
     assert paper.lines[-1] == "api: as declared"
 

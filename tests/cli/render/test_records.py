@@ -65,7 +65,7 @@ NOTE = {
             "X-91 13:59:48 web: would restart (dry run) simulated D-237",
         ),
         ("actions", action(note="claimed"), "X-92 14:00:00 restart web#1 running D-238 claimed"),
-        ("work", WORK, "W-4 14:00:00 carry out an approved action: web ready 2 of 8 next in 5 s: busy"),
+        ("work", WORK, "W-4 14:00:00 execute an approved action: web ready 2 of 8 next in 5 s: busy"),
         ("reports", REPORT, "R-1 14:00:00 reconcile not ready denied: web: no"),
         ("journal", NOTE, "N-1 14:00:00 warning freeze ana froze"),
     ],
@@ -125,15 +125,15 @@ def test_what_was_done_about_an_event_is_a_row_a_step_with_the_ids_that_can_be_g
         {"kind": "triage", "at": AT, "outcome": "answered", "answered_by": "gentle", "steps": steps, "outages": 2},
         {"kind": "confirm", "at": AT, "outcome": "confirmed", "playbook": "gentle", "ok": True, "reason": "it is down"},
         {"kind": "decide", "at": AT, "outcome": "authorised", "decision": "D-2", "action": "X-3", "reason": "allowed"},
-        {"kind": "escalate", "at": AT, "outcome": "put before a person", "approval": "A-1", "step": 3, "reason": ""},
+        {"kind": "escalate", "at": AT, "outcome": "escalated for approval", "approval": "A-1", "step": 3, "reason": ""},
     ]
     show_record(paper.screen, {"id": "E-3", "remediation_log": log}, NOW)
     assert [" ".join(line.split()) for line in paper.lines] == [
         "id E-3",
-        "what was done about it, by the playbook gentle",
+        "remediation, by the playbook gentle",
         "TIME STEP OUTCOME MESSAGE",
         "14:00:00 triage answered confirm → wait 1 min → decide restart; outages 2",
         "14:00:00 confirm confirmed it is down",
         "14:00:00 decide authorised D-2, X-3: allowed",
-        "14:00:00 escalate put before a person A-1",
+        "14:00:00 escalate escalated for approval A-1",
     ]

@@ -54,7 +54,7 @@ def test_nothing_to_compare_is_said_with_what_it_takes(paper: Paper) -> None:
     show_reports(paper.screen, [])
     assert "mode: observe" in paper.lines[0]
     assert "FLEET_AUTOSCALER=1" in paper.lines[1]
-    assert any("no evaluation rests on evidence" in line for line in paper.lines)
+    assert any("no evaluation had usable data" in line for line in paper.lines)
     assert "no service is in shadow" in paper.lines[-1]
 
 

@@ -90,7 +90,7 @@ def test_what_was_not_done_is_never_called_done(changes: dict[str, object], told
 @pytest.mark.parametrize(
     ("state", "told"),
     [
-        ("running", "restart web#1: under way (X-92)"),
+        ("running", "restart web#1: in progress (X-92)"),
         ("prepared", "restart web#1: about to begin (X-92)"),
         ("recovery_pending", "restart web#1: outcome unknown (X-92)"),
     ],

@@ -64,7 +64,7 @@ def ask(
 def test_a_person_cannot_fill_a_pool_past_its_capacity(full: Bench, glass: bool) -> None:
     refused = ask(full, "web", 5, total=2, glass=glass)
     assert refused.answer is AdmissionResult.DENIED
-    assert "workload edge may have 9 units: others take 5" in refused.reason
+    assert "workload edge may have 9 units: others use 5" in refused.reason
     assert refused.decision is not None
     assert (refused.decision.code, refused.decision.rule) == ("quota", "scaling contract")
     assert ask(full, "web", 4, total=2, glass=glass).answer is AdmissionResult.PREPARED
@@ -104,7 +104,7 @@ def test_outside_its_window_a_person_is_refused_and_told_when_it_opens(bench: Be
 @pytest.mark.req("CON-5", "CON-11", "CON-16")
 def test_a_start_is_no_way_past_a_quota_or_a_pool(full: Bench) -> None:
     assert "more than its quota of 6 units" in ask(full, "web", 50, total=0, kind=Kind.START).reason
-    assert "others take 5" in ask(full, "web", 5, total=0, kind=Kind.START).reason
+    assert "others use 5" in ask(full, "web", 5, total=0, kind=Kind.START).reason
     override(full, 40)
     assert ask(full, "web", 40, total=0, kind=Kind.START).answer is AdmissionResult.DENIED
     assert ask(full, "web", 4, total=0, kind=Kind.START).answer is AdmissionResult.PREPARED

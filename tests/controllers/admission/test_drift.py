@@ -82,7 +82,7 @@ def test_a_held_count_is_put_back_when_its_hold_has_ended(bench):
     assert len(bench.substrate.instances("web")) == 2
     [one] = changes(bench)
     assert one.status is ForeignState.LAPSED
-    assert any("the hold has ended" in told for told in bench.notices())
+    assert any("the hold period has ended" in told for told in bench.notices())
 
 
 @pytest.mark.req("REC-9")
@@ -134,7 +134,7 @@ def test_an_adopted_count_is_what_is_asked_for_from_then_on(bench, wishes):
     bench.settle_down(2)
     assert len(bench.substrate.instances("web")) == 4
     assert "adopted" in bench.reconciler.standings()["web"].reason
-    with pytest.raises(NotFound, match="nothing that somebody else changed"):
+    with pytest.raises(NotFound, match="no drift of"):
         wishes.adopt(local_admin(), "web", reason="")
     wishes.reassert(local_admin(), "web", reason="the files again")
     bench.settle_down(2)

@@ -64,7 +64,7 @@ def test_a_want_that_is_gone_for_a_while_withdraws_its_question_once(timed: Benc
     world.round(60)
     world.round(60)
     assert (world.states(), statuses(timed)) == (["superseded"], [ApprovalState.SUPERSEDED])
-    assert "not wanted any more for 180 s" in world.intents()[0].note
+    assert "no longer recommended for 180 s" in world.intents()[0].note
     assert len(withdrawals(timed)) == 1
     assert (world.count(), timed.calls()) == (4, 0)
 
@@ -115,7 +115,7 @@ def test_a_late_yes_is_refused_while_load_says_otherwise_and_taken_when_it_asks_
 def test_a_yes_is_refused_where_no_tick_has_looked_for_long(timed: Bench) -> None:
     world = asked(timed)
     timed.clock.advance(601)
-    with pytest.raises(Conflict, match="no tick has found it wanted since"):
+    with pytest.raises(Conflict, match="no tick has recommended it since"):
         timed.desk.grant(timed.approvals()[0].seq, by="ann", reason="fine")
     assert world.states() == ["proposed"]
 
@@ -138,7 +138,7 @@ def test_what_was_granted_is_not_carried_out_once_its_evidence_is_gone(timed: Be
 
 
 CLOSED = {
-    "stopped": (scaled(desired=DesiredState.STOPPED), "to be stopped"),
+    "stopped": (scaled(desired=DesiredState.STOPPED), "desired state is stopped"),
     "observe": (scaled(mode=Mode.OBSERVE), "observe"),
     "paused": (scaled(paused=True), "paused"),
     "external": (scaled(controller_mode="external_hpa"), "external_hpa"),
@@ -178,7 +178,7 @@ def test_a_yes_takes_no_more_away_than_load_allows_by_now(timed: Bench) -> None:
     [approval] = timed.approvals()
     world.load(25)  # three would do, one would not
     world.round(60)
-    with pytest.raises(Conflict, match="asks for 3, not for 1") as told:
+    with pytest.raises(Conflict, match="needs 3, not 1") as told:
         timed.desk.grant(approval.seq, by="ann", reason="fine")
     assert told.value.code == "evidence_gone"
     for _ in range(3):

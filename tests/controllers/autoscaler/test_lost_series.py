@@ -23,7 +23,7 @@ def test_a_total_of_fewer_series_shrinks_nothing_and_says_so(bench: Bench, resta
         assert (world.code(), world.count()) == ("blocked_down", 5)
     standing = world.autoscaler.standing("web")
     assert standing is not None
-    assert "2 series where there were 5" in standing.reason
+    assert "2 series instead of 5" in standing.reason
     world.signals.set("web", "q", 20, series=5)
     world.tick()
     assert world.code() == "intent_accepted"

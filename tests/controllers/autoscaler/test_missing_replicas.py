@@ -24,7 +24,7 @@ def timed(sqlite: Database) -> Bench:
 
 
 def pages(bench: Bench) -> list[str]:
-    return [one for one in bench.notices() if "that were asked for are ready" in one]
+    return [one for one in bench.notices() if "requested replicas are ready" in one]
 
 
 def minutes(world: Scaling, number: float, *, load: float = 60) -> None:
@@ -50,7 +50,7 @@ def test_what_is_not_there_after_ten_minutes_is_told_once_and_holds_more(timed: 
     assert (pages(timed), world.intents()) == ([], [])
     minutes(world, 2)
     [told] = pages(timed)
-    assert told.startswith("web: 2 of the 3 replicas that were asked for are ready, for 10 minutes (since ")
+    assert told.startswith("web: 2 of the 3 requested replicas are ready, for 10 minutes (since ")
     minutes(world, 30)
     assert len(pages(timed)) == 1
     assert world.intents() == []
@@ -118,7 +118,7 @@ def test_an_executed_change_that_never_holds_is_told_by_its_own_watch_alone(time
         world.load(60)
         world.tick(30)
     assert world.intents()[-1].state is IntentState.FAILED
-    assert sum("did not get there" in one for one in timed.notices()) == 1
+    assert sum("did not reach that count" in one for one in timed.notices()) == 1
     assert pages(timed) == []
 
 

@@ -86,7 +86,7 @@ def test_a_count_that_an_override_changes_before_it_was_verified_pages_nobody(ti
         timed.act()
     theirs, ours = world.intents()
     assert (world.count(), ours.convergence.overtaken_by) == (3, theirs.seq)
-    assert not [one for one in timed.notices() if "did not get there" in one]
+    assert not [one for one in timed.notices() if "did not reach that count" in one]
 
 
 @pytest.mark.req("ASC-5", "ASC-8")

@@ -310,7 +310,7 @@ def test_what_is_never_seen_to_hold_fails_once_and_people_are_told(timed: Bench)
         timed.clock.advance(150)
         timed.look()
     assert world.states() == ["failed"]
-    assert sum("did not get there" in one for one in timed.notices()) == 1
+    assert sum("did not reach that count" in one for one in timed.notices()) == 1
 
 
 @pytest.mark.req("AUT-9")
@@ -369,7 +369,7 @@ def test_what_is_to_be_stopped_is_not_evaluated(bench: Bench) -> None:
     world.tick()
     told = world.autoscaler.standing("web")
     assert told is not None
-    assert (told.code, told.reason, world.intents()) == ("skip_override", "it is to be stopped", [])
+    assert (told.code, told.reason, world.intents()) == ("skip_override", "its desired state is stopped", [])
     assert world.autoscaler.counts["skip_override"] == 1
     world.declare(scaled())
     override(bench, 3)
@@ -378,7 +378,7 @@ def test_what_is_to_be_stopped_is_not_evaluated(bench: Bench) -> None:
     assert told is not None
     assert evaluation_view(told)["observe_only"] is False
     row = bench.store.read(lambda tx: tx.autoscale_rows.all())["web"]  # what every other plane tells
-    assert (row.reason, "is held by" in row.words) == ("skip_override", True)
+    assert (row.reason, "is pinned by" in row.words) == ("skip_override", True)
 
 
 @pytest.mark.req("AUT-18", "AUT-1", "CON-14")

@@ -101,7 +101,7 @@ def test_an_authorisation_that_a_silent_host_let_lapse_frees_its_target(bench: B
     bench.clock.advance(1)
     bench.recovery.run(executor_lease(bench, HERE))
     ended = bench.store.read(lambda tx: tx.outbox.get(record.seq))
-    assert (ended.state, "no plane of host h2 began it" in ended.note) == (OutboxState.ABANDONED, True)
+    assert (ended.state, "no plane of host h2 started it" in ended.note) == (OutboxState.ABANDONED, True)
 
 
 @pytest.mark.req("RUN-1")
@@ -114,7 +114,7 @@ def test_a_service_goes_to_the_host_that_first_has_it_started_and_stays(bench: B
     assert (mine.process.host, theirs.process.host) == (HERE, THERE)  # type: ignore[union-attr]  # not claimed yet
     claim = lambda files, service: bench.store.transact("c", lambda tx: files.claim(tx, a_request(service)))  # noqa: E731
     assert claim(here, mine) is None
-    assert claim(there, theirs) == "web belongs to host h1 by now"
+    assert claim(there, theirs) == "web belongs to host h1 now"
     assert there.learn()
     assert not there.learn()
     assert there.current().fleet.services["web"].process.host == HERE  # type: ignore[union-attr]
@@ -130,7 +130,7 @@ def test_a_registry_that_breaks_before_the_authorisation_lets_no_second_host_thr
     request = a_request(there.current().fleet.services["web"])
     bench.store.transact("claim", lambda tx: tx.placements.claim("web", HERE))
     files.declare(fleet=msgspec.structs.replace(fleet, services={}, error="fleet.yml:3 is broken"))
-    assert bench.store.transact("claim", lambda tx: there.claim(tx, request)) == "web belongs to host h1 by now"
+    assert bench.store.transact("claim", lambda tx: there.claim(tx, request)) == "web belongs to host h1 now"
 
 
 @pytest.mark.req("RUN-13")
@@ -140,7 +140,7 @@ def test_a_request_from_before_the_store_was_shared_holds_until_a_host_is_declar
     bench.store.transact("claim", lambda tx: tx.placements.claim("web", HERE))
     shared = PlacedConfiguration(files, bench.store, host=HERE)
     shared.learn()
-    for host, objection in (("", None), (THERE, "web is declared differently by now")):
+    for host, objection in (("", None), (THERE, "web has a changed declaration")):
         files.declare(fleet=a_fleet(on_host("web", host)))
         service = shared.current().fleet.services["web"]
         assert still_needed(request, service, an_observation(service, at=0)) == objection

@@ -88,7 +88,7 @@ def test_bodies_that_wait_are_committed_together_and_sources_take_turns(store: S
 def test_a_full_queue_says_come_again_and_keeps_room_for_others(store: Store) -> None:
     gate = Gate(store, waiting_max=100)
     gate.admission.submit("flood", body("a", 50))
-    with pytest.raises(Retryable, match="50 of them of this source") as told:
+    with pytest.raises(Retryable, match="50 of them from this source") as told:
         gate.admission.submit("flood", body("b"))
     assert told.value.code == "busy"
     gate.admission.submit("quiet", body("c", 50))

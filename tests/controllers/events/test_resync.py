@@ -166,7 +166,7 @@ def test_a_source_that_does_not_answer_changes_nothing(
     assert asking.ask() == 0
     monitor.alerts, monitor.status = [], 500
     assert asking.ask() == 0
-    assert asking.healing.failures["main"] == "main answers with status 500"
+    assert asking.healing.failures["main"] == "main responded with status 500"
     assert [one.open for one in asking.kept()] == [True]
     monitor.status = 200
     assert asking.ask() == 0
@@ -183,7 +183,7 @@ def test_a_monitor_whose_state_is_no_number_is_no_answer(
     asking = Asking(sqlite.open(), sqlite.clock, monitor, tmp_path, "uptime-kuma")
     monitor.monitors = {"shop front": answer, "db": 0}
     assert asking.ask() == 0
-    assert asking.healing.failures["main"] == "main answers something else than its alerts"
+    assert asking.healing.failures["main"] == "main did not return a list of alerts"
 
 
 @pytest.mark.req("EVT-3")

@@ -71,8 +71,8 @@ def test_it_is_told_once_with_the_reason_and_what_releases_it_and_again_after_fo
     [page] = world.told()
     [approval] = world.bench.store.read(lambda tx: tx.approvals.open_of("web"))
     assert (page.severity, page.subject) == ("critical", "web")
-    assert page.summary.startswith("web is down and its repair is held up for 5 min: ")
-    assert page.summary.endswith(f"What releases it: fleetwarden approvals grant {approval.id}")
+    assert page.summary.startswith("web is down and its repair has been blocked for 5 min: ")
+    assert page.summary.endswith(f"To unblock it: fleetwarden approvals grant {approval.id}")
     world.minutes(230, step_s=600)
     assert len(world.told()) == 1
     world.minutes(20, step_s=600)
@@ -181,7 +181,7 @@ def test_a_storm_is_one_notice_and_so_is_its_end(sqlite: Database) -> None:
     world.bench.files.freeze("/etc/fleet/FREEZE")
     world.minutes(8)
     [page] = world.told()
-    assert page.summary.startswith("30 services are down and their repair is held up: s0, s1, ")
+    assert page.summary.startswith("30 services are down and their repair is blocked: s0, s1, ")
     assert "and 10 more" in page.summary
     for name in world.names:
         world.bench.substrate.boot(name, 2)

@@ -156,7 +156,7 @@ def test_a_message_is_given_up_in_the_end_and_the_journal_says_so(sqlite: Databa
         sqlite.clock.advance(301)
     assert world.states() == ["dead"]
     [entry] = world.store.read(lambda tx: tx.journal.list(Page(kind="notification")))
-    assert "was given up: failed 20 times" in entry.summary
+    assert "was abandoned: failed 20 times" in entry.summary
     assert SECRET not in entry.summary
     world.step()
     assert world.states() == ["dead"]  # giving up is not told through what was given up

@@ -56,7 +56,7 @@ def test_from_three_sick_services_on_nothing_is_repaired_and_one_page_goes_out(b
     assert decided(bench, "storm") == {(Kind.RESTART, name) for name in "abc"}
     bench.look()
     assert len(pages(bench)) == 1
-    assert "3 of 6 services of the fleet are sick (a, b, c)" in pages(bench)[0]
+    assert "3 of 6 services of the fleet are unhealthy (a, b, c)" in pages(bench)[0]
     assert bench.calls() == 0
 
 
@@ -121,7 +121,7 @@ def test_closed_by_a_person_the_same_services_are_repaired(bench: Bench) -> None
     bench.look()
     bench.act()
     assert bench.calls() == 3
-    assert any("ada closed the storm breaker (the fleet): power is back" in one for one in bench.notices())
+    assert any("ada closed the circuit breaker (the fleet): power is back" in one for one in bench.notices())
     assert not is_open(bench)
 
 

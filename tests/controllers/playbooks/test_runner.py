@@ -180,7 +180,7 @@ def test_a_denial_is_escalated_unless_nobody_could_grant_it(ward: Ward) -> None:
     ward.step()
     assert ward.waits() == [(Kind.RESTART, "shop")]
     assert ward.event(other).remediation_status == "escalated"
-    assert any("db: " in one and "nobody can be asked" in one for one in ward.bench.notices())
+    assert any("db: " in one and "approval cannot be requested" in one for one in ward.bench.notices())
     assert ward.bench.calls() == 0
 
 
@@ -211,7 +211,7 @@ def test_what_is_put_before_a_person_is_what_the_service_needs_and_its_grant_is_
     ward.bench.look()
     ward.step()
     assert ward.bench.calls() == 1
-    assert not any("was not carried out" in one for one in ward.bench.notices())
+    assert not any("was not executed" in one for one in ward.bench.notices())
 
 
 @pytest.mark.req("PLB-1", "REC-2")
@@ -362,7 +362,7 @@ def test_pressure_never_acts_people_are_told_and_asked_to_look_into_it(ward: War
     seq = ward.told(class_=EventClass.PRESSURE, summary="the disk is 97 % full")
     ward.step()
     assert ward.came_to(seq)[1:] == [
-        ("notify", "told"), ("escalate", "put before a person"), ("end", "escalated")
+        ("notify", "told"), ("escalate", "escalated for approval"), ("end", "escalated")
     ]  # fmt: skip
     assert ward.waits() == [(Kind.INVESTIGATE, "shop")]
     assert any("the disk is 97 % full" in one for one in ward.bench.notices())
@@ -471,10 +471,10 @@ def test_a_playbook_in_python_is_asked_for_each_step_and_its_errors_end_it(ward:
     [
         (None, "returned NoneType"),
         ((1, "confirm"), "returned tuple"),
-        (End(status="running"), "no word of its own"),
-        (End(status="it is\nover"), "no word of its own"),
+        (End(status="running"), "an invalid status"),
+        (End(status="it is\nover"), "an invalid status"),
         (PlaybookStep(kind=StepKind.NOTIFY), "has taken 100 steps"),
-        (PlaybookStep(kind=StepKind.DECIDE), "asks to decide twice"),
+        (PlaybookStep(kind=StepKind.DECIDE), "tries to decide twice"),
         (PlaybookStep(kind=StepKind.WAIT, wait_s=1e9), "at most 3600 s"),
         (PlaybookStep(kind=StepKind.WAIT, wait_s=float("nan")), "at most 3600 s"),
         (PlaybookStep(kind=StepKind.ESCALATE, action=Kind.STOP), "escalate stop_service"),
@@ -491,7 +491,7 @@ def test_a_playbook_in_python_that_asks_for_what_is_none_ends_and_people_are_tol
     event = ward.event(seq)
     assert (event.remediation_status, event.remediation_log[-1]["kind"]) == ("failed", "end")
     assert why in str(event.remediation_log[-1]["reason"])
-    assert ward.bench.calls() <= 1, "a playbook asks for one action"
+    assert ward.bench.calls() <= 1, "a playbook may request only one action"
     assert ward.waits() == []
     told = ward.bench.store.read(lambda tx: tx.journal.list(Page(kind="notice", limit=500)))
     assert any(why in one.summary for one in told)

@@ -365,7 +365,7 @@ def test_what_a_person_rejected_is_not_asked_again_at_once(sqlite: Database) -> 
     assert len(bench.store.read(lambda tx: tx.decisions.list(Page()))) == decisions
     held = bench.reconciler.standings().get("web")
     assert held is not None
-    assert "was rejected by ada: not asked again before" in held.reason
+    assert "was rejected by ada: not proposed again before" in held.reason
     sqlite.clock.advance(2)
     bench.look()
     assert waiting(bench) == 1

@@ -140,7 +140,7 @@ def test_a_freeze_of_more_than_a_day_leaves_a_rollback_to_people(world: Watched)
     world.breaks()
     world.poll()
     world.poll(86_401)
-    assert any("nothing is done about it: given up after" in one for one in world.bench.notices())
+    assert any("no action is taken: abandoned after" in one for one in world.bench.notices())
     freeze(world, on=False)
     world.poll()
     assert world.rollbacks() == 0
@@ -168,7 +168,7 @@ def test_without_a_verified_version_people_are_told_and_nothing_is_done(world: W
     assert world.newest().status is WatchStatus.FAILED
     assert (world.rollbacks(), world.versions()) == (0, {"1.1"})
     assert "no other version of app was verified healthy here" in world.newest().follow_up
-    assert any("nothing is done about it" in one for one in world.bench.notices())
+    assert any("no action is taken:" in one for one in world.bench.notices())
 
 
 @pytest.mark.req("DWH-5")
@@ -223,7 +223,7 @@ def test_no_observation_is_no_verdict_and_never_a_rollback(world: Watched) -> No
     world.run_out()
     assert world.newest().status is WatchStatus.UNOBSERVED
     assert (world.rollbacks(), world.quarantines(), world.newest().usable) == (0, [], 0)
-    assert any("saw nothing" in one for one in world.bench.notices())
+    assert any("had no usable observation" in one for one in world.bench.notices())
 
 
 @pytest.mark.req("DWH-4", "DWH-8")
@@ -460,7 +460,8 @@ def test_a_rollback_that_ends_before_its_follow_up_is_written_down_is_asked_for_
         if name == "watch_followed" and not ended:
             ended.append(world.bench.records()[0].seq)
             whole(
-                "last check", lambda tx: retry_follow_up(tx, tx.outbox.abandon(ended[0], "refused at the last check"))
+                "last check",
+                lambda tx: retry_follow_up(tx, tx.outbox.abandon(ended[0], "refused by the preflight check")),
             )
         return whole(name, fn)
 
@@ -494,7 +495,7 @@ def test_a_rollback_of_which_nothing_comes_again_and_again_is_left_to_people(wor
     broken(world)
     lost_on_the_way(world, 4)
     assert world.rollbacks() == 3
-    assert any("nothing came of 3 rollbacks to 1.0" in one for one in world.bench.notices())
+    assert any("gave up after 3 rollbacks to 1.0" in one for one in world.bench.notices())
     world.bench.act()
     assert world.versions() == {"1.1"}
 

@@ -46,7 +46,7 @@ def test_a_failing_step_backs_off_and_ends_as_a_dead_letter_that_people_hear_of(
     worker.run()
     item = the(bench)
     assert (item.state, item.error) == (WorkState.DEAD, "the disk is full")
-    assert any("is given up" in line for line in bench.notices())
+    assert any("was abandoned" in line for line in bench.notices())
 
 
 @pytest.mark.req("RUN-2")

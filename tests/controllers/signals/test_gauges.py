@@ -147,7 +147,7 @@ def test_a_prometheus_that_is_configured_answers_alone(tmp_path: Path) -> None:
     settings = {"FLEET_WORKER_SERVICE": "worker", "SCALING_PROMETHEUS_URL": "http://127.0.0.1:1"}
     plane = plane_of(tmp_path, clock, FakeSubstrate(clock), **settings)
     try:
-        with pytest.raises(Retryable, match="prometheus cannot be asked"):
+        with pytest.raises(Retryable, match="prometheus cannot be queried"):
             plane.autoscaling.sources.provider.signal_values([signals.Pair(service="worker", signal="queue_depth")], 0)
     finally:
         plane.stop()

@@ -42,7 +42,7 @@ def test_a_question_ends_once_ticks_have_said_otherwise_for_its_time_and_not_bef
 def test_silence_neither_ends_nor_interrupts_that_time() -> None:
     assert after([Says.AGAINST, Says.SILENT, Says.SILENT, Says.SILENT])[1] is None
     want, ended, _ = after([Says.AGAINST, Says.SILENT, Says.SILENT, Says.AGAINST])
-    assert ended == "not wanted any more for 180 s: tick against"
+    assert ended == "no longer recommended for 180 s: tick against"
     assert want.against_since == ASKED + 60 * SECOND
 
 
@@ -51,7 +51,7 @@ def test_what_evidence_said_is_told_through_a_silence() -> None:
     want, _, at = after([Says.AGAINST, Says.SILENT])
     assert "tick against" in str(unfit(want, at, PATIENCE))
     want, _, at = after([Says.TOO_FAR, Says.SILENT])
-    assert "takes away more" in str(unfit(want, at, PATIENCE))
+    assert "removes more" in str(unfit(want, at, PATIENCE))
 
 
 @pytest.mark.req("AUT-2", "ASC-8")
@@ -96,9 +96,9 @@ def test_where_nothing_follows_load_it_says_why_and_where_load_is_followed_it_sa
         )
     ]
     assert told == [
-        "it is to be stopped",
+        "its desired state is stopped",
         "its mode is observe",
-        "it has no valid scaling block any more",
+        "it no longer has a valid scaling block",
         "its scaling is paused",
-        "external_keda writes its count",
+        "external_keda manages its replica count",
     ]

@@ -99,7 +99,7 @@ def test_every_reference_resolves_and_nothing_depends_on_itself(broken: Catalogu
         (catalogue(unit(quota=UnitQuota(max_units=5))), "its ceiling of 6 is above its quota's max_units, 5"),
         (
             catalogue(unit(quota=UnitQuota(max_units=19))),
-            "its quota of 19 units is more than pool edge has to give, 18",
+            "its quota of 19 units exceeds what pool edge has available, 18",
         ),
         (catalogue(unit(headroom=13)), "its ceiling of 6 and headroom of 13 do not fit into pool edge: 20 less 2"),
         (
@@ -108,11 +108,11 @@ def test_every_reference_resolves_and_nothing_depends_on_itself(broken: Catalogu
         ),
         (
             catalogue(unit("a", min_replicas=6), unit("b", min_replicas=6), pools={"edge": pool(quota=11)}),
-            "capacity pool edge: its units' floors come to 12, 11 units may be had",
+            "capacity pool edge: its units' floors total 12, 11 units are available",
         ),
         (
             catalogue(*(unit(name, min_replicas=6) for name in "abcd")),
-            "quota workload api: its units' floors come to 24, its quota is 18 units",
+            "quota workload api: its units' floors total 24, its quota is 18 units",
         ),
     ],
 )
@@ -136,10 +136,10 @@ def test_two_writers_none_and_strangers_are_refused() -> None:
     )
     assert reasons(catalogue(registrations=(*ours, theirs))) == [
         "registration unit web: controller hpa is registered as delegated to hpa, the unit is native",
-        "writers unit web: exactly one controller may write its replicas, registered are 2 (fleetwarden, hpa)",
+        "writers unit web: exactly one controller may write its replicas, found 2 (fleetwarden, hpa)",
     ]
     assert reasons(catalogue(registrations=())) == [
-        "writers unit web: exactly one controller may write its replicas, registered are 0 (nobody)"
+        "writers unit web: exactly one controller may write its replicas, found 0 (nobody)"
     ]
     assert writer_of(catalogue(registrations=(*ours, theirs)), "web") is None
 

@@ -60,7 +60,7 @@ def test_a_pool_gives_what_it_has_less_its_headroom_and_not_one_more() -> None:
     assert code(found) == "capacity" or code(found) == "quota"
     assert found is not None
     assert not found.lasting
-    assert "others take 5, 6 are wanted" in found.reason
+    assert "others use 5, 6 are requested" in found.reason
     assert code(ask(known, 5, current=6, allocated={"api": 9})) == ""  # what shrinks is never held by what is missing
 
 
@@ -84,7 +84,7 @@ def test_the_hard_ceiling_holds_everybody_and_the_reserve_holds_load_following_o
     found = ask(known, 6)
     assert found is not None
     assert (found.code, found.lasting) == ("quota", True)
-    assert "3 of 8 are kept for a person's wish" in found.reason
+    assert "3 of 8 are reserved for manual requests" in found.reason
     assert code(ask(known, 8, follows_load=False)) == ""
     assert code(ask(known, 9, follows_load=False)) == "quota"
 

@@ -123,9 +123,9 @@ def test_a_rollback_says_what_it_returns_to_and_its_outcome_keeps_the_evidence()
 
 @pytest.mark.req("CON-13")
 def test_converged_takes_two_looks_the_second_strictly_later() -> None:
-    with pytest.raises(ValueError, match="two looks"):
+    with pytest.raises(ValueError, match="two observations"):
         outcome(evidence=(look(10),))
-    with pytest.raises(ValueError, match="later than the one before"):
+    with pytest.raises(ValueError, match="strictly increasing"):
         outcome(evidence=(look(10), look(10)))
     assert outcome(status=OutcomeStatus.PENDING, evidence=()).evidence == ()
 

@@ -65,7 +65,7 @@ def test_what_could_be_about_two_is_about_none() -> None:
         ("[1]", "match[0]: "),
         ("[{}]", "match[0]: "),
         ("[{job: 1}]", "match[0].job: "),
-        ('[{job: "*"}]', "fits every event"),
+        ('[{job: "*"}]', "matches every event"),
         ('[{job: "a["}]', "never closed"),
     ],
 )

@@ -49,7 +49,7 @@ def test_each_tier_has_its_verdict(tier: str, verdict: Verdict, code: str) -> No
         == {
             "auto": "allowed by policy.yml:2: restart_service web, auto",
             "auto_notify": "allowed by policy.yml:2: restart_service web, auto_notify",
-            "approval_required": "by policy.yml:2 a person is asked first: approve or reject it",
+            "approval_required": "by policy.yml:2 it requires approval: approve or reject it",
             "forbidden": "denied by policy.yml:2: restart_service on web is forbidden; only another rule allows it",
         }[tier]
     )
@@ -65,7 +65,7 @@ def test_each_tier_has_its_verdict(tier: str, verdict: Verdict, code: str) -> No
 def test_shipped_everything_that_changes_something_waits_for_a_person(kind: str) -> None:
     said = ruling(SHIPPED, asking(kind, "web"))
     assert (said.verdict, said.code, said.rule, said.rule_source) == (QUEUE, "tier", "defaults", "shipped default")
-    assert said.reason == "no rule matches, and by the shipped default a person is asked first: approve or reject it"
+    assert said.reason == "no rule matches, and by the shipped default it requires approval: approve or reject it"
 
 
 @pytest.mark.req("POL-4")
@@ -240,7 +240,7 @@ def test_a_freeze_denies_before_the_tier_is_asked_and_says_whose_it_is() -> None
     for text in (AUTO, AUTO.replace("auto", "forbidden")):
         said = ruling(text, asking(RESTART, "web"), situation=FROZEN)
         assert (said.verdict, said.code) == (DENY, "freeze")
-        assert said.reason == "denied, frozen by ann: lunch; ask again once that is lifted"
+        assert said.reason == "denied, frozen by ann: lunch; retry once that is lifted"
         assert said.numbers == {"freeze": ["frozen by ann: lunch"]}
 
 
@@ -317,7 +317,7 @@ def test_a_wave_that_grows_too_wide_asks_a_person() -> None:
     assert said.numbers["blast"]["other_targets"] == ["c", "b", "a"]
     assert said.reason == (
         "restart_service would have reached 4 targets within 3600 s, the limit is 3 (shipped default): "
-        "a person decides; without a person 2026-12-02 12:59:30 UTC at the earliest"
+        "approval is required; allowed automatically 2026-12-02 12:59:30 UTC at the earliest"
     )
     assert ruling(AUTO, asking(RESTART, "c"), ledger=uses).verdict is ALLOW
 
@@ -356,7 +356,7 @@ def test_outside_the_window_the_automatic_tiers_ask_a_person(tier: str) -> None:
         "opens_at": "2026-12-03T02:00:00.000000Z",
         "source": "policy.yml:2",
     }
-    assert said.reason.endswith("a person decides; it opens 2026-12-03 02:00:00 UTC")
+    assert said.reason.endswith("approval is required; it opens 2026-12-03 02:00:00 UTC")
     night = NOW - 9 * 3600 * SECOND
     inside = ruling(NIGHTLY.replace("TIER", tier), asking(RESTART, "web"), now=night)
     assert inside.verdict in (ALLOW, ALLOW_NOTIFY)
@@ -451,7 +451,7 @@ def test_a_grant_answers_exactly_what_was_asked() -> None:
     assert granted("tier").queued_by == ("min_healthy", "blast", "window")
     assert granted("min_healthy", "blast", "window").verdict is ALLOW
     assert granted("min_healthy", "blast", "window").reason == (
-        "allowed, a person's grant answers min_healthy, blast, window"
+        "allowed, an approval satisfies min_healthy, blast, window"
     )
 
 

@@ -36,8 +36,8 @@ def test_a_rule_behind_a_stricter_one_with_the_same_selectors_never_decides() ->
 def test_a_rule_that_stands_again_with_the_same_tier_never_decides() -> None:
     again = "kind: stop_service, target: web, group: g, tier: auto"
     assert warnings_of(again, again, again) == [
-        "policy.yml:3  this rule never decides: policy.yml:2 selects the same and stands first",
-        "policy.yml:4  this rule never decides: policy.yml:2 selects the same and stands first",
+        "policy.yml:3  this rule never decides: policy.yml:2 selects the same and comes first",
+        "policy.yml:4  this rule never decides: policy.yml:2 selects the same and comes first",
     ]
 
 
@@ -66,14 +66,14 @@ def test_any_other_kind_is_nobody_s_slip(kind: str) -> None:
 
 def test_a_rule_for_a_kind_that_its_source_never_asks_for_is_pointed_out() -> None:
     assert warnings_of("kind: restart_service, target: web, source: autoscaler, tier: auto") == [
-        "policy.yml:2  this rule never matches: the autoscaler does not ask for restart_service"
+        "policy.yml:2  this rule never matches: the autoscaler does not request restart_service"
     ]
     assert warnings_of("kind: scale_service, target: web, source: autoscaler, tier: auto") == []
 
 
 def test_a_block_that_the_tier_leaves_without_effect_is_pointed_out() -> None:
     assert warnings_of('kind: a, tier: approval_required, maintenance_window: "02:00-05:00"') == [
-        "policy.yml:2  maintenance_window has no effect at tier approval_required: a person decides at any hour"
+        "policy.yml:2  maintenance_window has no effect at tier approval_required: approval is required at any hour"
     ]
     assert warnings_of(
         'kind: a, tier: forbidden, rate_limit: {max: 1, window_s: 1}, maintenance_window: "02:00-05:00"'
@@ -92,8 +92,8 @@ def test_a_rate_limit_that_allows_fewer_steps_than_the_cooldown_is_pointed_out()
     policy = policy_of(f"{AUTO}, rate_limit: {{max: 11, window_s: 3600}}}}\n")
     (warning,) = throttle_warnings(policy, scaling("web", cooldown_s=300))
     assert str(warning) == (
-        "policy.yml:3  rate_limit 11 per 3600 s allows fewer steps than the cooldown of web would ask for: "
-        "the rest is denied"
+        "policy.yml:3  rate_limit 11 per 3600 s allows fewer steps than the cooldown of web permits: "
+        "the rest are denied"
     )
     enough = policy_of(f"{AUTO}, rate_limit: {{max: 12, window_s: 3600}}}}\n")
     assert throttle_warnings(enough, scaling("web", cooldown_s=300)) == ()
@@ -127,7 +127,7 @@ def test_a_blast_radius_smaller_than_the_services_that_scale_under_it_is_pointed
     (warning,) = throttle_warnings(policy_of(wide), scaling(*names))
     assert str(warning) == (
         "shipped default  blast_radius 3 targets per 3600 s is smaller than the 7 services that scale under it "
-        "(s0, s1, s2, s3, s4 and 2 more): the rest waits"
+        "(s0, s1, s2, s3, s4 and 2 more): the rest require approval"
     )
     assert throttle_warnings(policy_of(wide), scaling(*names[:3])) == ()
 
@@ -140,7 +140,7 @@ def test_where_a_person_is_asked_anyway_no_limit_holds_anything_back() -> None:
 @pytest.mark.req("POL-18")
 def test_a_rule_that_lets_nobody_approve_says_so() -> None:
     assert warnings_of("kind: a, tier: approval_required, approvers: {teams: []}") == [
-        "policy.yml:2  approvers: an empty list of teams is nobody: what this rule asks cannot be granted"
+        "policy.yml:2  approvers: the list of teams is empty, so nobody can approve requests under this rule"
     ]
     assert warnings_of("kind: a, tier: approval_required, approvers: {teams: [dba], count: 2}") == []
     assert warnings_of("kind: a, tier: approval_required, approvers: {count: 2}") == []

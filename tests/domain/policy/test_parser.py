@@ -145,7 +145,7 @@ rules:
 """
     assert problems_of(text) == [
         "policy.yml:3  unknown key 'teir' (did you mean 'tier'?)",
-        'policy.yml:4  rate_limit.max: "oops" is text, a whole number from 0 to 1,000,000 is needed',
+        'policy.yml:4  rate_limit.max: "oops" is text, expected a whole number from 0 to 1,000,000',
         'policy.yml:6  maintenance_window: "25:99-30:00": hours go from 00:00 to 23:59 (24:00 as an end is midnight)',
     ]
 
@@ -156,7 +156,7 @@ def test_a_tier_is_one_of_four_words(word: str) -> None:
     for text, line in ((a_rule(f"tier: {word}"), 2), (f"version: 1\ndefaults: {{tier: {word}}}\n", 2)):
         problem = only_problem(text)
         assert problem.startswith(f"policy.yml:{line}  ")
-        assert "none of auto, auto_notify, approval_required, forbidden" in problem
+        assert "not one of auto, auto_notify, approval_required, forbidden" in problem
 
 
 @pytest.mark.req("POL-14")
@@ -252,28 +252,28 @@ def test_a_window_of_another_shape_is_refused(window: str) -> None:
     ("more", "reason"),
     [
         ("zone: Europe/Berln", "did you mean 'Europe/Berlin'?"),
-        ("zone: europe/berlin", "is no time zone"),
-        ("zone: Europe", "is no time zone"),
-        ("zone: localtime", "is no time zone"),
-        ("zone: Factory", "is no time zone"),
-        ("zone: posixrules", "is no time zone"),
-        ("zone: right/Europe/Berlin", "is no time zone"),
-        ("zone: ../../etc/passwd", "is no time zone"),
-        ("zone: /etc/localtime", "is no time zone"),
-        ("zone: +02:00", "is no time zone"),
-        ("zone: 2", "is no time zone"),
-        ("zone: null", "is no time zone"),
+        ("zone: europe/berlin", "is not a valid time zone"),
+        ("zone: Europe", "is not a valid time zone"),
+        ("zone: localtime", "is not a valid time zone"),
+        ("zone: Factory", "is not a valid time zone"),
+        ("zone: posixrules", "is not a valid time zone"),
+        ("zone: right/Europe/Berlin", "is not a valid time zone"),
+        ("zone: ../../etc/passwd", "is not a valid time zone"),
+        ("zone: /etc/localtime", "is not a valid time zone"),
+        ("zone: +02:00", "is not a valid time zone"),
+        ("zone: 2", "is not a valid time zone"),
+        ("zone: null", "is not a valid time zone"),
         ("days: []", "an empty list is never open"),
-        ("days: mon", "is no list"),
+        ("days: mon", "is not a list"),
         ("days: [monday]", "did you mean mon?"),
         ("days: [mon, mon]", "appears twice"),
-        ("days: [1]", "is none of mon"),
-        ("days: [[mon]]", "is none of mon"),
-        ("except: 2027-12-24", "is no list of dates"),
-        ("except: [2027-02-30]", "is no date"),
-        ("except: [20271224]", "is no date"),
-        ("except: [2027-W52-5]", "is no date"),
-        ("except: [null]", "is no date"),
+        ("days: [1]", "is not one of mon"),
+        ("days: [[mon]]", "is not one of mon"),
+        ("except: 2027-12-24", "is not a list of dates"),
+        ("except: [2027-02-30]", "is not a date"),
+        ("except: [20271224]", "is not a date"),
+        ("except: [2027-W52-5]", "is not a date"),
+        ("except: [null]", "is not a date"),
         ("excpet: []", "did you mean 'except'?"),
     ],
 )
@@ -311,20 +311,20 @@ def test_a_rule_that_selects_nothing_is_not_a_rule_for_everything() -> None:
     ("rule", "reason"),
     [
         ("{kind: a, target: b}", "the rule has no tier"),
-        ("{kind: 5, tier: auto}", "text is needed"),
-        ("{target: true, tier: auto}", "text is needed"),
+        ("{kind: 5, tier: auto}", "expected text"),
+        ("{target: true, tier: auto}", "expected text"),
         ('{target: "web-[1", tier: auto}', "a [ is never closed"),
         ('{target: " web", tier: auto}', "blanks around it"),
         (f"{{target: {'x' * 257}, tier: auto}}", "the limit is 256"),
-        ('{group: "web*", tier: auto}', "is no name"),
+        ('{group: "web*", tier: auto}', "is not a valid name"),
         ("{source: autoscalar, tier: auto}", "did you mean 'autoscaler'?"),
-        ("{direction: upwards, tier: auto}", "is none of up, down"),
+        ("{direction: upwards, tier: auto}", "is not one of up, down"),
         ("{kind: a, tier: auto, final: yes}", "is neither true nor false"),
         ("{kind: a, tier: auto, tier: forbidden}", "appears twice"),
-        ("{kind: a, tier: auto, 5: b}", "a key is text"),
-        ("just text", "is no mapping"),
-        ("[a]", "is no mapping"),
-        ("null", "is no mapping"),
+        ("{kind: a, tier: auto, 5: b}", "a key must be text"),
+        ("just text", "is not a mapping"),
+        ("[a]", "is not a mapping"),
+        ("null", "is not a mapping"),
     ],
 )
 def test_a_bad_rule_is_refused_with_its_line(rule: str, reason: str) -> None:
@@ -337,11 +337,11 @@ def test_a_bad_rule_is_refused_with_its_line(rule: str, reason: str) -> None:
 @pytest.mark.parametrize(
     ("said", "reason"),
     [
-        ("dba", "is no mapping with teams and count"),
-        ("{}", "approvers says nothing"),
-        ("{teams: dba}", "is no list of teams"),
+        ("dba", "is not a mapping with teams and count"),
+        ("{}", "approvers is empty"),
+        ("{teams: dba}", "is not a list of teams"),
         ("{teams: [dba, dba]}", "'dba' appears twice"),
-        ("{teams: [5]}", "5 is no name of a team"),
+        ("{teams: [5]}", "5 is not a valid team name"),
         ("{teams: [two words]}", "approvers.teams: "),
         ("{count: 0}", "approvers.count"),
         ("{count: 21}", "approvers.count"),
@@ -357,21 +357,21 @@ def test_approvers_that_cannot_be_read_reject_the_file(said: str, reason: str) -
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("", "the file holds nothing"),
-        ("# only a comment\n", "the file holds nothing"),
-        ("just text\n", "the file holds text"),
-        ("- a list\n", "the file holds a list"),
-        ("rules: 'not-a-list'\n", "is no list of rules"),
-        ("rules:\n", "is no list of rules"),
-        ("rules: {a: b}\n", "is no list of rules"),
+        ("", "the file contains nothing"),
+        ("# only a comment\n", "the file contains nothing"),
+        ("just text\n", "the file contains text"),
+        ("- a list\n", "the file contains a list"),
+        ("rules: 'not-a-list'\n", "is not a list of rules"),
+        ("rules:\n", "is not a list of rules"),
+        ("rules: {a: b}\n", "is not a list of rules"),
         ("version: 2\n", "is not 1"),
         ('version: "2"\n', "is not 1"),
         ("version: true\n", "is not 1"),
         ("version: 1.0\n", "is not 1"),
         ("ruels: []\n", "did you mean 'rules'?"),
-        ("defaults: auto\n", "is no mapping"),
+        ("defaults: auto\n", "is not a mapping"),
         ("defaults: {tier: auto, final: true}\n", "unknown key 'final'"),
-        ("options: []\n", "is no mapping"),
+        ("options: []\n", "is not a mapping"),
         ("options: {alow_self_approval: true}\n", "did you mean 'allow_self_approval'?"),
         ("options: {watch_scale_down: 1}\n", "is neither true nor false"),
         ("options: {approval_expires_s: 0}\n", "from 1 to 31,536,000"),
@@ -410,7 +410,7 @@ def test_check_gives_problems_and_warnings_and_never_raises() -> None:
     odd = parser.check(yaml_tree.parse("rules:\n  - {kind: restart_servce, tier: auto}\n", "p.yml"))
     assert odd.problems == []
     assert [str(one) for one in odd.warnings] == [
-        "p.yml:2  kind 'restart_servce' is none of fleetwarden's own (did you mean 'restart_service'?)"
+        "p.yml:2  kind 'restart_servce' is not a built-in kind (did you mean 'restart_service'?)"
     ]
 
 
@@ -451,7 +451,7 @@ def test_an_override_that_is_switched_off_is_none_even_if_it_is_broken() -> None
     [
         ({}, "selects nothing"),
         ({"kind": "a"}, "no tier"),
-        (FLAT | {"tier": "bogus"}, "none of auto"),
+        (FLAT | {"tier": "bogus"}, "not one of auto"),
         (FLAT | {"rate_limit": {"max": "3", "window_s": 60}}, "whole number"),
         (FLAT | {"maintenance_window": "2-5"}, "not of the form"),
         (FLAT | {"approvers": {"count": 0}}, "approvers.count"),
@@ -459,10 +459,10 @@ def test_an_override_that_is_switched_off_is_none_even_if_it_is_broken() -> None
         (FLAT | {"scope": None}, "is not action_policy"),
         (FLAT | {"active": "no"}, "neither true nor false"),
         (FLAT | {"rule_json": "{}"}, "one or the other"),
-        ({"rule_json": "{"}, "rule_json is no JSON"),
-        ({"rule_json": "[]"}, "is no mapping"),
-        ({"rule_json": 5}, "is no JSON object"),
-        ({"rule_json": None}, "is no JSON object"),
+        ({"rule_json": "{"}, "rule_json is not valid JSON"),
+        ({"rule_json": "[]"}, "is not a mapping"),
+        ({"rule_json": 5}, "is not a JSON object"),
+        ({"rule_json": None}, "is not a JSON object"),
         ({"rule_json": '{"kind": "a", "tier": "auto", "rule_json": "{}"}'}, "unknown key 'rule_json'"),
         ({"rule_json": "[" * 100_000}, "not readable as a rule"),
     ],

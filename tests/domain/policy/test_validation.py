@@ -38,7 +38,7 @@ def test_each_source_may_ask_for_its_own_kinds_only(source: Source, kind: Kind) 
         assert validation.may_ask(source, kind)
     else:
         assert answer is not None
-        assert answer.startswith(f"the {source} may not ask for {kind}")
+        assert answer.startswith(f"the {source} may not request {kind}")
         assert not validation.may_ask(source, kind)
 
 
@@ -53,7 +53,7 @@ def test_an_outside_requester_may_ask_for_kinds_of_its_own_and_our_controllers_m
 @pytest.mark.req("POL-13")
 @pytest.mark.parametrize("kind", ["", "restart *", "*", "9lives", "a" * 65, "två", 7, None, ["restart_service"]])
 def test_what_can_name_no_kind_is_refused(kind: object) -> None:
-    assert "is no kind" in str(said(kind))
+    assert "is not a valid kind" in str(said(kind))
 
 
 @pytest.mark.req("POL-13")
@@ -178,7 +178,7 @@ def test_a_direction_is_up_or_down_or_none() -> None:
 
 @pytest.mark.parametrize("params", [[], "replicas", 3])
 def test_params_are_a_mapping(params: object) -> None:
-    assert "params are a mapping" in str(said("restart_service", params=params))
+    assert "params must be a mapping" in str(said("restart_service", params=params))
 
 
 @pytest.mark.req("POL-13")

@@ -65,7 +65,7 @@ def test_services_that_wait_for_each_other_are_refused_with_the_ring(
 ) -> None:
     fleet = read(*entries)
     assert {one.reason.split(":")[0]: one.line for one in fleet.problems} == refused
-    assert all(one.reason.endswith(f"these wait for each other: {ring}") for one in fleet.problems)
+    assert all(one.reason.endswith(f"dependency cycle: {ring}") for one in fleet.problems)
     assert set(fleet.services) == {entry[7] for entry in entries} - set(refused)
 
 

@@ -186,8 +186,8 @@ def test_a_need_is_still_needed_on_the_very_same_evidence(
 def test_a_restart_is_not_needed_once_the_instance_is_up() -> None:
     service = declared()
     assert still_needed(wish(service, Kind.RESTART, replica=1), service, seen(UP, DOWN)) is None
-    assert still_needed(wish(service, Kind.RESTART, replica=1), service, seen(UP, UP)) == "web#1 is up by now"
-    assert still_needed(wish(service, Kind.RESTART), service, seen(UP, DOWN)) == "web is degraded by now"
+    assert still_needed(wish(service, Kind.RESTART, replica=1), service, seen(UP, UP)) == "web#1 is up now"
+    assert still_needed(wish(service, Kind.RESTART), service, seen(UP, DOWN)) == "web is degraded now"
     assert still_needed(wish(service, Kind.RESTART), service, None) == "web cannot be observed now"
 
 
@@ -196,7 +196,7 @@ def test_a_changed_declaration_is_another_action() -> None:
     service = declared()
     request = wish(service, Kind.RESTART, replica=1)
     changed = declared(process=ProcessSpec(command=("other",)))
-    assert still_needed(request, changed, seen(UP, DOWN)) == "web is declared differently by now"
+    assert still_needed(request, changed, seen(UP, DOWN)) == "web has a changed declaration"
 
 
 @pytest.mark.req("REC-3")

@@ -165,8 +165,11 @@ def test_an_override_of_an_unknown_service_is_a_finding_of_its_own() -> None:
     ("override", "reason"),
     [
         ("{name: web, replicas: -1}", "replicas: -1 is out of range"),
-        ("{name: web, desired: on}", 'desired: "on" is no state: write running or stopped (here probably running)'),
-        ("{name: web, version: 2}", "version: 2 is a number to YAML"),
+        (
+            "{name: web, desired: on}",
+            'desired: "on" is not a valid state: write running or stopped (here probably running)',
+        ),
+        ("{name: web, version: 2}", "version: 2 is a number in YAML"),
         ("{name: web, group: x}", "'group' cannot be overridden"),
         ("{name: web, process: {}}", "'process' cannot be overridden"),
         ("{name: web, owner: team}", "'owner' cannot be overridden"),
@@ -210,40 +213,52 @@ def test_an_override_is_no_reason_to_keep_an_entry_that_is_rejected() -> None:
         ("{name: web, replicas: 1.0}", "replicas: 1.0 is a number"),
         (
             '{name: web, replicas: "2"}',
-            'replicas: "2" is text, a whole number from 0 to 100,000 is needed (write it without',
+            'replicas: "2" is text, expected a whole number from 0 to 100,000 (write it without',
         ),
         ("{name: web, replicas: }", "replicas: the value is missing"),
         ("{name: web, replicas: 100001}", "replicas: 100001 is out of range"),
         (
             "{name: web, replicas: 1001, process: {command: [x]}}",
-            "replicas: 1001 is out of range, a whole number from 0 to",
+            "replicas: 1001 is out of range, expected a whole number from 0 to",
         ),
-        ("{name: web, desired: off}", 'desired: "off" is no state: write running or stopped (here probably stopped)'),
-        ("{name: web, desired: on}", 'desired: "on" is no state: write running or stopped (here probably running)'),
-        ("{name: web, desired: false}", "desired: false is no state: write running or stopped (here probably stopped)"),
-        ("{name: web, desired: Running}", 'desired: "Running" is no state'),
-        ("{name: web, desired: paused}", 'desired: "paused" is no state: write running or stopped'),
+        (
+            "{name: web, desired: off}",
+            'desired: "off" is not a valid state: write running or stopped (here probably stopped)',
+        ),
+        (
+            "{name: web, desired: on}",
+            'desired: "on" is not a valid state: write running or stopped (here probably running)',
+        ),
+        (
+            "{name: web, desired: false}",
+            "desired: false is not a valid state: write running or stopped (here probably stopped)",
+        ),
+        ("{name: web, desired: Running}", 'desired: "Running" is not a valid state'),
+        ("{name: web, desired: paused}", 'desired: "paused" is not a valid state: write running or stopped'),
         (
             "{name: web, version: 1.10}",
-            'version: 1.10 is a number to YAML, a version is text: quote it: version: "1.10"',
+            'version: 1.10 is a number in YAML, but a version must be text: quote it: version: "1.10"',
         ),
-        ("{name: web, version: 2}", 'version: 2 is a number to YAML, a version is text: quote it: version: "2"'),
-        ("{name: web, version: true}", 'version: true is true/false, text is needed: quote it: "true"'),
+        (
+            "{name: web, version: 2}",
+            'version: 2 is a number in YAML, but a version must be text: quote it: version: "2"',
+        ),
+        ("{name: web, version: true}", 'version: true is true/false, expected text: quote it: "true"'),
         ('{name: web, version: ""}', "version: empty text"),
-        ("{name: web, mode: Live}", 'mode: "Live" is none of observe, dry_run, live'),
-        ("{name: web, mode: true}", "mode: true is none of observe, dry_run, live"),
+        ("{name: web, mode: Live}", 'mode: "Live" is not one of observe, dry_run, live'),
+        ("{name: web, mode: true}", "mode: true is not one of observe, dry_run, live"),
         ("{name: web, group: shop}", "group 'shop' is not declared: add groups: {shop: {}}"),
         ("{name: web, replcas: 2}", "unknown key 'replcas' (did you mean 'replicas'?)"),
         ("{name: web, replicas: 1, replicas: 2}", "key 'replicas' appears twice"),
-        ("{name: web, 7: 2}", "key '7' is a whole number, a key is text"),
+        ("{name: web, 7: 2}", "key '7' is a whole number, a key must be text"),
         ("{name: web, depends_on: [db]}", "depends_on: no service 'db' in the registry"),
-        ("{name: web, depends_on: db}", 'depends_on: "db" is text, a list of services such as [db] is needed'),
+        ("{name: web, depends_on: db}", 'depends_on: "db" is text, expected a list of services such as [db]'),
         ("{name: web, depends_on: [1]}", "depends_on: 1 is a whole number"),
-        ("{name: web, owner: two words}", "owner: 'two words' is no name"),
+        ("{name: web, owner: two words}", "owner: 'two words' is not a valid name"),
         ("{name: web, owner: [dba]}", "owner"),
         ("{name: web, match: []}", "match: an empty list"),
         ("{name: web, watch: 7}", "watch"),
-        ("{name: web, unit: []}", "unit: this is a list, a mapping such as {pool: default, headroom: 0} is needed"),
+        ("{name: web, unit: []}", "unit: this is a list, expected a mapping such as {pool: default, headroom: 0}"),
         ("{name: web, unit: {pol: a}}", "unknown key 'pol' (did you mean 'pool'?)"),
         ("{name: web, unit: {headroom: -1}}", "unit.headroom: -1 is out of range"),
         ("{name: web, unit: {burst_units: 1}}", "unit.burst_units is a part of max_units, which is missing"),
@@ -270,7 +285,7 @@ def test_versions_are_listed_with_their_own_commands() -> None:
 @pytest.mark.req("ACT-3")
 def test_a_version_that_is_not_listed_is_a_finding_of_the_layer_that_names_it() -> None:
     block = "{command: [x], versions: {'1.0': {}, '1.1': {}}}"
-    reason = "version: \"1.2\" is none of the listed versions 1.0, 1.1 (did you mean '1.1'?)"
+    reason = "version: \"1.2\" is not one of the listed versions 1.0, 1.1 (did you mean '1.1'?)"
     assert refused(f"{{name: web, version: '1.2', process: {block}}}") == reason
     layer = "version: 1\nservices:\n  - {name: web, version: '1.2'}"
     found = services(f"  - {{name: web, version: '1.0', process: {block}}}", layer)
@@ -286,7 +301,7 @@ def test_a_version_that_is_not_listed_is_a_finding_of_the_layer_that_names_it() 
         ("7", "process: 7 is a whole number"),
         ("{}", "process: command is missing"),
         ("{command: []}", "command: an empty list"),
-        ("{command: [python, [a]]}", "command[1]: a list, text is needed"),
+        ("{command: [python, [a]]}", "command[1]: a list, expected text"),
         ("{command: [x], versions: {}}", "versions: this is a mapping, versions are needed"),
         ("{command: [x], versions: [1.0]}", "versions: this is a list, versions are needed"),
         ("{command: [x], versions: {1.1: {}}}", "versions: 1.1 is a number to YAML, a version is text: quote it"),
@@ -304,11 +319,11 @@ def test_a_version_that_is_not_listed_is_a_finding_of_the_layer_that_names_it() 
         ('{command: [x], port: "80"}', 'port: "80" is text'),
         ("{command: [x], cwd: ~/app}", "cwd: ~ is not expanded"),
         ("{command: [x], env: [A]}", "env A: nothing"),
-        ("{command: [x], env: {A: }}", "env A: nothing, text is needed"),
+        ("{command: [x], env: {A: }}", "env A: nothing, expected text"),
         ("{command: [x], env: {A-B: x}}", 'env: "A-B" is no name of a variable'),
         ("{command: [x], env: {A: x, A: y}}", "env: A appears twice"),
         ("{command: [x], env: {FLEETWARDEN_INSTANCE: x}}", "env: names that begin with FLEETWARDEN_"),
-        ("{command: [x], host: a b}", "host: 'a b' is no host name"),
+        ("{command: [x], host: a b}", "host: 'a b' is not a valid host name"),
         ("{command: [x], stop_grace_s: 301}", "stop_grace_s: 301 is out of range"),
         ("{command: [x], stop_grace_s: -1}", "stop_grace_s: -1 is out of range"),
         ("{command: [x], stop_grace_s: .nan}", "stop_grace_s: .nan is out of range"),
@@ -327,7 +342,7 @@ def test_a_version_that_is_not_listed_is_a_finding_of_the_layer_that_names_it() 
         ("{command: [x], health: {tcp: http}}", 'health tcp: "http" is neither a port nor "{port}"'),
         (
             "{command: [x], health: {tcp: 1, timeout_s: 0}}",
-            "health timeout_s: 0 is out of range, a number from 0.1 to 60",
+            "health timeout_s: 0 is out of range, expected a number from 0.1 to 60",
         ),
         ("{command: [x], health: {tcp: 1, timeout_s: 61}}", "health timeout_s: 61 is out of range"),
         ("{command: [x], health: {tcp: 1, failures: 11}}", "health failures: 11 is out of range"),
@@ -386,9 +401,9 @@ def test_every_problem_of_every_entry_is_named_at_its_line_and_good_entries_stan
         found.problems[3:],
         [
             "a service without a name",
-            "a service is a mapping",
-            "'-bad-' is no name",
-            "name: 42 is a whole number, text is",
+            "a service must be a mapping",
+            "'-bad-' is not a valid name",
+            "name: 42 is a whole number, expected text",
         ],
         strict=True,
     ):
@@ -413,7 +428,7 @@ def test_an_undeclared_group_names_the_close_one() -> None:
 @pytest.mark.parametrize(
     ("groups", "reason"),
     [
-        ("{web: {mode: liv}}", "mode: \"liv\" is none of observe, dry_run, live (did you mean 'live'?)"),
+        ("{web: {mode: liv}}", "mode: \"liv\" is not one of observe, dry_run, live (did you mean 'live'?)"),
         ("{web: {min_healthy: -1}}", "min_healthy"),
         ("{web: {min_healthy: many}}", "min_healthy"),
         ("{web: live}", 'group web: "live" is text'),
@@ -426,7 +441,7 @@ def test_a_bad_group_rejects_the_services_in_it_and_no_others(groups: str, reaso
     assert found.rejected == ("a",)
     assert found.problems[0].reason.startswith(reason)
     assert found.problems[0].line == 2
-    assert found.problems[1] == Problem("fleet.yml", 4, "a: group 'web' is rejected itself (fleet.yml:2)")
+    assert found.problems[1] == Problem("fleet.yml", 4, "a: group 'web' is itself invalid (fleet.yml:2)")
 
 
 # ------------------------------------------------------------------------------------------------ ports
@@ -545,7 +560,7 @@ def test_a_block_that_becomes_invalid_on_reload_still_holds_the_count() -> None:
     for found in (second, third):
         assert found.services["web"].scaling == first.services["web"].scaling
         assert found.services["web"].scaling_error is not None
-        assert found.warnings[0].reason.endswith("its replica count is held, as under the last valid block")
+        assert found.warnings[0].reason.endswith("its replica count stays as under the last valid block")
     assert fleet("version: 1\nservices: [{name: web}]", previous=first).services["web"].scaling is None
 
 
@@ -556,9 +571,9 @@ def test_a_block_that_becomes_invalid_on_reload_still_holds_the_count() -> None:
     [
         ("", 1, "no services: the file needs a list"),
         ("version: 1", 1, "no services: the file needs a list"),
-        ("version: 1\nservices:", 2, "services: the value is missing, a list is needed"),
-        ("version: 1\nservices: {name: web}", 2, "services: this is a mapping, a list is needed"),
-        ("- name: web", 1, "the file is a list, a mapping with services: is needed"),
+        ("version: 1\nservices:", 2, "services: the value is missing, expected a list"),
+        ("version: 1\nservices: {name: web}", 2, "services: this is a mapping, expected a list"),
+        ("- name: web", 1, "the file is a list, expected a mapping with services:"),
         ("just text", 1, 'the file is "just text"'),
         ("version: 2\nservices: []", 1, "version: 2 is unknown, this release reads version: 1"),
         ('version: "2"\nservices: []', 1, 'version: "2" is unknown'),
@@ -568,7 +583,7 @@ def test_a_block_that_becomes_invalid_on_reload_still_holds_the_count() -> None:
         (
             "version: 1\ngroups: [web]\nservices: [{name: a}]",
             2,
-            "groups: this is a list, a mapping of names is needed",
+            "groups: this is a list, expected a mapping of names",
         ),
     ],
 )

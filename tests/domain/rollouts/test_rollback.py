@@ -58,11 +58,11 @@ def test_the_newest_that_was_verified_is_taken() -> None:
     [
         (a_watch(2, "2", WatchStatus.FAILED), {}, "2 failed watch V-2"),
         (a_watch(2, "2"), {"quarantined": {"2"}}, "2 is in quarantine"),
-        (a_watch(2, "2"), {"running": ["2"]}, "2 runs already"),
+        (a_watch(2, "2"), {"running": ["2"]}, "2 is already running"),
         (a_watch(2, "2"), {"complete": {"2": False}}, "the last roll-out of 2 was aborted"),
-        (a_watch(2, "4"), {}, "4 is not in the registry any more"),
+        (a_watch(2, "4"), {}, "4 is no longer in the registry"),
         (a_watch(2, "9"), {}, "9 is marked irreversible"),
-        (a_watch(2, "2", definition="other"), {}, "2 is made from something else than when it passed"),
+        (a_watch(2, "2", definition="other"), {}, "2 has a different definition than when it passed"),
     ],
 )
 def test_one_that_is_unfit_is_passed_over_and_told(verdict: DeployWatch, known: dict[str, Any], why: str) -> None:
@@ -91,7 +91,7 @@ def test_a_rollback_that_failed_is_not_rolled_back_and_a_deploy_is() -> None:
     assert rollback_target(failed, WEB, **known).version == "1"
     failed = a_watch(5, "3", WatchStatus.FAILED, kind=Kind.ROLLBACK.value)
     assert rollback_target(failed, WEB, **known) == Target(
-        version="", reason="what failed is a rollback itself, and a rollback is not rolled back"
+        version="", reason="the failed action was a rollback, and a rollback is not rolled back"
     )
 
 

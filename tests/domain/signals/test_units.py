@@ -123,7 +123,7 @@ def test_a_sample_of_which_its_source_is_not_sure_shrinks_nothing() -> None:
     world = World(10, "items")
     assert [world.told(5, confidence=one) for one in (1.0, 0.5, 0.49, 0.0)] == ["good", "good", "thin", "thin"]
     assert world.told(5, confidence=7.0) == "none"
-    assert "49% sure" in world.see(5, confidence=0.49).thin[0]
+    assert "confidence 49%" in world.see(5, confidence=0.49).thin[0]
 
 
 @pytest.mark.req("SIG-6")
@@ -131,6 +131,6 @@ def test_sources_whose_attestation_fails_are_named_in_the_warnings_of_status() -
     counts = {("a", "attestation"): 3, ("a", "unattested"): 1, ("b", "stale"): 9, ("c", "unattested"): 1}
     told = ScalingViews(rejections=lambda: counts).warnings(a_fleet(), reconciler_on=True)
     assert told == [
-        "4 pushed samples of source a had no attestation that holds",
-        "1 pushed sample of source c had no attestation that holds",
+        "4 pushed samples of source a had no valid attestation",
+        "1 pushed sample of source c had no valid attestation",
     ]

@@ -221,7 +221,7 @@ def test_only_an_admin_releases_a_restored_store_and_says_why(source, tmp_path):
     assert (released["holds"], released["reason"]) == (False, "all hosts looked at")
     assert store.read(lambda tx: tx.freezes.active()) == []
     assert "all hosts looked at" in store.read(lambda tx: tx.journal.list(Page(kind="recovery")))[0].summary
-    with pytest.raises(Conflict, match="nothing is to be released"):
+    with pytest.raises(Conflict, match="nothing to release"):
         operations.release(local_admin(), reason="again")
 
 

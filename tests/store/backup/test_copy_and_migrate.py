@@ -76,7 +76,7 @@ def test_after_a_copy_what_was_under_way_goes_on_there_and_only_there(pair):
     assert store.read(lambda tx: tx.freezes.active()) == []
     [epoch] = store.read(lambda tx: tx.epochs.all())
     assert (epoch.kind, epoch.holds) == ("copied", False)
-    with pytest.raises(Conflict, match="nothing is to be released"):
+    with pytest.raises(Conflict, match="nothing to release"):
         EpochOperations(store).release(local_admin(), reason="x")
 
     old = LeaseFence(cadence="action_executor", shard="0", holder="old plane", token=numbers["token"])

@@ -117,7 +117,7 @@ def test_nothing_is_converted_and_nothing_unknown_is_taken(body: dict[str, Any],
 
 @pytest.mark.parametrize("body", [None, True, 1, "on", [], [{"on": True}]])
 def test_only_an_object_is_a_body(body: Any) -> None:
-    with pytest.raises(Malformed, match="no JSON object"):
+    with pytest.raises(Malformed, match="not a JSON object"):
         validated(Order, body)
 
 

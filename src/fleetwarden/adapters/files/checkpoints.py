@@ -85,7 +85,7 @@ class CheckpointFile:
         try:
             return _DECODER.decode(line)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise StoreUnavailable(f"{self.file} holds a line that is no checkpoint: {error}") from error
+            raise StoreUnavailable(f"{self.file} contains a line that is not a checkpoint: {error}") from error
 
     def _last(self) -> Checkpoint | None:
         try:
@@ -137,5 +137,5 @@ class CheckpointFile:
             )
         found = self.key_file.read_bytes().strip()
         if len(found) < KEY_BYTES:
-            raise Misconfigured(f"{self.key_file} holds no key", hint="remove it, and a new one is made")
+            raise Misconfigured(f"{self.key_file} contains no key", hint="remove it to generate a new one")
         return found

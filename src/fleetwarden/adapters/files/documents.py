@@ -99,7 +99,7 @@ class _NotAFileError(Exception):
 def _read_once(path: Path) -> bytes | None:
     """The content, or None if the file was changed or replaced meanwhile."""
     if not stat.S_ISREG(path.stat().st_mode):
-        raise _NotAFileError("is no regular file")
+        raise _NotAFileError("is not a regular file")
     with path.open("rb") as file:
         before = os.fstat(file.fileno())
         data = file.read(yaml_tree.FILE_BYTES_MAX + 1)  # one byte more shows that it is too large

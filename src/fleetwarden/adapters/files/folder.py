@@ -314,4 +314,4 @@ def _if_still(before: Document, now: Document) -> Document:
     """Return `now`, marked unreadable if it differs from `before`."""
     if before.fingerprint == now.fingerprint:
         return now
-    return now.failed(f"does not stand still for {SETTLE_S} s: something keeps writing it")
+    return now.failed(f"kept changing for {SETTLE_S} s: something keeps writing it")

@@ -106,7 +106,7 @@ def parse(text: str, file: str) -> Node:
     text = text.removeprefix("\ufeff")
     if odd := _UNPRINTABLE.search(text):
         line = text.count("\n", 0, odd.start()) + 1
-        _refuse(file, line, f"control character U+{ord(odd.group()):04X}: a text file holds none")
+        _refuse(file, line, f"control character U+{ord(odd.group()):04X}: not allowed in a text file")
     loader = _Loader(text)
     try:
         return _Builder(file).build(loader.get_event)
@@ -237,7 +237,7 @@ class _Builder:
         keys = inner[::2]
         for key in keys:
             if type(key.value) is tuple:
-                _refuse(self.file, key.line, f"a key is text, not {key.shape}")
+                _refuse(self.file, key.line, f"a key must be text, not {key.shape}")
         pairs = tuple(zip(keys, inner[1::2], strict=True))
         if ended.merges:
             pairs = self._merged(pairs, {place // 2 for place in ended.merges})
@@ -262,7 +262,7 @@ class _Builder:
         name = event.anchor
         if name not in self.anchors:
             own = any(parent.anchor == name for parent in self.open)
-            _refuse(self.file, line, f"*{name} stands inside itself" if own else f"*{name}: no &{name} stands above it")
+            _refuse(self.file, line, f"*{name} refers to itself" if own else f"*{name}: no &{name} is defined above it")
         node, size, height = self.anchors[name]
         self.size += size
         self.aliased += size
@@ -290,7 +290,11 @@ class _Builder:
     def _document(self, event: Any) -> None:
         self.documents += 1
         if self.documents > 1:
-            _refuse(self.file, event.start_mark.line + 1, "a second document begins here ('---'): a file holds one")
+            _refuse(
+                self.file,
+                event.start_mark.line + 1,
+                "a second document begins here ('---'): only one is allowed per file",
+            )
 
     def _refuse_tag(self, event: Any) -> NoReturn:
         tag = event.tag.replace("tag:yaml.org,2002:", "!!")

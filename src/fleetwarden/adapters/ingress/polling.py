@@ -46,7 +46,7 @@ class PolledSources:
         try:
             found = _alerts(body, source.poll.receiver) if source.kind == "alertmanager" else _monitors(body)
         except (msgspec.MsgspecError, ValueError, TypeError, ArithmeticError, RecursionError) as error:
-            raise Retryable(f"{source.name} answers something else than its alerts") from error
+            raise Retryable(f"{source.name} did not return a list of alerts") from error
         named = tuple(msgspec.structs.replace(event, origin=source.name) for event in found.events)
         instance = self._started(source, source.poll) if source.kind == "alertmanager" else ""
         return msgspec.structs.replace(found, events=named, instance=instance)
@@ -67,15 +67,15 @@ class PolledSources:
                 client.stream("GET", poll.url.rstrip("/") + path, headers=headers) as response,
             ):
                 if response.status_code != 200:
-                    raise Retryable(f"{source.name} answers with status {response.status_code}")
+                    raise Retryable(f"{source.name} responded with status {response.status_code}")
                 body = bytearray()
                 for part in response.iter_bytes():
                     body += part
                     if len(body) > ANSWER_BYTES_MAX:
-                        raise Retryable(f"{source.name} answers with more than {ANSWER_BYTES_MAX:,} bytes")
+                        raise Retryable(f"{source.name} responded with more than {ANSWER_BYTES_MAX:,} bytes")
                 return bytes(body)
         except (httpx2.HTTPError, httpx2.InvalidURL, OSError, UnicodeError) as error:
-            raise Retryable(f"{source.name} cannot be asked: {type(error).__name__}") from error
+            raise Retryable(f"{source.name} cannot be polled: {type(error).__name__}") from error
 
     def _tls(self, poll: Polling) -> ssl.SSLContext | bool:
         if not poll.tls:

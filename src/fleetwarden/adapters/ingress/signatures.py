@@ -30,12 +30,12 @@ def signature_problem(
     if not given:
         return f"{source.signature_header} is missing"
     if len(given) > _SIGNATURE_MAX:
-        return f"{source.signature_header} is no signature"
+        return f"{source.signature_header} is not a valid signature"
     signed = body
     if source.timestamp_header:
         stamp = headers.get(source.timestamp_header.lower(), "").strip()
         if not (stamp.isascii() and stamp.isdigit() and len(stamp) <= 12):
-            return f"{source.timestamp_header} is missing, or no number of seconds"
+            return f"{source.timestamp_header} is missing, or not a number of seconds"
         if abs(int(stamp) * SECOND - now) > AGE_MAX:
             return f"{source.timestamp_header} is more than {AGE_MAX // SECOND} s away from now"
         signed = stamp.encode() + b":" + body
@@ -45,7 +45,7 @@ def signature_problem(
         key = _key(folder / name)
         wanted = hmac.new(key or b"\0", signed, hashlib.sha256).hexdigest().encode()
         good |= hmac.compare_digest(wanted, signature) and bool(key)
-    return None if good else "the signature does not fit"
+    return None if good else "the signature does not match"
 
 
 def _key(path: Path) -> bytes:

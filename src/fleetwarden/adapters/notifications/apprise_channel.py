@@ -70,7 +70,7 @@ class AppriseChannel:
             sender = library.Apprise()
             if not sender.add(address):
                 raise Misconfigured(
-                    f"the address of {target.name} is of no form that apprise knows{captured.told(address)}"
+                    f"the address of {target.name} is not a URL that apprise supports{captured.told(address)}"
                 )
             done = sender.notify(
                 title=message.title,
@@ -79,7 +79,7 @@ class AppriseChannel:
                 notify_type=_TYPES.get(message.severity, "info"),
             )
             if not done:
-                raise Retryable(f"{target.name} did not take the message{captured.told(address)}")
+                raise Retryable(f"{target.name} did not accept the message{captured.told(address)}")
 
     def _through_plugin(self, target: Target, message: Message) -> None:
         with self._lock:
@@ -90,7 +90,7 @@ class AppriseChannel:
             severity=message.severity, subject=target.name, summary=message.title, detail={"body": message.body}
         )
         if not notifier.notify(notice):
-            raise Retryable(f"the notifier {target.plugin} did not take the message")
+            raise Retryable(f"the notifier {target.plugin} did not accept the message")
 
     def _address(self, target: Target) -> str:
         """Return the target's URL. Its file is re-read for each message so that it can be rotated."""
@@ -104,7 +104,7 @@ class AppriseChannel:
             raise Misconfigured(f"the address of {target.name} cannot be read: {file}: {error.strerror}") from error
         lines = content.decode("utf-8", "replace").strip().splitlines()
         if len(content) > ADDRESS_BYTES_MAX or len(lines) != 1:
-            raise Misconfigured(f"the address of {target.name}: {file} has to hold one line, and nothing else")
+            raise Misconfigured(f"the address of {target.name}: {file} must contain exactly one line")
         return lines[0].strip()
 
 

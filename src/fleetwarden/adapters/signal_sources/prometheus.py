@@ -168,7 +168,9 @@ class PrometheusSource:
         chosen = self._rotated(names)
         for name in names:
             if name not in chosen:
-                reason = f"{len(names)} queries are more than the {self._queries} of one batch: its turn comes"
+                reason = (
+                    f"{len(names)} queries exceed the limit of {self._queries} per batch: deferred to a later batch"
+                )
                 none = {pair: _none(pair, SampleFault.NOT_ASKED, reason, self.name) for pair in wanted[name][1]}
                 batch.answers |= none
         calls = self._askers.ask([self._asking(wanted[name][0]) for name in chosen])
@@ -237,7 +239,7 @@ class PrometheusSource:
     def fetch(self, path: str, form: Mapping[str, str], *, within_s: float) -> tuple[int, bytes]:
         """POST one form: the status and the whole body.  Raises Retryable with what went wrong."""
         end = time.monotonic() + within_s
-        late = f"{self.name} has not answered within {within_s:g} s"
+        late = f"{self.name} did not respond within {within_s:g} s"
         try:
             request = self._session().stream(
                 "POST",
@@ -251,20 +253,20 @@ class PrometheusSource:
                 for chunk in response.iter_bytes():
                     body += chunk
                     if len(body) > ANSWER_BYTES_MAX:
-                        raise Retryable(f"{self.name} answers more than {ANSWER_BYTES_MAX} bytes")
+                        raise Retryable(f"{self.name} returned more than {ANSWER_BYTES_MAX} bytes")
                     if time.monotonic() > end:
                         raise Retryable(late, code="timed_out")
                 return response.status_code, bytes(body)
         except httpx2.TimeoutException as error:
             raise Retryable(late, code="timed_out") from error
         except (httpx2.HTTPError, httpx2.InvalidURL, OSError, ValueError) as error:
-            raise Retryable(f"{self.name} cannot be asked: {type(error).__name__}: {error}"[:300]) from error
+            raise Retryable(f"{self.name} cannot be queried: {type(error).__name__}: {error}"[:300]) from error
 
     def _decoded(self, status: int, body: bytes) -> _Answer:
         try:
             response = _ANSWER.decode(body)
         except msgspec.MsgspecError as error:
-            raise Retryable(f"{self.name} answered {status} with something else than a query's result") from error
+            raise Retryable(f"{self.name} responded {status} without a query result") from error
         if status != 200 or response.status != "success":
             message = response.error or "no result"
             raise Retryable(f"{self.name} answered {status}: {message}"[:300])
@@ -298,7 +300,7 @@ class PrometheusSource:
         assert path is not None
         secret = path.read_text(encoding="utf-8").strip()
         if not secret.isascii() or not secret.isprintable():  # a transport would refuse it, and show it in its error
-            raise Retryable(f"{self.name} cannot be asked: {name} is not one line of printable ASCII")
+            raise Retryable(f"{self.name} cannot be queried: {name} is not one line of printable ASCII")
         return secret
 
     def _path(self, name: str) -> Path | None:
@@ -310,7 +312,7 @@ class PrometheusSource:
         """The readings of one query, and why it failed as a whole."""
         if not future.done():
             future.cancel()
-            reason = f"{self.name} has not answered within {BATCH_S:g} s"
+            reason = f"{self.name} did not respond within {BATCH_S:g} s"
             return {pair: _none(pair, SampleFault.TIMED_OUT, reason, self.name) for pair in pairs}, reason
         error = future.exception()
         if error is not None:
@@ -342,7 +344,7 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Answer, so
     if answer.partial:
         warning = "isPartial is set"
     if warning is not None:
-        message = f"{'the answer may be partial' if series else 'nothing but warnings'}: {warning}"[:200]
+        message = f"{'the response may be partial' if series else 'nothing but warnings'}: {warning}"[:200]
         return {pair: _none(pair, SampleFault.WARNINGS, message, source) for pair in pairs}
     if not series:
         return {pair: _none(pair, SampleFault.MISSING, "the query has no result", source) for pair in pairs}
@@ -355,7 +357,7 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Answer, so
         len({frozenset(entry.metric.items()) for entry in series if entry.metric.get(MARK) not in ("at", "count")})
         < valued
     ):
-        return {pair: _none(pair, SampleFault.MISMATCH, "the answer repeats a label set", source) for pair in pairs}
+        return {pair: _none(pair, SampleFault.MISMATCH, "the response repeats a label set", source) for pair in pairs}
     values: dict[str, list[float]] = {}
     times: dict[str, float] = {}
     versions: dict[str, set[str]] = {}
@@ -393,10 +395,12 @@ def _reading(
 ) -> Reading:
     found = values.get(key)
     if not found:
-        message = f"the answer has no series with {definition.by}={key}" if definition.by else "the query has no result"
+        message = (
+            (f"the response has no series with {definition.by}={key}") if definition.by else "the query has no result"
+        )
         return _none(pair, SampleFault.MISSING, message, source)
     if key not in times or math.isnan(times[key]):
-        return _none(pair, SampleFault.STALE, "nothing says when what it is made of was scraped", source)
+        return _none(pair, SampleFault.STALE, "the scrape time of its source metric is unknown", source)
     mean = definition.aggregation is Aggregation.PER_REPLICA
     value = sum(found) / len(found) if mean else sum(found)
     if (lowest := min(found)) < 0:  # a negative value must not lower a sum unnoticed

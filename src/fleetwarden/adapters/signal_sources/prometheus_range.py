@@ -90,8 +90,8 @@ def read_span(
     notes = [f"{source.name} warns: {warning[:200]}" for warning in sorted(found.warnings)[:3]]
     if not dated:
         notes.append(
-            f"nothing says when {definition.query} was scraped: a gap shows only once {source.name} stops repeating"
-            " the last value (5 minutes, unless it is set otherwise)"
+            f"it is unknown when {definition.query} was scraped: a gap shows only once {source.name} stops repeating "
+            "the last value (5 minutes by default)"
         )
     return _samples(found, span, definition, dated=dated), notes
 
@@ -108,7 +108,7 @@ def _asked(source: PrometheusSource, query: str, span: Span, first: int, last: i
     try:
         response = _ANSWER.decode(body)
     except msgspec.MsgspecError as error:
-        raise Retryable(f"{source.name} answered {status} with something else than a query's result") from error
+        raise Retryable(f"{source.name} responded {status} without a query result") from error
     if response.status != "success" or status != 200:
         message = f"{source.name} answered {status}: {response.error or 'no result'}"[:300]
         raise Misconfigured(message) if status in (400, 422) else Retryable(message)
@@ -120,8 +120,8 @@ def _take(answer: _Answer, span: Span, found: _Found) -> None:
     valued = sum(entry.metric.get(MARK) != "at" for entry in answer.data.result)
     if valued > SERIES_MAX:
         raise Misconfigured(
-            f"{valued} series answer for one service, {SERIES_MAX} are allowed",
-            hint="sum them in the query, or say by which label the service is told (by: in signals.yml)",
+            f"{valued} series match one service, {SERIES_MAX} are allowed",
+            hint="sum them in the query, or name the label that identifies the service (by: in signals.yml)",
         )
     for series in answer.data.result:
         dates = series.metric.get(MARK) == "at"

@@ -44,7 +44,7 @@ class SequentialProvider:
         for number, pair in enumerate(ordered):
             if self._monotonic() >= until:
                 self._stopped_at(pair)
-                reason = f"the {BATCH_S:g} s of one batch are over: its turn comes"
+                reason = f"the {BATCH_S:g} s limit of one batch is reached: deferred to a later batch"
                 rest = ordered[number:]
                 readings |= {skipped: self._none(skipped, SampleFault.NOT_ASKED, reason) for skipped in rest}
                 break
@@ -78,7 +78,9 @@ class SequentialProvider:
             return self._none(pair, SampleFault.SOURCE_FAILED, f"{type(error).__name__}: {error}"[:300])
         if isinstance(found, Sample | NoSample):
             return found
-        return self._none(pair, SampleFault.SOURCE_FAILED, f"it answered a {type(found).__name__}, which is no reading")
+        return self._none(
+            pair, SampleFault.SOURCE_FAILED, f"it returned a {type(found).__name__}, which is not a reading"
+        )
 
     def _none(self, pair: Pair, fault: SampleFault, reason: str) -> NoSample:
         return NoSample(service=pair.service, signal=pair.signal, fault=fault, reason=reason, source=self.name)
@@ -96,17 +98,18 @@ def as_provider(given: SignalProvider, monotonic: Callable[[], float]) -> Scalin
     """Return `given` as a bulk provider. Raises Misconfigured if it cannot be read safely."""
     kind = type(given).__name__
     if not isinstance(getattr(given, "name", None), str):
-        raise Misconfigured(f"{kind} cannot be used: it has no name", hint="ScalingSignalProvider says what is needed")
+        raise Misconfigured(f"{kind} cannot be used: it has no name", hint="implement ScalingSignalProvider")
     if callable(getattr(given, "signal_values", None)):
         return given  # type: ignore[return-value]
     if not callable(getattr(given, "signal_value", None)):
         raise Misconfigured(
             f"{kind} cannot be used: it has no signal_values",
-            hint="the Protocols in fleetwarden.ports say what is needed",
+            hint="implement the protocol in fleetwarden.ports",
         )
     if getattr(given, "trusted_in_process", False) is not True or getattr(given, "remote", False):
         raise Misconfigured(
             f"{kind} cannot be used: it has no bulk call signal_values, and is not marked as trusted in this process",
-            hint="answer all pairs in one signal_values; trusted_in_process = True is for what answers from memory",
+            hint="return all pairs from one signal_values call; set trusted_in_process = True only for an in-memory "
+            "provider",
         )
     return SequentialProvider(given, monotonic)  # type: ignore[arg-type]

@@ -59,7 +59,7 @@ class Administration(FreezeOperations):
         if outcome not in ("succeeded", "failed"):
             raise Misconfigured(f"an outcome is settled as succeeded or failed, not as {outcome!r}")
         if not reason.strip():
-            raise Misconfigured("a settlement needs a reason", hint="say what you looked at and saw")
+            raise Misconfigured("a settlement needs a reason", hint="describe what you checked")
         seq = parse_id("X", action)
         require(caller, Role.OPERATOR, self._store.read(lambda tx: tx.outbox.get(seq)).request.group)
         record = self._recovery.settle_by_person(seq, succeeded=outcome == "succeeded", reason=reason, by=caller.person)
@@ -73,11 +73,11 @@ class Administration(FreezeOperations):
         try:
             if policies.read_override(name, dict(rule), active=True) is None:
                 raise Misconfigured(
-                    "active stands inside the rule", [Problem(name, 0, "active: give it beside the rule")]
+                    "active is not allowed inside the rule", [Problem(name, 0, "active: put it next to the rule")]
                 )
         except Misconfigured as error:
             raise Misconfigured(
-                f"that is no valid rule for the override {name}; nothing was changed",
+                f"invalid rule for the override {name}; nothing was changed",
                 error.problems,
                 hint="write it as a rule of the policy file",
             ) from error
@@ -132,7 +132,7 @@ class Administration(FreezeOperations):
         require(caller, Role.ADMIN)
         wanted, members = read_roles(roles), read_teams(teams)
         if not name or len(name) > 63:
-            raise Misconfigured("a token's name has 1 to 63 characters")
+            raise Misconfigured("a token name must have 1 to 63 characters")
         if for_s is not None and not 1 <= for_s <= TOKEN_FOR_MAX_S:
             raise Misconfigured(f"a token for {for_s} s is out of range", hint="1 second to 10 years")
         secret = new_secret()
@@ -153,7 +153,7 @@ class Administration(FreezeOperations):
                 actor=caller.person,
                 subject=name,
                 severity="warning",
-                summary=f"{caller.person} made the token {name} ({', '.join(wanted)}) for {person or name}"
+                summary=f"{caller.person} created the token {name} ({', '.join(wanted)}) for {person or name}"
                 + (f", team {', '.join(members)}" if members else ""),
             )
             return serializers.token(created)
@@ -199,5 +199,5 @@ def _refuse_other_spelling(tx: Tx, person: str) -> None:
     if alike and person not in known:
         raise Conflict(
             f"{person!r} differs from {alike[0]!r} only in case or spaces, and would count as another person",
-            hint=f"use --person {alike[0]!r} for the same person, or a name that tells them apart",
+            hint=f"use --person {alike[0]!r} for the same person, or a clearly different name",
         )

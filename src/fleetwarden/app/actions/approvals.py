@@ -36,7 +36,7 @@ class ApprovalOperations:
         if decision not in ("approved", "denied"):
             raise Misconfigured(f"decision {decision!r} is neither 'approved' nor 'denied'", hint="nothing was decided")
         if reason is not None and (not isinstance(reason, str) or len(reason) > REASON_MAX):
-            raise Misconfigured(f"a reason is text of at most {REASON_MAX} characters")
+            raise Misconfigured(f"a reason must be text of at most {REASON_MAX} characters")
         seq, reason_text = parse_id("A", job_id), str(reason or "")
         require(caller, Role.APPROVER, self._desk.show(seq).request.group)
         if decision == "denied":
@@ -48,5 +48,5 @@ class ApprovalOperations:
             }
         result, approval, message = self._desk.grant(seq, by=caller.person, reason=reason_text, teams=caller.teams)
         if result is VoteResult.VOIDED:
-            raise NotExecuted(f"{approval.id} is not carried out: {message}")
+            raise NotExecuted(f"{approval.id} is not executed: {message}")
         return {"outcome": result.value, "message": message, **serializers.approval(approval)}

@@ -85,7 +85,7 @@ def _refuse_unless_live(service: Service | None) -> None:
     """Refuse services that are not live, since an external action cannot be simulated."""
     if service is not None and service.mode is not Mode.LIVE:
         raise Refused(
-            f"the mode of {service.name} is {service.mode.value}: what another system does to it would be real",
+            f"the mode of {service.name} is {service.mode.value}: an external action would make a real change",
             code="not_live",
             hint="nothing was decided; declare mode: live for it first",
         )

@@ -98,14 +98,14 @@ class FreezeOperations:
             if not chosen and scope == "all":
                 return _frozen(tx, file, "all", "")
             if scope and not chosen:
-                raise NotFound(f"no freeze of {scope} {value} stands", hint="freeze status names all")
+                raise NotFound(f"no freeze of {scope} {value} is active", hint="freeze status lists the active freezes")
             for freeze in chosen:
                 tx.freezes.lift(freeze.seq, caller.person)
             ids = ", ".join(show_id("F", freeze.seq) for freeze in chosen)
             description = (
                 f"the freeze of {freezes.describe_freeze(scope, value)}"
                 if scope
-                else f"every freeze ({ids or 'none stood'})"
+                else f"every freeze ({ids or 'none was active'})"
             )
             tx.journal.write(
                 topic="freeze",
@@ -128,7 +128,7 @@ class FreezeOperations:
     def _refuse_unknown(self, scope: str, value: str) -> None:
         """Reject an unknown scope or name, which would appear to work but freeze nothing."""
         if scope not in freezes.SCOPES:
-            raise Misconfigured(f"{scope!r} is no scope of a freeze", hint=f"one of {', '.join(freezes.SCOPES)}")
+            raise Misconfigured(f"{scope!r} is not a valid freeze scope", hint=f"one of {', '.join(freezes.SCOPES)}")
         if (scope == "all") == bool(value):
             raise Misconfigured(f"a freeze of {scope} {'takes no name' if value else 'needs a name'}")
         fleet = self._fleet()

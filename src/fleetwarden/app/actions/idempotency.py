@@ -17,7 +17,7 @@ def check_request_fields(reason: str, key: str | None) -> None:
     if not reason.strip() or len(reason) > REASON_MAX:
         raise Misconfigured(f"a proposal needs a reason of 1 to {REASON_MAX} characters", hint="nothing was proposed")
     if key is not None and not 1 <= len(key) <= KEY_MAX:
-        raise Misconfigured(f"an idempotency key has 1 to {KEY_MAX} characters", hint="nothing was proposed")
+        raise Misconfigured(f"an idempotency key must have 1 to {KEY_MAX} characters", hint="nothing was proposed")
 
 
 def key_of(person: str, key: str) -> str:
@@ -28,6 +28,6 @@ def key_of(person: str, key: str) -> str:
 def other_body(before: ActionRequest) -> OutboxConflict:
     """Build the error for a key reused with a different request."""
     return OutboxConflict(
-        f"this idempotency key came with another request before: {before.kind} {before.target}",
-        hint="a new request needs a new key",
+        f"this idempotency key was used for another request: {before.kind} {before.target}",
+        hint="use a new key for a new request",
     )

@@ -40,7 +40,10 @@ COMPLETED = {Kind.START.value: "replicas", Kind.ROLLBACK.value: "version"}  # pa
 
 # Where the rules of the implied kind are stricter, the caller is pointed to that kind.
 _OTHER_KIND: Mapping[str, tuple[Kind, str]] = {
-    Kind.START: (Kind.SCALE, "propose scale_service for another count, or restart_service for what is down"),
+    Kind.START: (
+        Kind.SCALE,
+        "propose scale_service to change the count, or restart_service for replicas that are down",
+    ),
     Kind.ROLLBACK: (Kind.DEPLOY, "declare the version, or roll back to one that ran: fleetwarden versions {}"),
 }
 
@@ -176,7 +179,9 @@ class ProposalOperations:
     def _seen(self, service: Service) -> ObservedService:
         seen = self._sightings.look_at(service)
         if seen is None:
-            raise Retryable(f"{service.name} cannot be observed now", hint="status says why; try again")
+            raise Retryable(
+                f"{service.name} cannot be observed now", hint="check fleetwarden status for the cause, then try again"
+            )
         return seen
 
     def _service(self, target: str) -> Service:
@@ -190,9 +195,7 @@ class ProposalOperations:
                 f"no service {target!r} in the registry", hint=f"known: {', '.join(sorted(fleet.services)) or 'none'}"
             )
         if service.mode is Mode.OBSERVE:
-            raise Refused(
-                f"the mode of {target} is observe: it is looked at and left alone", hint="declare another mode"
-            )
+            raise Refused(f"the mode of {target} is observe, so no action is taken", hint="declare another mode")
         return service
 
     def _request(
@@ -208,14 +211,15 @@ class ProposalOperations:
         as_found = service.capabilities.adopts and not service.version and "version" in params
         if kind == Kind.DEPLOY and not as_found and params.get("version") != service.version:
             raise Refused(
-                f"{service.name} is declared in version {service.version or 'none'}: what is deployed besides would be "
-                "put back by the next pass",
+                f"{service.name} is declared in version {service.version or 'none'}: the next pass would revert a "
+                "deploy of any other version",
                 code="not_declared",
                 hint="declare the version, or roll back to one that ran",
             )
         if kind == Kind.SCALE and service.desired is DesiredState.STOPPED and params.get("replicas"):
             raise Refused(
-                f"{service.name} is asked to be stopped: the next pass would stop what is started by scaling it",
+                f"{service.name} has the desired state stopped: the next pass would stop any replicas that scaling "
+                "starts",
                 code="stopped",
                 hint="propose start_service, which takes a count",
             )
@@ -273,7 +277,7 @@ class ProposalOperations:
 def _check(kind: str) -> None:
     if kind not in ACTUATED_KINDS:
         raise Misconfigured(
-            f"{kind!r} is no kind of action on a service",
+            f"{kind!r} is not a service action kind",
             hint=f"one of {', '.join(sorted(ACTUATED_KINDS))}",
         )
 

@@ -146,5 +146,5 @@ def read_roles(names: tuple[str, ...]) -> tuple[str, ...]:
                 hint=f"{', '.join(sorted(LIMITED))} can: approver:web",
             )
         if colon and (problem := name_problem(group)):
-            raise Misconfigured(f"the role {name!r} names no group: {problem}")
+            raise Misconfigured(f"the role {name!r} has an invalid group: {problem}")
     return tuple(dict.fromkeys(names))

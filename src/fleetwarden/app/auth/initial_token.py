@@ -38,7 +38,7 @@ def _make(store: Store, wanted: str, *, given: bool) -> str | None:
             tx.tokens.revoke(name)
         tx.tokens.add(name=name, secret_digest=secret_digest(wanted), roles=(Role.ADMIN.value,), person="admin")
         tx.journal.write(
-            topic="token", actor="plane", subject=name, severity="warning", summary=f"made the token {name}"
+            topic="token", actor="plane", subject=name, severity="warning", summary=f"created the token {name}"
         )
         return wanted
 

@@ -54,10 +54,12 @@ def rotate(store: Store, caller: Caller, name: str, *, overlap_s: float, for_s: 
     if for_s is not None and not 1 <= for_s <= 3660 * 86_400:
         raise Misconfigured(f"a token for {for_s} s is out of range", hint="1 second to 10 years")
     if overlap_s and len(name) + len(OLD) > NAME_MAX:
-        raise Misconfigured(f"{name} is too long a name for two at once", hint="--overlap 0s, or make a new token")
+        raise Misconfigured(
+            f"{name} is too long a name for an overlapping rotation", hint="use --overlap 0s, or create a new token"
+        )
     if name == FROM_SETTINGS:
         raise Conflict(
-            f"{name} is the token of FLEET_ADMIN_TOKEN", hint="change it there; a file is read again by itself"
+            f"{name} is the token of FLEET_ADMIN_TOKEN", hint="change it there; a token file is reloaded automatically"
         )
     secret = new_secret()
 
@@ -66,7 +68,7 @@ def rotate(store: Store, caller: Caller, name: str, *, overlap_s: float, for_s: 
         live = [token for token in tx.tokens.all() if _lives(token, now)]
         old = next((token for token in live if token.name == name), None)
         if old is None:
-            raise NotFound(f"no token that is valid is named {name!r}", hint="token list names them all")
+            raise NotFound(f"no valid token is named {name!r}", hint="token list shows all tokens")
         ends = _retired(tx, old, live, now + int(overlap_s * SECOND) if overlap_s else None)
         span = _span(old) if for_s is None else int(for_s * SECOND)
         created = tx.tokens.add(

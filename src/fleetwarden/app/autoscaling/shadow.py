@@ -40,7 +40,7 @@ class ShadowReports:
         service = self._services().get(name)
         found = self._report(name, service, since)
         if service is None and not found["runs"]:
-            raise NotFound(f"no service {name!r} in the registry, and none of that name was evaluated in shadow")
+            raise NotFound(f"no service {name!r} in the registry, and no shadow evaluations under that name")
         return found
 
     def reports(self, caller: Caller, page: Page) -> Item:

@@ -64,9 +64,9 @@ class Signals:
             place = position_of(cursor, _LIST)
             if place.snapshot != snapshot:
                 raise Refused(
-                    "what is declared has changed since the first page",
+                    "the signal definitions have changed since the first page",
                     code=SignalFault.SNAPSHOT_CHANGED.value,
-                    hint="begin without a cursor",
+                    hint="start again without a cursor",
                 )
         end = place.items + limit
         after = Position(query_digest=_LIST, snapshot=snapshot, after=str(end), number=place.number + 1, items=end)

@@ -73,8 +73,8 @@ class ScalingViews:
         if block is None:
             return
         if not self.on:
-            owner = "" if block.controller_mode == NATIVE else f"; {block.controller_mode} writes its count"
-            warning = "no controller consumes the scaling block: the autoscaler is off (FLEET_AUTOSCALER=1)"
+            owner = "" if block.controller_mode == NATIVE else f"; {block.controller_mode} manages its replica count"
+            warning = "the scaling block has no effect: the autoscaler is off (FLEET_AUTOSCALER=1)"
             item["scaling_warning"] = f"{service.source}: {warning}{owner}"
             return
         scaling = item["scaling"] = self.of(service.name, stored)
@@ -102,7 +102,7 @@ class ScalingViews:
     def _units(self, fleet: Fleet) -> list[str]:
         """Warn about targets that do not fit their signal's unit."""
         return [
-            f"{service.source}: scaling: signal {target.signal}: {problem}: its count is held"
+            f"{service.source}: scaling: signal {target.signal}: {problem}: its count is unchanged"
             for service in fleet.services.values()
             if service.scaling is not None
             for target in service.scaling.signals
@@ -117,7 +117,7 @@ class ScalingViews:
             if code in (Rejection.ATTESTATION, Rejection.UNATTESTED):
                 failed[source] += number
         warnings = [
-            f"{number} pushed sample{'' if number == 1 else 's'} of source {source} had no attestation that holds"
+            f"{number} pushed sample{'' if number == 1 else 's'} of source {source} had no valid attestation"
             for source, number in failed.most_common(SOURCES_TOLD)
         ]
         more = len(failed) - len(warnings)

@@ -65,7 +65,7 @@ def _fleet(folder: Path) -> tuple[Fleet, tuple[Problem, ...]]:
 
 
 def _unread(problems: Sequence[Problem]) -> tuple[Problem, ...]:
-    note = "what it is about was not held against this policy"
+    note = "this service was not checked against the policy"
     return tuple(Problem(problem.file, problem.line, f"{problem.reason} ({note})") for problem in problems[:UNREAD_MAX])
 
 
@@ -92,7 +92,7 @@ def check_notify(folder: Path) -> dict[str, Any]:
     if problems:
         summary = f"{len(problems)} problem{'s' if len(problems) > 1 else ''}; a running plane keeps the last good one"
     elif not file.exists:
-        summary = f"{folder} has no {NOTIFY}: notices stand in the journal, and nobody else is told"
+        summary = f"{folder} has no {NOTIFY}: notifications are only written to the journal"
     else:
         summary = f"{_many(document.targets, 'target')} and {_many(document.routes, 'route')} can be used"
     return {
@@ -108,7 +108,7 @@ def notify_warnings(document: NotifyDocument, folder: Path) -> list[str]:
     """Warn about valid configuration that cannot deliver or is unused."""
     used = {name for route in document.routes for name in route.to}
     idle = [name for name in document.targets if name not in used]
-    found = [f"{NOTIFY}  target {name} is in no route: it is told nothing" for name in idle]
+    found = [f"{NOTIFY}  target {name} is in no route: it receives no notifications" for name in idle]
     if any(not target.plugin for target in document.targets.values()) and (problem := library_problem()):
         found.append(f"{NOTIFY}  {problem}")
     for name, target in document.targets.items():

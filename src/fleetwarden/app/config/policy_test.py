@@ -85,7 +85,7 @@ def explain(
 def doubts(kind: str, target: str, fleet: Fleet) -> list[str]:
     """Warn about a mistyped kind or unknown target."""
     unknown = fleet and target not in fleet
-    message = f"{target!r} is not in {REGISTRY}: its group and substrate are only what --group and --substrate say"
+    message = f"{target!r} is not in {REGISTRY}: its group and substrate come only from --group and --substrate"
     return [warning for warning in (lint.mistyped_kind(kind), message if unknown else "") if warning]
 
 
@@ -93,7 +93,7 @@ def _moment(at: str) -> Micros:
     try:
         return micros_of(at or datetime.now(UTC))
     except (ValueError, OverflowError) as error:
-        raise Misconfigured(f"{at!r} is no time", hint="such as 2026-12-24T23:30:00Z") from error
+        raise Misconfigured(f"{at!r} is not a valid time", hint="such as 2026-12-24T23:30:00Z") from error
 
 
 def try_cases(path: Path, *, policy: Path | None, folder: Path) -> Tried:

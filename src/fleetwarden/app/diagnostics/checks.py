@@ -58,7 +58,7 @@ def store_unreachable(error: FleetError) -> Finding:
         check="store",
         level="error",
         told=f"the store cannot be used: {error.message}",
-        hint=error.hint or "nothing is decided or done until it answers again",
+        hint=error.hint or "no actions are decided or executed until it is available again",
     )
 
 
@@ -70,7 +70,7 @@ def examine_store(store: Readable, clock: Clock) -> list[Finding]:
     except FleetError as error:
         return [store_unreachable(error)]
     if health.detail:
-        found.insert(0, Finding(check="store", level="warning", told=health.detail, hint="set the clock right"))
+        found.insert(0, Finding(check="store", level="warning", told=health.detail, hint="correct the clock"))
     else:
         found.insert(0, Finding(check="store", level="ok", told=f"{health.dialect} answers"))
     return found
@@ -91,7 +91,7 @@ def _skew(theirs: Micros, ours: Micros) -> list[Finding]:
             check="clock",
             level="error" if apart >= SKEW_ERROR_S else "warning",
             told=f"the store's clock is {apart} s {side} this machine's",
-            hint="rules read the store's clock, people this one's: let both follow the same time server",
+            hint="policy uses the store's clock: synchronise both with the same time server",
         )
     ]
 
@@ -102,7 +102,7 @@ def _freezes(tx: Tx) -> list[Finding]:
     for freeze in tx.freezes.active():
         if freeze.seq in epochs:
             message = f"the store was restored and is frozen since {rfc3339(freeze.at)}"
-            hint = "look at the services and at 'fleetwarden recover list', then: fleetwarden db release --reason …"
+            hint = "check the services and 'fleetwarden recover list', then: fleetwarden db release --reason …"
             found.append(Finding(check="epoch", level="error", told=message, hint=hint))
         else:
             where = "everything" if freeze.scope == "all" else f"{freeze.scope} {freeze.value}"
@@ -136,9 +136,9 @@ def _queue(tx: Tx, now: Micros) -> list[Finding]:
         if now - record.expires_at > QUEUE_WAITS_S * SECOND
     ]
     if waiting:
-        message = f"{len(waiting)} authorised actions have lapsed and nobody put them away, the oldest {waiting[0].id}"
-        return [Finding(check="queue", level="error", told=message, hint="the executor does not run: is a plane up?")]
-    return [Finding(check="queue", level="ok", told="no step waits longer than it has to")]
+        message = f"{len(waiting)} authorised actions have expired and were not cleaned up, the oldest {waiting[0].id}"
+        return [Finding(check="queue", level="error", told=message, hint="the executor is not running: is a plane up?")]
+    return [Finding(check="queue", level="ok", told="no work item is overdue")]
 
 
 def _unknown(tx: Tx) -> list[Finding]:
@@ -237,15 +237,15 @@ class Diagnosis:
             if state.late:
                 message, hint = (
                     f"{name} is overdue: {state.late}",
-                    "plane.log says what it waits for; restart the plane",
+                    "see plane.log for the cause; restart the plane",
                 )
                 found.append(Finding(check="pass", level="error", told=message, hint=hint))
             if state.slow:
                 message = f"{name} is slow: {state.slow}"
-                hint = "nothing is held for that; see what it waits for in plane.log, or raise its interval"
+                hint = "nothing is blocked; see plane.log for the cause, or raise its interval"
                 found.append(Finding(check="pass", level="warning", told=message, hint=hint))
             if state.error:
-                message, hint = f"the last pass of {name} failed: {state.error}", "it is tried again by itself"
+                message, hint = f"the last pass of {name} failed: {state.error}", "it is retried automatically"
                 found.append(Finding(check="pass", level="warning", told=message, hint=hint))
             if state.restarts:
                 message = f"the thread of {name} died and was started again, {state.restarts} times"
@@ -266,7 +266,7 @@ class Diagnosis:
                 check="lease",
                 level="error",
                 told=f"nobody holds the lease of {name}",
-                hint="its pass cannot begin: 'fleetwarden status' names its last error",
+                hint="its pass cannot start: 'fleetwarden status' shows its last error",
             )
             for name in sorted(started - held)
         ]
@@ -285,9 +285,9 @@ class Diagnosis:
         for name, dependency in sorted(self._supervision.evidence().dependencies.items()):
             if dependency.status is not HealthStatus.HEALTHY and name != "store" and not name.startswith("controller:"):
                 message = f"{name} is {dependency.status.value}: {'; '.join(dependency.diagnostics) or 'no evidence'}"
-                hint = "nothing is proposed on what it cannot tell; 'fleetwarden status' says more"
+                hint = "no action is proposed for the affected services; see 'fleetwarden status'"
                 found.append(Finding(check="substrate", level="error", told=message, hint=hint))
-        return found or [Finding(check="substrate", level="ok", told="everything that is observed answers")]
+        return found or [Finding(check="substrate", level="ok", told="all observers respond")]
 
 
 def _lives(one: Lease, now: Micros) -> bool:

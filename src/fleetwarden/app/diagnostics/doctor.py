@@ -107,14 +107,21 @@ def _settings(settings: Settings) -> list[Finding]:
 def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
     if not settings.config_dir.is_dir():
         message = f"there is no configuration folder {settings.config_dir}"
-        return [Finding(check="configuration", level="error", told=message, hint="fleetwarden init makes one")]
+        return [Finding(check="configuration", level="error", told=message, hint="create one with fleetwarden init")]
     read = _selected(settings) if select else configuration_of(settings, system_clock())
     current, found = read.current(), list[Finding]()
     if current.fleet.error:
         message = f"the registry cannot be read: {current.fleet.error}"
-        found.append(Finding(check="configuration", level="error", told=message, hint="correct the file; nothing acts"))
+        found.append(
+            Finding(
+                check="configuration",
+                level="error",
+                told=message,
+                hint="correct the file; until then no action is taken",
+            )
+        )
     for problem in (*current.fleet.problems, *current.policy_problems):
-        hint = "correct it; until then the last good one holds, or none"
+        hint = "correct it; until then the last valid version applies, if there is one"
         found.append(Finding(check="configuration", level="error", told=str(problem), hint=hint))
     fleet, policy = current.fleet, current.policy
     unscaled = {(error.file, error.line) for each in fleet.services.values() if (error := each.scaling_error)}
@@ -127,7 +134,7 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
         message = "the policy uses auto_notify, but no notification target is configured: notices are only logged"
         found.append(Finding(check="notify", level="warning", told=message, hint="add a target to notify.yml"))
     if file := read.freeze_file():
-        hint = "remove the file when it may act again"
+        hint = "remove the file to resume actions"
         found.append(Finding(check="freeze", level="warning", told=f"{file} freezes everything", hint=hint))
     services = len(current.fleet.services)
     return found or [Finding(check="configuration", level="ok", told=f"{services} services and a policy can be used")]
@@ -157,7 +164,9 @@ def _playbooks(settings: Settings) -> list[Finding]:
     if not file.exists():
         return []
     result = check_playbooks(file)
-    hint = "correct it; until then a running plane keeps the last good one, and a new one has the shipped ones only"
+    hint = (
+        "correct it; until then a running plane keeps the last good one, and a new one has only the built-in playbooks"
+    )
     found = [Finding(check="playbooks", level="error", told=str(problem), hint=hint) for problem in result.problems]
     number = "1 playbook is" if result.number == 1 else f"{result.number} playbooks are"
     return found or [Finding(check="playbooks", level="ok", told=f"{number} declared")]
@@ -170,7 +179,7 @@ def _notify(settings: Settings) -> list[Finding]:
     result = check_notify(settings.config_dir)
     hint = "correct it; until then a running plane keeps the last good one"
     found = [Finding(check="notify", level="error", told=problem, hint=hint) for problem in result["problems"]]
-    hint = "people are not told until this is put right"
+    hint = "no notifications are sent until this is fixed"
     found += [Finding(check="notify", level="warning", told=warning, hint=hint) for warning in result["warnings"]]
     return found or [Finding(check="notify", level="ok", told=result["told"])]
 
@@ -191,10 +200,12 @@ def _folder(settings: Settings) -> list[Finding]:
     folder = settings.fleet_data_dir
     if not folder.is_dir():
         message = f"there is no data folder {folder} yet"
-        return [Finding(check="data folder", level="warning", told=message, hint="the first 'fleetwarden up' makes it")]
+        return [
+            Finding(check="data folder", level="warning", told=message, hint="the first 'fleetwarden up' creates it")
+        ]
     found = []
     if not os.access(folder, os.W_OK | os.X_OK):
-        hint = "it belongs to whoever runs the plane; FLEET_DATA_DIR names another"
+        hint = "run as the plane's user, or set FLEET_DATA_DIR to another folder"
         found.append(Finding(check="data folder", level="error", told=f"{folder} is not writable", hint=hint))
     for path, allowed in ((folder, 0o700), (token_file(settings), 0o600), (database_file(settings), 0o600)):
         if path is None or not path.exists():
@@ -208,7 +219,7 @@ def _folder(settings: Settings) -> list[Finding]:
         level: Level = "error" if free < SPACE_ERROR else "warning"
         message, hint = (
             f"{free // _MIB} MiB are free in {folder}",
-            "without room nothing can be decided or written down",
+            "free some space: a full disk stops all decisions and actions",
         )
         found.append(Finding(check="disk", level=level, told=message, hint=hint))
     if found:
@@ -222,8 +233,10 @@ def _plane(running: RunningPlane | None) -> Finding:
     owner = f"process {running.pid} on {running.host}"
     if not running.url:
         message = f"{owner} holds the data folder and has no address yet"
-        return Finding(check="plane", level="warning", told=message, hint="it starts, or another command has the store")
-    return Finding(check="plane", level="ok", told=f"{owner} holds the data folder and answers at {running.url}")
+        return Finding(
+            check="plane", level="warning", told=message, hint="it is starting, or another command has the store open"
+        )
+    return Finding(check="plane", level="ok", told=f"{owner} holds the data folder and listens at {running.url}")
 
 
 def _store(settings: Settings, running: RunningPlane | None) -> list[Finding]:
@@ -232,8 +245,8 @@ def _store(settings: Settings, running: RunningPlane | None) -> list[Finding]:
         return [Finding(check="store", level="error", told=outdated.message, hint=outdated.hint)]
     kind = "" if file is None else network_file_system(file)
     if kind:
-        message = f"the database lies on a network file system ({kind}), where it cannot be locked"
-        hint = "a local FLEET_DATA_DIR, or PostgreSQL: a plane is refused there"
+        message = f"the database is on a network file system ({kind}), where it cannot be locked"
+        hint = "use a local FLEET_DATA_DIR, or PostgreSQL: a plane will not start there"
         return [Finding(check="store", level="error", told=message, hint=hint)]
     try:
         schema = Storage(settings, system_clock()).schema()
@@ -245,10 +258,10 @@ def _store(settings: Settings, running: RunningPlane | None) -> list[Finding]:
         return [Finding(check="schema", level="error", told=message, hint=hint)]
     if schema["schema"] is None:
         message = "there is no store yet"
-        return [Finding(check="schema", level="ok", told=f"{message}: the first start makes it")]
+        return [Finding(check="schema", level="ok", told=f"{message}: the first start creates it")]
     if schema["outdated"]:
         message = f"the store has schema {schema['schema']}, this version has {schema['newest']}"
-        hint = "fleetwarden db migrate (a start does it too), after a backup that it makes itself"
+        hint = "run fleetwarden db migrate, or start the plane; both take a backup first"
         return [Finding(check="schema", level="warning", told=message, hint=hint)]
     found = [Finding(check="schema", level="ok", told=f"schema {schema['schema']}")]
     if running is None:

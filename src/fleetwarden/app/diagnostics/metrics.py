@@ -95,11 +95,11 @@ class Metrics:
         return generate_latest(self._registry)
 
     def collect(self) -> Iterable[Metric]:
-        build = GaugeMetricFamily("fleetwarden_build", "This release.", labels=["version"])
+        build = GaugeMetricFamily("fleetwarden_build", "The running version.", labels=["version"])
         build.add_metric([fleetwarden.__version__], 1)
         yield build
         evidence = self._supervision.evidence()
-        yield GaugeMetricFamily("fleetwarden_up", "Whether the plane serves.", value=float(evidence.ready))
+        yield GaugeMetricFamily("fleetwarden_up", "Whether the plane is ready.", value=float(evidence.ready))
         healthy = GaugeMetricFamily(
             "fleetwarden_dependency_healthy", "Whether a dependency is healthy.", labels=["dependency"]
         )
@@ -115,7 +115,9 @@ class Metrics:
 
     def _of_controllers(self) -> Iterable[Metric]:
         passes = CounterMetricFamily("fleetwarden_controller_passes", "Passes of a controller.", labels=["controller"])
-        failures = CounterMetricFamily("fleetwarden_controller_failures", "Passes that raised.", labels=["controller"])
+        failures = CounterMetricFamily(
+            "fleetwarden_controller_failures", "Passes that failed with an exception.", labels=["controller"]
+        )
         since = GaugeMetricFamily(
             "fleetwarden_controller_last_pass_seconds", "Seconds since its last pass ended.", labels=["controller"]
         )
@@ -170,17 +172,17 @@ class Metrics:
         yield CounterMetricFamily(
             "fleetwarden_store_slow_transactions", "Transactions over 50 ms.", value=health.slow_transactions
         )
-        yield GaugeMetricFamily("fleetwarden_approvals_waiting", "Approvals that wait for people.", value=waiting)
+        yield GaugeMetricFamily("fleetwarden_approvals_waiting", "Pending approvals.", value=waiting)
         yield GaugeMetricFamily(
-            "fleetwarden_storm_breakers_open", "Scopes in which a storm stops automatic repairs.", value=len(storms)
+            "fleetwarden_storm_breakers_open", "Scopes in which the circuit breaker is open.", value=len(storms)
         )
-        opened = GaugeMetricFamily("fleetwarden_actions_open", "Actions that have not ended.", labels=["state"])
+        opened = GaugeMetricFamily("fleetwarden_actions_open", "Open actions.", labels=["state"])
         counted = Counter(record.state for record in open_ones)
         for state in states:
             opened.add_metric([state.value], counted[state])
         yield opened
-        yield GaugeMetricFamily("fleetwarden_queue_depth", "Steps of work that are due and wait.", value=depth)
-        yield GaugeMetricFamily("fleetwarden_consumer_lag", "Steps that wait or are being worked on.", value=lag)
+        yield GaugeMetricFamily("fleetwarden_queue_depth", "Work items that are due.", value=depth)
+        yield GaugeMetricFamily("fleetwarden_consumer_lag", "Work items that are queued or in progress.", value=lag)
 
     def _of_scaling(self) -> Iterable[Metric]:
         last = self._autoscaling.autoscaler.last
@@ -198,7 +200,7 @@ class Metrics:
         yield total
         accepted, rejected = self._autoscaling.signals.counts()
         yield CounterMetricFamily(
-            "fleetwarden_signal_samples_accepted", "Pushed samples that were taken.", value=accepted
+            "fleetwarden_signal_samples_accepted", "Pushed samples that were accepted.", value=accepted
         )
         refused = CounterMetricFamily(
             "fleetwarden_signal_samples_rejected", "Pushed samples that were refused.", labels=["source", "code"]
@@ -212,9 +214,11 @@ class Metrics:
             counts, now = self._messages.counts(), self._store.read(lambda tx: tx.now())
         except FleetError:
             return  # reported by fleetwarden_store_up
-        kept = GaugeMetricFamily("fleetwarden_messages", "Messages of 30 days.", labels=["target", "state"])
+        kept = GaugeMetricFamily(
+            "fleetwarden_messages", "Notification messages of the last 30 days.", labels=["target", "state"]
+        )
         oldest = GaugeMetricFamily(
-            "fleetwarden_messages_oldest_waiting_seconds", "Since the oldest that waits was made.", labels=["target"]
+            "fleetwarden_messages_oldest_waiting_seconds", "Age of the oldest undelivered message.", labels=["target"]
         )
         for count in counts:
             kept.add_metric([count.target, count.state], count.count)
@@ -225,20 +229,22 @@ class Metrics:
 
     def _of_events(self) -> Iterable[Metric]:
         accepted = CounterMetricFamily(
-            "fleetwarden_events_accepted", "New events that were kept.", labels=["source", "severity"]
+            "fleetwarden_events_accepted", "New events stored.", labels=["source", "severity"]
         )
         for (source, severity), number in sorted(self._admission.accepted.items()):
             accepted.add_metric([source, severity], number)
         yield accepted
         yield CounterMetricFamily(
             "fleetwarden_events_duplicates",
-            "Deliveries of events that were kept already.",
+            "Duplicate deliveries of stored events.",
             value=self._admission.duplicates,
         )
-        refused = CounterMetricFamily("fleetwarden_events_refused", "Bodies that were refused.", labels=["code"])
+        refused = CounterMetricFamily(
+            "fleetwarden_events_refused", "Event requests that were refused.", labels=["code"]
+        )
         for code, number in sorted(self._admission.refused.items()):
             refused.add_metric([code], number)
         yield refused
         yield GaugeMetricFamily(
-            "fleetwarden_events_waiting", "Events that wait to be kept.", value=self._admission.waiting
+            "fleetwarden_events_waiting", "Events in the ingest queue.", value=self._admission.waiting
         )

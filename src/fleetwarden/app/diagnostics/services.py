@@ -48,7 +48,7 @@ def _of_service(item: serializers.Item) -> Iterator[Finding]:
         message = f"{name} has a scaling block, but the autoscaler is off"
         yield _warning("scaling", message, "set FLEET_AUTOSCALER=1 in .env and restart the plane")
     if scaling is not None and scaling["code"] in _WITHOUT_A_SIGNAL:
-        yield _warning("scaling", f"{name} cannot follow its load: {scaling['reason']}", "fleetwarden signals check")
+        yield _warning("scaling", f"{name} cannot be autoscaled: {scaling['reason']}", "fleetwarden signals check")
 
 
 def _warning(check: str, told: str, hint: str) -> Finding:

@@ -115,7 +115,7 @@ class GovernedAutoMerger:
         try:
             proposed = self._actions.propose(kind=self._kind, target=target, params=params, reason=reason, key=named)
         except FleetError as error:
-            return Promotion(state=MergeState.BLOCKED, reason=f"nobody could be asked: {error.message}")
+            return Promotion(state=MergeState.BLOCKED, reason=f"the request failed: {error.message}")
         action = str(proposed.get("action_id") or "")
         state, approval = str(proposed.get("state")), str(proposed.get("approval_id") or "")
         explanation = str(proposed.get("reason") or "")
@@ -135,7 +135,7 @@ class GovernedAutoMerger:
                 state=MergeState.WAITING, reason=f"not claimed: {error.message}", action_id=action, approval_id=approval
             )
         if claimed.get("state") != "running":
-            explanation = f"the claim was answered with {claimed.get('state')}"
+            explanation = f"the claim returned {claimed.get('state')}"
             return Promotion(state=MergeState.BLOCKED, reason=explanation, action_id=action, approval_id=approval)
         try:
             result: object = self._merge(target, params)
@@ -155,7 +155,7 @@ class GovernedAutoMerger:
         try:
             self._actions.report(action, ok=ok, detail=detail, code=None if ok else "merge_failed")
         except FleetError as error:
-            message = f"{detail or 'merged'}; the plane has not heard it: {error.message}".lstrip("; ")
+            message = f"{detail or 'merged'}; the result was not reported to the plane: {error.message}".lstrip("; ")
             return Promotion(state=state, reason=message, action_id=action, approval_id=approval)
         with self._lock:
             self._untold.pop(action, None)

@@ -50,7 +50,7 @@ def watch_deploy(
     grace = _first(block.grace_s, GRACE_S)
     if not 1 <= window <= WINDOW_MAX_S or not 1 <= poll <= POLL_MAX_S:
         raise Misconfigured(
-            f"a watch of {window} s that looks every {poll} s", hint="1 to 86,400 s, every 1 to 3,600 s"
+            f"a watch of {window} s that probes every {poll} s", hint="1 to 86,400 s, every 1 to 3,600 s"
         )
     if on_fail not in ("rollback", "escalate"):
         raise Misconfigured(f"on_fail {on_fail!r} is neither rollback nor escalate")

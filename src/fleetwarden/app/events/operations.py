@@ -107,7 +107,7 @@ class EventOperations:
         if problem is not None:
             self.admission.refused[Unauthenticated.code] += 1
             raise Unauthenticated(
-                f"the body is not vouched for: {problem}",
+                f"the body is not authenticated: {problem}",
                 hint=f"sign it with a key of {source.name} (events.yml) into {source.signature_header}",
             )
 
@@ -131,7 +131,7 @@ class EventOperations:
             )
             origin = source.name
         if not events:
-            raise UnreadableEvents("the notification has no alerts", hint="there is nothing to keep")
+            raise UnreadableEvents("the notification has no alerts", hint="send at least one alert")
         return [msgspec.structs.replace(event, origin=origin) for event in events] if origin else events
 
 

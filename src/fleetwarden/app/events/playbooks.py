@@ -43,7 +43,7 @@ def register_playbook(
     entry, written = _entry(name, on, playbook, services, where="registered")
     with _lock:
         if any(existing.name == name for existing in _entries):
-            raise Misconfigured(f"a playbook {name} is registered already", hint="take another name")
+            raise Misconfigured(f"a playbook {name} is already registered", hint="choose another name")
         _entries.append(entry)
         if written is not None:
             _written[name] = written
@@ -69,7 +69,7 @@ def _entry(
     if not keys:
         problems.append("on names no source")
     if name in BUILT_IN:
-        problems.append(f"{name!r} is a shipped playbook: take another name")
+        problems.append(f"{name!r} is a built-in playbook: choose another name")
     steps = () if callable(playbook) else tuple(playbook)
     if not callable(playbook) and (steps_error := steps_problem(steps)):
         problems.append(steps_error)
@@ -99,7 +99,7 @@ def with_installed(chosen: Sequence[str]) -> tuple[tuple[PlaybookEntry, ...], Ma
     for name in chosen:
         if any(existing.name == name for existing in entries):
             raise Misconfigured(
-                f"FLEET_PLAYBOOKS names {name}, and a playbook {name} is there already", hint="name each of them once"
+                f"FLEET_PLAYBOOKS names {name}, and a playbook {name} already exists", hint="name each of them once"
             )
         plugin = discovery.load(discovery.PLAYBOOKS, name)
         entry, function = _entry(name, plugin.on, plugin.playbook, plugin.services, where="installed")

@@ -47,7 +47,7 @@ class CircuitBreakerOperations:
         """
         require(caller, Role.OPERATOR)
         if not reason.strip():
-            raise Misconfigured("closing the breaker needs a reason", hint="say what was wrong, and what was done")
+            raise Misconfigured("closing the breaker needs a reason", hint="describe the cause and the fix")
         if len(reason) > REASON_MAX:
             raise Misconfigured(f"a reason of {len(reason)} characters is too long", hint=f"at most {REASON_MAX}")
         services = self._fleet().services
@@ -75,8 +75,8 @@ def storm_view(storms: Storms) -> dict[str, JsonValue]:
 def storm_warnings(storms: Storms) -> list[str]:
     """A line of `status` for each open breaker, with what closes it."""
     return [
-        f"storm since {rfc3339(breaker.since)}: "
-        f"{breaker.sick} of {breaker.total} services of {describe_scope(scope)} are sick, so "
-        "what controllers ask is denied; it ends by itself after 5 calm minutes, or: fleetwarden storm clear --reason …"
+        f"storm since {rfc3339(breaker.since)}: {breaker.sick} of {breaker.total} services of {describe_scope(scope)} "
+        "are unhealthy, so automatic actions are denied; it ends after 5 stable minutes, or: fleetwarden storm clear "
+        "--reason …"
         for scope, breaker in sorted(storms.open.items())
     ]

@@ -37,9 +37,9 @@ class ReplicaLogs:
             raise NotFound(f"no service {name!r} in the registry")
         if self._shared is not None and not self._shared.configuration.is_here(service):
             raise Refused(
-                f"{name} runs on host {service.host}, and what it writes stays there",
+                f"{name} runs on host {service.host}, and its logs are only available there",
                 code="other_host",
-                hint="ask the plane of that host",
+                hint="query the plane of that host",
             )
         body = self._capturing.last_lines(service)
         captured = [instance for instance in body.get("instances", ()) if isinstance(instance, dict)]

@@ -124,7 +124,7 @@ class OverrideOperations:
             raise Refused(
                 f"{replicas} replicas of {service.name} are more than its quota of {unit.quota.max_units} units",
                 code="quota",
-                hint="ask for fewer, or raise its unit.max_units (by default scaling.max) in the registry",
+                hint="request fewer, or raise its unit.max_units (by default scaling.max) in the registry",
             )
 
     def clear_override(self, caller: Caller, name: str, *, reason: str) -> serializers.Item:
@@ -136,7 +136,7 @@ class OverrideOperations:
             tx.lock_admission(exclusive=True)
             known = [override for override in tx.service_overrides.standing() if override.service == name]
             if not known:
-                raise NotFound(f"{name} has no override", hint="fleetwarden override list shows those that stand")
+                raise NotFound(f"{name} has no override", hint="fleetwarden override list shows the active ones")
             ended = tx.service_overrides.end(known[0].seq, how="cleared", by=caller.person)
             suffix = f": {reason}" if reason else ""
             summary = f"{caller.person} cleared override {ended.id} of {name} ({ended.words}){suffix}"
@@ -169,8 +169,8 @@ class OverrideOperations:
             chosen = [change for change in active if change.status in ends]
             if not chosen:
                 raise NotFound(
-                    f"nothing that somebody else changed in {name} is held",
-                    hint=f"fleetwarden history {name} shows what was",
+                    f"no drift of {name} is awaiting review",
+                    hint=f"fleetwarden history {name} shows past drift",
                 )
             fields = {change.field for change in chosen}
             for old in active:
@@ -222,26 +222,26 @@ def _checked(
     """Validate an override and return its state. Raises like `put_override`."""
     name, replicas_max = service.name, service.capabilities.replicas_max
     if replicas is None and state is None:
-        raise Misconfigured(f"an override of {name} has to ask for something", hint="give replicas, state, or both")
+        raise Misconfigured(f"an override of {name} must set at least one value", hint="give replicas, state, or both")
     if replicas is not None and not 0 <= replicas <= replicas_max:
         raise Misconfigured(f"{replicas} replicas of {name} are out of range", hint=f"0 to {replicas_max}")
     if state is not None and state not in tuple(DesiredState):
-        raise Misconfigured(f"{state!r} is no state to ask for", hint="running or stopped")
+        raise Misconfigured(f"{state!r} is not a valid desired state", hint="running or stopped")
     if for_s is not None and not 1 <= for_s <= FOR_MAX_S:
         raise Misconfigured(f"an override for {for_s} s is out of range", hint="1 second to 366 days")
     if not reason.strip():
-        raise Misconfigured("an override needs a reason", hint="it stands wherever the override does")
+        raise Misconfigured("an override needs a reason", hint="it is shown with the override")
     _refuse_long(reason)
     owner = service.controller_mode
     if owner != "native":
         raise Refused(
-            f"the replicas of {name} belong to {owner}: they are not overridden here",
+            f"the replicas of {name} belong to {owner}: they cannot be overridden here",
             code="external_owner",
             hint=f"change them there, or hand {name} over to native",
         )
     if service.mode is Mode.OBSERVE:
         raise Refused(
-            f"the mode of {name} is observe: it is left alone, and an override would do nothing",
+            f"the mode of {name} is observe, so an override would have no effect",
             code="observe_only",
             hint="set another mode in the registry first",
         )

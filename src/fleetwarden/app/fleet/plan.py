@@ -78,7 +78,7 @@ class PlanOperations:
             return f"the registry cannot be read, so nothing would happen: {plan.error}"
         if plan.paused:
             return "services are being stopped: nothing is proposed meanwhile"
-        return "" if self._on else "the reconciler is off: this is what a pass would do if it ran"
+        return "" if self._on else "the reconciler is off: this shows what a pass would do"
 
 
 def _step(one: Admission) -> dict[str, Any]:

@@ -67,7 +67,7 @@ class FleetShutdown:
                 topic="shutdown",
                 actor=caller.person,
                 severity="warning",
-                summary=f"{caller.person} ended the plane" + (f": {reason}" if reason else ""),
+                summary=f"{caller.person} stopped the plane" + (f": {reason}" if reason else ""),
             ),
         )
 

@@ -221,7 +221,7 @@ class FleetViews:
             and observer_tick is not None
             and observer_tick.last_ended is not None
         ):
-            message = f"no plane of host {host} is heard of now: nothing is done without evidence"
+            message = f"no plane of host {host} is sending heartbeats, so no action is taken"
             return ReconcileStatus(code="host_silent", reason=message)
         tick = self._ticks.get(LEADING)
         if tick is None or tick.leader or tick.last_ended is None:
@@ -229,9 +229,7 @@ class FleetViews:
         now = converge(service, seen)
         if isinstance(now, NoAction):
             return ReconcileStatus(code=now.code, reason=now.reason)
-        return ReconcileStatus(
-            code="leader_decides", reason=f"{now.reason}: the plane that leads decides", kind=now.kind
-        )
+        return ReconcileStatus(code="leader_decides", reason=f"{now.reason}: the leader decides", kind=now.kind)
 
     def seen(self, name: str, now: Micros) -> ObservedService | None:
         """Return the service's last observation, unless it is stale."""
@@ -336,7 +334,7 @@ class FleetViews:
         return {
             **configuration.policy.plain(),
             "overrides": [serializers.override(override) for override in overrides],
-            "error": "a newer policy file was rejected whole" if problems else None,
+            "error": "a newer policy file was rejected" if problems else None,
             "problems": [str(problem) for problem in problems],
         }
 
@@ -350,7 +348,7 @@ class FleetViews:
             warnings.append("the registry is invalid: using its last good content")
         warnings += [f"rejected: {problem}" for problem in configuration.fleet.problems]
         warnings += [
-            f"policy rejected, the one in force stays {configuration.policy.source}: {problem}"
+            f"policy rejected, still using {configuration.policy.source}: {problem}"
             for problem in configuration.policy_problems
         ]
         warnings += [str(warning) for warning in configuration.fleet.warnings]
@@ -362,14 +360,14 @@ class FleetViews:
         ]
         if not self.facts.acting:
             warnings.append(
-                "the actuator is dryrun: nothing will change, except what other systems do themselves: "
-                "their actions are authorised for real"
+                "the actuator is dryrun: nothing will change, except that external actions are still authorised for "
+                "real"
             )
         if self._reconciler.paused:
             warnings.append("services are being stopped (down --services): nothing is started for up to a minute")
         if not self.facts.reconciler_on:
             warnings.append(
-                "the reconciler is off: nothing is proposed; what people grant is done (FLEET_RECONCILER=1)"
+                "the reconciler is off: nothing is proposed, but approved actions are executed (FLEET_RECONCILER=1)"
             )
         if configuration.policy.options.allow_self_approval:
             warnings.append("the policy allows people to approve their own requests")
@@ -468,4 +466,4 @@ def _observed(seen: ObservedService | None) -> serializers.Item | None:
 def _reason(standing: ReconcileStatus | None, reconciler_on: bool) -> str:
     if standing is not None:
         return standing.reason
-    return "no pass has looked at it yet" if reconciler_on else "the reconciler is off"
+    return "no pass has evaluated it yet" if reconciler_on else "the reconciler is off"

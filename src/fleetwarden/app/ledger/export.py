@@ -44,7 +44,7 @@ class _Place(Record):
 
 def _read(cursor: str) -> _Place:
     if not _CURSOR.fullmatch(cursor):
-        raise Misconfigured(f"{cursor[:80]!r} is no cursor", hint="pass on what 'next' of the page before said")
+        raise Misconfigured(f"{cursor[:80]!r} is not a valid cursor", hint="pass the 'next' value of the previous page")
     phase, sealed_to, items, after = cursor.split(":")
     return _Place(phase=phase, sealed_to=int(sealed_to), items=int(items), after=after)
 

@@ -47,7 +47,7 @@ def _execution(one: Any) -> serializers.Item:
 
 def _approval(one: Any) -> serializers.Item:
     shown = serializers.approval(one)
-    summary = f"{shown['kind']} waits for a person: {one.reason}"
+    summary = f"{shown['kind']} waits for approval: {one.reason}"
     if shown["ended_at"] is not None:
         summary = f"{summary} ({one.status.value}{': ' + one.note if one.note else ''})"
     return _entry("approval", shown, summary, one.request.requested_by)
@@ -148,7 +148,7 @@ def _read_cursor(cursor: str) -> dict[str, int]:
                 break
             digits += character
         if letter in found or letter not in {source.letter for source in _SOURCES} or not 1 <= len(digits) <= 18:
-            raise Misconfigured("that is no cursor of a history", hint="pass on what 'next' of the page before said")
+            raise Misconfigured("invalid history cursor", hint="pass the 'next' value of the previous page")
         found[letter] = int(digits)
         rest = rest[1 + len(digits) :]
     return found

@@ -86,10 +86,12 @@ def kept_text(store: Store, caller: Caller, digest: str) -> dict[str, JsonValue]
     """
     require(caller, Role.VIEWER)
     if not _DIGEST.fullmatch(digest):
-        raise Misconfigured(f"{digest[:80]!r} is no digest", hint="'sha256:' and 64 hex digits, as decisions name it")
+        raise Misconfigured(
+            f"{digest[:80]!r} is not a valid digest", hint="'sha256:' and 64 hex digits, as decisions name it"
+        )
     found = store.read(lambda tx: tx.texts.get(digest))
     if found is None:
-        raise NotFound(f"no text of the configuration has the digest {digest}")
+        raise NotFound(f"no stored configuration has the digest {digest}")
     if found.kind != "policy":
         require(caller, Role.ADMIN)
     return {**plain(found), "at": rfc3339(found.at)}

@@ -66,7 +66,7 @@ class NotificationOperations:
         if found is None:
             known = ", ".join(sorted(self._file.current().targets)) or "none"
             raise NotFound(f"no target {target!r} in notify.yml", hint=f"known: {known}")
-        text = f"A test message from fleetwarden on {self._sender}, asked for by {caller.person}."
+        text = f"A test message from fleetwarden on {self._sender}, requested by {caller.person}."
         try:
             self._channel.send(found, Message(severity="info", title="[info] test message", body=text))
         except FleetError as error:

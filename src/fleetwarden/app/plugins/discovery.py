@@ -83,7 +83,7 @@ class Found:
         if missing:
             raise Misconfigured(
                 f"{label} cannot be used: it has no {', '.join(missing)}",
-                hint="the Protocols in fleetwarden.ports say what is needed",
+                hint="implement the protocol in fleetwarden.ports",
             )
         return plugin
 
@@ -97,7 +97,9 @@ def found(group: str) -> Sequence[Found]:
     by_name: dict[str, Found] = {}
     for plugin in sorted(every, key=lambda candidate: (candidate.name, candidate.package)):
         if plugin.name in by_name:
-            log.warning("two packages bring a part of one name", part=plugin.name, used=by_name[plugin.name].package)
+            log.warning(
+                "two packages provide a plug-in with the same name", part=plugin.name, used=by_name[plugin.name].package
+            )
         by_name.setdefault(plugin.name, plugin)
     return list(by_name.values())
 
@@ -114,7 +116,7 @@ def load(group: str, name: str) -> Any:
             return plugin.make()
     known = ", ".join(installed(group)) or "none"
     raise Misconfigured(
-        f"nothing that is installed brings {name!r} in {group} (installed: {known})",
+        f"no installed package provides {name!r} in {group} (installed: {known})",
         hint="pip install the package that has it, or correct the name",
     )
 

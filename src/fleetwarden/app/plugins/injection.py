@@ -148,5 +148,5 @@ def _require(part: object, names: tuple[str, ...]) -> None:
     if missing:
         raise Misconfigured(
             f"{type(part).__name__} cannot be used: it has no {', '.join(missing)}",
-            hint="the Protocols in fleetwarden.ports say what is needed",
+            hint="implement the protocol in fleetwarden.ports",
         )

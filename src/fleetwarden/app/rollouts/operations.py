@@ -96,7 +96,7 @@ class QuarantineOperations:
         declared = self._fleet().services.get(service)
         require(caller, Role.OPERATOR, "" if declared is None else declared.group)
         if not reason.strip():
-            raise Misconfigured("clearing a quarantine needs a reason", hint="say what was wrong, and what was mended")
+            raise Misconfigured("clearing a quarantine needs a reason", hint="describe the cause and the fix")
         if len(reason) > REASON_MAX:
             raise Misconfigured(f"a reason of {len(reason)} characters is too long", hint=f"at most {REASON_MAX}")
 
@@ -104,7 +104,8 @@ class QuarantineOperations:
             active = [quarantine for quarantine in tx.quarantines.standing() if quarantine.service == service]
             if not active:
                 raise NotFound(
-                    f"no version of {service!r} is in quarantine", hint="fleetwarden quarantine list names those"
+                    f"no version of {service!r} is in quarantine",
+                    hint="fleetwarden quarantine list shows the quarantined versions",
                 )
             cleared = [tx.quarantines.clear(quarantine.seq, by=caller.person, note=reason) for quarantine in active]
             named = ", ".join(quarantine.version for quarantine in cleared)

@@ -397,7 +397,7 @@ def _from_environment(environ: Mapping[str, str], working_dir: Path, warnings: l
             if value.strip() and name != "FLEET_CONFIG":
                 written[name] = _Written(value.strip(), ENVIRONMENT, 0, working_dir)
         elif name.startswith(OURS_IN_ENVIRONMENT):
-            warnings.append(Problem(ENVIRONMENT, 0, f"{name} is no setting, it has no effect{_close(name)}"))
+            warnings.append(Problem(ENVIRONMENT, 0, f"{name} is not a setting and has no effect{_close(name)}"))
     return written
 
 
@@ -427,7 +427,7 @@ def _from_env_file(folder: Path, problems: list[Problem], warnings: list[Problem
                 Problem(ENV_FILE, assignment.line, f"unknown setting {assignment.name}{_close(assignment.name)}")
             )
         else:
-            warnings.append(Problem(ENV_FILE, assignment.line, f"{assignment.name} is no setting, it has no effect"))
+            warnings.append(Problem(ENV_FILE, assignment.line, f"{assignment.name} is not a setting and has no effect"))
     return written
 
 

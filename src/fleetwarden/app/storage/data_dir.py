@@ -90,8 +90,8 @@ def refuse_another_folder(settings: Settings, running: RunningPlane) -> None:
         raise Misconfigured(
             f"the plane that holds {settings.fleet_data_dir} runs the folder {running.config}, "
             f"not {settings.config_dir}",
-            hint=f"say where this folder's data is: FLEET_DATA_DIR, in {settings.config_dir / '.env'} or in the "
-            f"environment; or mean that plane: --config {running.config}",
+            hint=f"set this folder's FLEET_DATA_DIR, in {settings.config_dir / '.env'} or in the environment; or "
+            f"select that plane: --config {running.config}",
         )
 
 
@@ -138,10 +138,10 @@ def prepare_data_folder(settings: Settings) -> Path:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
         raise Misconfigured(
-            f"the data folder {folder} cannot be made: {error.strerror}", hint="FLEET_DATA_DIR names another"
+            f"the data folder {folder} cannot be created: {error.strerror}", hint="set FLEET_DATA_DIR to another folder"
         ) from error
     if not os.access(folder, os.W_OK | os.X_OK):
-        raise Misconfigured(f"the data folder {folder} is not writable", hint="FLEET_DATA_DIR names another")
+        raise Misconfigured(f"the data folder {folder} is not writable", hint="set FLEET_DATA_DIR to another folder")
     if not settings.config_dir.resolve().is_relative_to(folder.resolve()):  # the configuration belongs in git
         with contextlib.suppress(OSError), (folder / ".gitignore").open("x") as ignore:
             ignore.write("*\n")  # keeps the admin token and the ledger key out of `git add .`
@@ -167,7 +167,7 @@ def kept_token(settings: Settings) -> str | None:
         return None
     except OSError as error:
         raise Misconfigured(
-            f"{file} cannot be read: {error.strerror}", hint="it belongs to whoever runs the plane; or give --token"
+            f"{file} cannot be read: {error.strerror}", hint="run as the plane's user, or give --token"
         ) from error
     return content.decode("ascii", errors="replace").strip() or None
 

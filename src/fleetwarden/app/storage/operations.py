@@ -108,7 +108,7 @@ class Storage:
     def _back_up(self, file: Path) -> Manifest:
         file = file.absolute()
         if not file.parent.is_dir():
-            raise Misconfigured(f"the folder {file.parent} does not exist", hint="make it first")
+            raise Misconfigured(f"the folder {file.parent} does not exist", hint="create it first")
         version, at = fleetwarden.__version__, self._clock.now()
         if self._database is None:
             return archive.back_up_postgresql(self._url, file, version=version, at=at)
@@ -125,7 +125,7 @@ class Storage:
                 hint="run the newer version, or restore a backup from before",
             )
         if before["schema"] is None:
-            raise NotFound("there is no store yet", hint="the first start makes it, with today's schema")
+            raise NotFound("there is no store yet", hint="the first start creates it, with the current schema")
         store, backup = self.open()
         store.close()
         return {**before, "migrated": before["outdated"], "backup": None if backup is None else str(backup)}
@@ -175,7 +175,7 @@ class Storage:
                 raise Conflict(
                     f"{error.message}: nothing was restored",
                     code="not_empty",
-                    hint="--replace puts the backup in its place and keeps what is there in the data folder",
+                    hint="--replace restores the backup and keeps the current store in the data folder",
                 ) from error
             raise
         # Archive the old ledger's checkpoints too, since its latest seals are not in the backup.
@@ -249,7 +249,7 @@ class Storage:
         if not report.sound:
             raise StoreUnavailable(
                 f"everything was copied, but its sealed ledger does not verify: {'; '.join(report.words())}",
-                hint="it did not before, either: 'fleetwarden ledger verify' says more",
+                hint="the source did not verify either: see 'fleetwarden ledger verify'",
             )
         return dict(report.plain())
 

@@ -70,10 +70,13 @@ def propose(
     """
     ours = SHORT.get(kind, kind) in SHORT.values()
     if own and ours:
-        raise Misconfigured(f"{SHORT.get(kind, kind)} is fleetwarden's own to carry out", hint="leave out --own")
+        raise Misconfigured(
+            f"{SHORT.get(kind, kind)} is a built-in kind, which fleetwarden executes", hint="leave out --own"
+        )
     if not own and not ours:
         raise Misconfigured(
-            f"{kind!r} is none of {', '.join(SHORT.values())}", hint="--own proposes a kind that you carry out yourself"
+            f"{kind!r} is not one of {', '.join(SHORT.values())}",
+            hint="--own proposes an external kind, which you execute yourself",
         )
     body: dict[str, Any] = {
         "kind": SHORT.get(kind, kind),
@@ -149,7 +152,7 @@ def _params(given: list[str]) -> dict[str, Any]:
         if not equals or not name.strip():
             raise Misconfigured(f"--param {one!r} is not K=V", hint="such as --param replicas=3")
         if name in found:
-            raise Misconfigured(f"--param {name} stands twice", hint="nothing was proposed")
+            raise Misconfigured(f"--param {name} appears twice", hint="nothing was proposed")
         try:
             read = json.loads(value)
         except ValueError:
@@ -176,7 +179,7 @@ def _show(call: Call, proposed: dict[str, Any], *, own: bool) -> None:
         screen.line("dry run: nothing will be changed", indent=2)
     if proposed["break_glass"]:
         screen.line(
-            "the glass is broken: freezes and windows are bypassed, and a critical notice is logged",
+            "break-glass: freezes and windows are bypassed, and a critical notification is logged",
             indent=2,
             tone="warn",
         )

@@ -62,7 +62,7 @@ def _known_state(state: str) -> None:
 
     known = [*map(str, ApprovalState), EVERY]
     if state not in known:
-        raise Misconfigured(f"--state {state!r} is no state of an approval", hint=f"one of {', '.join(known)}")
+        raise Misconfigured(f"--state {state!r} is not an approval state", hint=f"one of {', '.join(known)}")
 
 
 @approvals.command("show")

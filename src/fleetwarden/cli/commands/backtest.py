@@ -167,9 +167,9 @@ def backtest(
         return
     show(call.screen, found)
     if page is not None:
-        call.screen.line(f"a page with a picture: {page}", indent=2)
+        call.screen.line(f"report with charts: {page}", indent=2)
     elif call.screen.width is not None:
-        call.screen.line("--html FILE writes a page with a picture", indent=2)
+        call.screen.line("--html FILE writes a report with charts", indent=2)
 
 
 def _blocks(call: Call, service: str, compared: Sequence[str]) -> list[tuple[str, ScalingBlock]]:
@@ -276,7 +276,7 @@ def _moment(text: str, option: str) -> Micros:
     if re.fullmatch(r"[0-9]{1,11}(?:\.[0-9]{1,6})?", said, re.ASCII):
         return round(float(said) * SECOND)
     raise Misconfigured(
-        f"{option} {text!r} is no time", hint="with its zone: 2026-11-01T00:00:00Z, or seconds since 1970"
+        f"{option} {text!r} is not a valid time", hint="with its zone: 2026-11-01T00:00:00Z, or seconds since 1970"
     )
 
 

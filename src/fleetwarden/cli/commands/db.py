@@ -30,7 +30,7 @@ def _storage(call: Call) -> Storage:
 
     if call.names_a_plane:
         raise Misconfigured(
-            "db works on the store itself, not through a plane's address",
+            "db commands open the store directly and cannot use a plane's URL",
             hint="run it where the data folder is, or with FLEET_STORE_URL, and without --url and FLEET_URL",
         )
     return Storage(call.settings, system_clock())
@@ -59,7 +59,7 @@ def restore(
         return
     call.screen.line(f"restored {counted(done['rows'], 'row')} of {done['at']}; the store is frozen", indent=2)
     if done["replaced"]:
-        call.screen.line(f"what was there is kept in {from_here(Path(done['replaced']))}", indent=2)
+        call.screen.line(f"the previous store is kept in {from_here(Path(done['replaced']))}", indent=2)
     call.screen.line("What happened since the backup is unknown.  Tokens that were revoked since are valid again:")
     call.screen.line(f"{call.command('token list')}, {call.command('recover list')}", indent=2)
     call.screen.line(f"then {call.command('db release --reason …')}", indent=2)
@@ -72,7 +72,7 @@ def release(
 ) -> None:
     """Lift the freeze that follows a restore (admin only)."""
     body = _released(call, reason)
-    call.answer(body, "released: the fleet acts again unless something else is frozen")
+    call.answer(body, "released: actions resume unless another freeze is active")
 
 
 def _released(call: Call, reason: str) -> dict[str, Any]:
@@ -133,7 +133,7 @@ def copy(
         call.show_json(done)
         return
     call.screen.line(f"{counted(done['rows'], 'row')} copied to {done['to']}, and compared", indent=2)
-    call.screen.line("the old store is not used any more: set FLEET_STORE_URL to the new one", indent=2)
+    call.screen.line("the old store is no longer used: set FLEET_STORE_URL to the new one", indent=2)
 
 
 def _address(given: str) -> str:

@@ -62,7 +62,7 @@ def _of_plane(call: Call) -> list[dict[str, Any]]:
         client = call.remote_if_ready()
         return [] if client is None else list(client.get("/doctor")["findings"])
     except FleetError as error:
-        told = f"the plane cannot be asked: {error.message}"
+        told = f"the plane cannot be reached: {error.message}"
         return [{"check": "plane", "level": "error", "told": told, "hint": error.hint or None}]
 
 

@@ -105,7 +105,7 @@ def _show_blocked(call: Call, body: Mapping[str, Any]) -> None:
     also = sorted(set(body["running"]) - blocked)
     if also:
         call.screen.line(f"being stopped: {', '.join(also)}")
-    call.screen.line(f"Nothing was ended, since {counted(len(blocked), 'stop')} could not be carried out.")
+    call.screen.line(f"Nothing was stopped, since {counted(len(blocked), 'stop')} could not be executed.")
     if any(one.get("approval_id") for one in body["asked"]):
         alone = "if you run this fleet alone, set allow_self_approval: true under options: in policy.yml"
         start = f"start the plane ({call.command('up')}), " if offline else ""
@@ -115,7 +115,7 @@ def _show_blocked(call: Call, body: Mapping[str, Any]) -> None:
 def _obstacle(call: Call, one: Mapping[str, Any]) -> str:
     approval, decision = one.get("approval_id"), one.get("decision_id")
     if approval:
-        who = "it waits for a person (not the one who asked, unless the policy allows that)"
+        who = "it waits for approval (not by the requester, unless the policy allows that)"
         return f"{who}:  {call.command(f'approvals grant {approval}')}"
     look = f" ({call.command(f'decisions show {decision}')})" if decision else ""
     return f"{localised(str(one['reason']), None)}{look}"
@@ -141,7 +141,7 @@ def down(
     if client is None and running is None:
         stopped: list[str] = []
         if services and call.has_store():
-            call.progress("no plane runs here: what it left running is stopped by one that does only that")
+            call.progress("no plane runs here: starting a temporary server to stop the services")
             with without_a_plane(call) as ask:
                 stopped = stop_services(call, ask, clock)
         call.answer({"ended": False, "services_stopped": stopped}, "nothing runs here")
@@ -149,7 +149,9 @@ def down(
     stopped = []
     if services:
         if client is None:
-            raise Retryable("the plane is still starting and cannot be asked yet", hint="try again in a moment")
+            raise Retryable(
+                "the plane is still starting and does not accept requests yet", hint="try again in a moment"
+            )
         stopped = stop_services(call, over_http(client), clock)
     if running is not None:
         _end_process(call, running, clock)
@@ -164,7 +166,7 @@ def _end_process(call: Call, running: RunningPlane, clock: Clock) -> None:
     here = os.uname().nodename
     if running.host != here:
         where = f"the plane runs on {running.host}, this is {here}"
-        raise FleetError(where, hint="end it there, or name it with --url")
+        raise FleetError(where, hint="stop it there, or name it with --url")
     _signal(running, lambda: _holds(call, running))
     until = clock.monotonic() + END_WITHIN_S
     while _holds(call, running):
@@ -199,7 +201,7 @@ def _signal(running: RunningPlane, still_holds: Callable[[], bool]) -> None:
     except ProcessLookupError:
         return
     except PermissionError as error:
-        raise FleetError(f"process {running.pid} belongs to somebody else", hint="end it as its owner") from error
+        raise FleetError(f"process {running.pid} belongs to another user", hint="stop it as its owner") from error
     finally:
         os.close(handle)
 
@@ -216,4 +218,4 @@ def _end_remote(client: PlaneClient, clock: Clock) -> None:
         except FleetError:
             pass  # it is on its way down
         clock.wait(Event(), POLL_S)
-    raise FleetError(f"the plane at {client.url} still answers after {END_WITHIN_S:.0f} s")
+    raise FleetError(f"the plane at {client.url} still responds after {END_WITHIN_S:.0f} s")

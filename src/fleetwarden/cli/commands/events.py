@@ -40,16 +40,16 @@ def send(
         body: dict[str, Any] | bytes = _read(file)
     else:
         if not service:
-            raise typer.BadParameter("give a FILE, or --service NAME for a made one")
+            raise typer.BadParameter("give a FILE, or --service NAME to build an alert")
         made = {"service": service, "name": name, "severity": severity, "summary": summary or f"{name} of {service}"}
         body = _made(shape, made, _labels(label or []), resolved=resolved)
     answered = call.plane().post(f"/events/{source}" if source else "/events", body)
-    call.answer(answered, f"kept: {answered['accepted']} new, {answered['duplicates']} known already")
+    call.answer(answered, f"stored: {answered['accepted']} new, {answered['duplicates']} duplicate")
     if call.as_json:
         return
     for one in answered["events"]:
         about = one["service"] or f"{one['subject']} (no service)"
-        work = f", step {one['work_id']}" if one["work_id"] else ", known already"
+        work = f", step {one['work_id']}" if one["work_id"] else ", duplicate"
         call.screen.line(f"  {one['event_id']}  {one['severity']}  {about}{work}", indent=4)
 
 
@@ -68,7 +68,7 @@ def _labels(given: list[str]) -> dict[str, str]:
     for one in given:
         key, equals, value = one.partition("=")
         if not key or not equals:
-            raise typer.BadParameter(f"--label {one!r} is no K=V")
+            raise typer.BadParameter(f"--label {one!r} is not K=V")
         found[key] = value
     return found
 
@@ -79,7 +79,7 @@ def _made(shape: str, told: dict[str, str], labels: dict[str, str], *, resolved:
     from fleetwarden.domain.identifiers import rfc3339
 
     if shape not in SHAPES:
-        raise typer.BadParameter(f"--shape {shape!r} is none of {', '.join(SHAPES)}")
+        raise typer.BadParameter(f"--shape {shape!r} is not one of {', '.join(SHAPES)}")
     now = rfc3339(system_clock().now()) or ""
     labels = {"alertname": told["name"], "service": told["service"], "severity": told["severity"], **labels}
     if shape == "uptime-kuma":

@@ -34,7 +34,7 @@ def _scope(group: str | None, kind: str | None, service: str | None) -> tuple[st
     if len(given) > 1:
         names = " and ".join(f"--{name}" for name, _ in given)
         raise Misconfigured(
-            f"{names} together: a freeze is of one thing", hint="nothing was changed; several freezes may stand at once"
+            f"{names} together: a freeze has one scope", hint="nothing was changed; create a separate freeze for each"
         )
     return given[0] if given else ("", "")
 
@@ -63,7 +63,9 @@ def on(
     if call.as_json:
         call.show_json(body)
         return
-    what = f"Frozen, {scope} {value}: nothing further of it is begun." if scope else "Frozen: nothing further is begun."
+    what = (
+        (f"Frozen, {scope} {value}: no new actions start in this scope.") if scope else "Frozen: no new actions start."
+    )
     call.screen.line(what, tone="warn")
     _show_freezes(call, body, now)
     _show_in_flight(call, body)
@@ -106,7 +108,7 @@ def off(
             call.screen.line(f"lift it:  {call.command('freeze off --' + one['scope'] + ' ' + one['value'])}")
         call.screen.line(f"lift all:  {call.command('freeze off --all')}")
     else:
-        call.screen.line("Nothing is frozen: what is needed is decided anew on the next pass.")
+        call.screen.line("Nothing is frozen: actions resume on the next pass.")
     if stays and not scope:
         raise typer.Exit(1)
 
@@ -144,4 +146,4 @@ def _show_in_flight(call: Call, body: Mapping[str, Any]) -> None:
     for one in running:
         what = asked_for(one) if "kind" in one else "an action"
         look = call.command(f"actions show {one['id']}")
-        call.screen.line(f"  already under way: {one['id']}, {what}:  {look}", indent=4)
+        call.screen.line(f"  already in progress: {one['id']}, {what}:  {look}", indent=4)

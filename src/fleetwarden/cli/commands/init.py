@@ -20,8 +20,8 @@ __all__ = ["init"]
 
 USUAL = Path("fleet")
 WRITTEN = (  # name, shipped as, permissions, what it is
-    ("fleet.yml", "fleet.yml", 0o644, "which services there are, and how they should be"),
-    ("policy.yml", "policy.yml", 0o644, "what may be done without asking: for now everything asks first"),
+    ("fleet.yml", "fleet.yml", 0o644, "the services and their desired state"),
+    ("policy.yml", "policy.yml", 0o644, "the action policy: initially every change requires approval"),
     (".env", "env", 0o600, "settings"),
 )
 

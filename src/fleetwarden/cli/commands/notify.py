@@ -48,7 +48,7 @@ def test(
     """Send a test notification. Exits 1 if delivery fails."""
     body = call.plane().post("/notify/test", {"target": target})
     if body["delivered"]:
-        call.answer(body, f"{target} took a test message")
+        call.answer(body, f"{target} accepted a test message")
         return
-    call.answer(body, f"{target} did not take a test message: {body['error']}")
+    call.answer(body, f"{target} did not accept a test message: {body['error']}")
     raise typer.Exit(1)

@@ -46,7 +46,9 @@ def check(
         call.show_json(_as_json(found, in_force))
     elif file is None:
         where = _short(folder or Path())
-        call.screen.line(f"{where} has no {policy_test.POLICY}: the shipped default holds, everything asks first")
+        call.screen.line(
+            f"{where} has no {policy_test.POLICY}: the built-in policy applies, and every change requires approval"
+        )
     else:
         _show(call, found, in_force)
     if found.problems:

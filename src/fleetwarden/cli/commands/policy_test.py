@@ -121,7 +121,7 @@ def _params(given: list[str]) -> dict[str, Any]:
     for one in given:
         name, equals, value = one.partition("=")
         if not name or not equals or name in params:
-            raise Misconfigured(f"--param {one!r} is not K=V, or stands twice", hint="such as --param replicas=3")
+            raise Misconfigured(f"--param {one!r} is not K=V, or appears twice", hint="such as --param replicas=3")
         try:
             read = json.loads(value)
         except ValueError:

@@ -41,7 +41,7 @@ def list_(call: Call) -> None:
         rows.append((one["id"], asked_for(one), ago(one["started_at"], now), failed, told))
     call.screen.table(("ID", "CHANGE", "STARTED", "CAN BE SETTLED", "DETAIL"), rows)
     example = f'recover settle {items[0]["id"]} --as succeeded --reason "…"'
-    call.screen.line(f"look at the service, then say what you saw:  {call.command(example)}", indent=2)
+    call.screen.line(f"check the service, then record the outcome:  {call.command(example)}", indent=2)
 
 
 @recover.command("settle")

@@ -37,7 +37,7 @@ def clear(call: Call, reason: ReasonOption = "") -> None:
     if call.as_json:
         call.show_json(body)
         return
-    call.screen.line("The breaker is closed: what is needed is decided anew on the next pass.")
+    call.screen.line("The breaker is closed: actions resume on the next pass.")
 
 
 def _show(call: Call, body: Mapping[str, Any]) -> None:
@@ -47,12 +47,14 @@ def _show(call: Call, body: Mapping[str, Any]) -> None:
     for one in opened:
         names = ", ".join(one["names"])
         call.screen.line(
-            f"storm in {one['scope'].replace(':', ' ')} since {shown(one['since'], None)}: "
-            f"{one['sick']} of {one['total']} services are sick ({names}), from {one['threshold']} on it is one",
+            f"storm in {one['scope'].replace(':', ' ')} since {shown(one['since'], None)}: {one['sick']} of "
+            f"{one['total']} services are unhealthy ({names}), and the threshold is {one['threshold']}",
             indent=2,
             tone="warn",
         )
         if one.get("calm_since"):
-            call.screen.line(f"  fewer since {shown(one['calm_since'], None)}: it ends after 5 calm minutes", indent=4)
+            call.screen.line(
+                f"  fewer since {shown(one['calm_since'], None)}: it ends after 5 stable minutes", indent=4
+            )
     if opened:
         call.screen.line(f"close it:  {call.command('storm clear --reason …')}")

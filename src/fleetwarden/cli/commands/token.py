@@ -58,7 +58,7 @@ def create(
 ) -> None:
     """Create a token. Its secret is shown only once."""
     if into is not None and not (into.parent.is_dir() and os.access(into.parent, os.W_OK)):
-        raise Misconfigured(f"{into.parent} is no folder that can be written to", hint="no token was made")
+        raise Misconfigured(f"{into.parent} is not a writable folder", hint="no token was created")
     if local:
         made, now = _at_the_store(call, name, tuple(roles or ("admin",)), person, for_s, _teams(teams))
     else:
@@ -119,7 +119,7 @@ def _at_the_store(
     if running is not None:
         raise Refused(
             f"process {running.pid} holds the store, so it cannot be opened here",
-            hint=f"with a valid token leave --local out; without one end the plane first: {call.command('down')}",
+            hint=f"omit --local if you have a valid token; otherwise stop the plane first: {call.command('down')}",
         )
     call.prepare_store(makes=True)
     with opened(call.settings) as authority:
@@ -217,4 +217,4 @@ def revoke(call: Call, name: Annotated[str, typer.Argument(metavar="NAME", help=
     if call.as_json:
         call.show_json(ended)
     else:
-        call.screen.line(f"{ended['name']} is revoked: it opens nothing any more")
+        call.screen.line(f"{ended['name']} is revoked and can no longer be used")

@@ -122,14 +122,14 @@ def _run(call: Call, settings: Settings, ending: _Ending) -> None:
             _wait(call, plane, ending, serving)
             left = _still_running(plane)
             call.progress("")  # behind the ^C of a terminal
-            call.progress("ending: nothing more is begun, what is under way may finish (Ctrl-C again does not wait)")
+            call.progress("stopping: actions in progress may finish (press Ctrl-C again to skip the wait)")
     finally:
         drained = plane.stop(DRAIN_S)
         announcement.release()
     if serving.error is not None:
         raise serving.error
     if not drained:
-        call.progress("! something was still under way; its outcome is settled at the next start", tone="warn")
+        call.progress("! an action was still in progress; its outcome is settled at the next start", tone="warn")
     keep = f"; {counted(left, 'service')} keep{'s' if left == 1 else ''} running" if left else ""
     stops = f", {call.command('down --services')} stops {'it' if left == 1 else 'them'}" if left else ""
     call.progress(f"the plane has ended{keep}{stops}")
@@ -237,7 +237,7 @@ def _token(call: Call, plane: Plane, settings: Settings) -> str:
     try:
         plane.authenticate(kept)
     except Unauthenticated:
-        return f"the token in {where} is not valid any more: {call.command('token create --local')} makes another"
+        return f"the token in {where} is no longer valid: {call.command('token create --local')} creates another"
     return f"token in {where}"
 
 

@@ -28,7 +28,7 @@ def show_approvals(screen: Screen, items: Sequence[Item], now: Any, *, every_sta
 
 def _head(one: Item, now: Any) -> list[str]:
     parts = [str(one["kind"]), str(one["target"])]
-    requester = f"asked by {one['requested_by']} {ago(one['at'], now)}"
+    requester = f"requested by {one['requested_by']} {ago(one['at'], now)}"
     parts.append(requester + (" (dry run)" if one.get("dry_run") else ""))
     if one["status"] == "pending":
         parts += [f"expires {shown(one['expires_at'], now, seconds=False)}", _needs(one)]
@@ -105,7 +105,7 @@ def show_approval(screen: Screen, one: Item, now: Any, *, grant: str, reject: st
     rows = [
         ("status", status_word(one["status"])),
         ("decision", str(one["decision_id"])),
-        ("exactly", f"{one['digest']} (what is granted is this request and no other)"),
+        ("exactly", f"{one['digest']} (the approval covers only this request)"),
         ("skips", ", ".join(one.get("waives") or ()) or "nothing"),
     ]
     if one.get("superseded_by"):

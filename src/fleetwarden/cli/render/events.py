@@ -20,7 +20,7 @@ _GONE: tuple[object, ...] = (None, "", [], {})
 def show_log(screen: Screen, entries: Sequence[Item], now: Any) -> None:
     """Print the steps under the playbook's name."""
     names = [str(entry["answered_by"]) for entry in entries if entry.get("answered_by")]
-    screen.line(f"what was done about it, by the playbook {names[0]}" if names else "what was done about it")
+    screen.line(f"remediation, by the playbook {names[0]}" if names else "remediation")
     rows = [
         (shown(entry.get("at"), now), str(entry.get("kind", "")), _word(entry), localised(_told(entry), now))
         for entry in entries

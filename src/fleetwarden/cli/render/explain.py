@@ -30,7 +30,7 @@ def show_scaling(screen: Screen, body: Item, now: Any) -> None:
     if intent:
         change = f"{intent['observed']} → {intent['desired']} replicas"
         note = localised(str(intent.get("note") or ""), now)
-        state = "a person's override" if intent["operation"] == "override" else status_word(intent["state"])
+        state = "an operator's override" if intent["operation"] == "override" else status_word(intent["state"])
         line = (
             f"Intent {intent['id']} (revision {intent['revision']}): {change}, {state} {ago(intent['moved_at'], now)}"
         )
@@ -43,7 +43,7 @@ def _outcome(told: Item) -> str:
     bounds = f"; at least {limits['min']}, at most {limits['max']}" if limits else ""
     there = f"{told['current']} {'is' if told['current'] == 1 else 'are'} there{bounds}"
     if told.get("code") in _WITHOUT_A_COUNT:
-        return f"no count follows from that; {there}"
+        return f"no recommendation; {there}"
     return f"{counted(int(told['raw']), 'replica')} would carry it, {there}"
 
 
@@ -92,7 +92,7 @@ def show_explanation(screen: Screen, body: Item, words: Words) -> None:
 def _situation(screen: Screen, body: Item, now: Any) -> None:
     name, observed, desired = body["service"], body.get("observed"), body["desired"]
     if not observed:
-        screen.line(f"{name}: no observation, so its state is unknown and nothing is done", indent=2)
+        screen.line(f"{name}: no observation, so its state is unknown and no action is taken", indent=2)
     else:
         since, at = parsed(observed.get("since")), parsed(observed.get("observed_at"))
         seen = f"seen by: {observed.get('source')}"

@@ -14,7 +14,7 @@ __all__ = ["override_words", "show_history", "show_overrides", "show_plan"]
 Item = Mapping[str, Any]
 _WOULD = {
     "act": "would be done",
-    "ask": "a person would be asked",
+    "ask": "would require approval",
     "wait": "waits",
     "deny": "would be denied",
     "later": "a later pass",
@@ -33,7 +33,7 @@ def override_words(item: Item, now: Any) -> str:
 def show_overrides(screen: Screen, items: Sequence[Item], now: Any) -> None:
     """A page of overrides."""
     if not items:
-        screen.line("nothing is overridden: the files say what is asked for")
+        screen.line("no active overrides")
         return
     rows = [
         (override["id"], shown(override["at"], now), override_words(override, now), _standing(override, now))
@@ -68,7 +68,7 @@ def show_plan(screen: Screen, body: Item) -> None:
     if rows:
         screen.table(("SERVICE", "CHANGE", "VERDICT", "REASON", "NEEDED SINCE"), rows, tones=TONES)
     for grant in body.get("grants") or ():
-        screen.line(f"granted, carried out first: {asked_for({**grant, 'target': grant['service']})}", indent=2)
+        screen.line(f"granted, executed first: {asked_for({**grant, 'target': grant['service']})}", indent=2)
     at_rest = body.get("at_rest") or {}
     if not rows and not body.get("grants"):
         screen.line("Nothing would be done now.")

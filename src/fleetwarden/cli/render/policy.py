@@ -49,7 +49,7 @@ def show_explained(call: Call, said: Explained, body: dict[str, Any]) -> None:
         _show_rule(call, place, candidate)
     if not body["overrides_of_a_plane"]:
         screen.line()
-        screen.line("Files only: no override of a running plane was looked at, and no budget counts as used.", indent=2)
+        screen.line("Files only: runtime overrides are not considered, and budgets are assumed unused.", indent=2)
 
 
 def _show_rule(call: Call, place: int, one: Considered) -> None:

@@ -99,7 +99,7 @@ def _intent(item: Item, now: Any) -> Sequence[object]:
     change = f"{item['service']} {item['observed']} → {item['desired']}"
     actor = "a person" if item["operation"] == "override" else item["decision_id"]
     detail = localised(str(item.get("note") or ""), now)
-    state = "held by an override" if item["operation"] == "override" else status_word(item["state"])
+    state = "pinned by an override" if item["operation"] == "override" else status_word(item["state"])
     state = "done, overtaken" if item.get("overtaken_by") else state
     return item["id"], shown(item["at"], now), f"{change} (revision {item['revision']})", state, actor, detail
 
@@ -115,7 +115,7 @@ def _watch(item: Item, now: Any) -> Sequence[object]:
     version = f" {item['version']}" if item.get("version") else ""
     after = f"{item['action_id']} ({item['kind']})" if item.get("action_id") else str(item["kind"])
     detail = item.get("follow_up") or item.get("reason") or f"until {shown(item['deadline'], now)}"
-    checks = f"{item['healthy']} of {item['looks']} well"
+    checks = f"{item['healthy']} of {item['looks']} passed"
     subject = f"{item['service']}{version}"
     return item["id"], shown(item["at"], now), subject, after, item["status"], checks, localised(str(detail), now)
 
@@ -136,9 +136,7 @@ LAYOUTS: Mapping[str, Layout] = {
     "decisions": Layout(
         ("ID", "TIME", "CHANGE", "VERDICT", "REQUESTER", "RESULT", "REASON"), _decision, "no decision on record"
     ),
-    "executions": Layout(
-        ("ID", "TIME", "CHANGE", "STATE", "DECISION", "DETAIL"), _execution, "nothing was carried out"
-    ),
+    "executions": Layout(("ID", "TIME", "CHANGE", "STATE", "DECISION", "DETAIL"), _execution, "nothing was executed"),
     "actions": Layout(("ID", "TIME", "CHANGE", "STATE", "DECISION", "DETAIL"), _action, "no action on record"),
     "watches": Layout(("ID", "TIME", "SERVICE", "AFTER", "STATUS", "PROBES", "RESULT"), _watch, "no watch on record"),
     "quarantines": Layout(
@@ -146,9 +144,7 @@ LAYOUTS: Mapping[str, Layout] = {
     ),
     "work": Layout(("ID", "TIME", "TASK", "STATE", "ATTEMPTS", "DETAIL"), _work, "no work on record"),
     "reports": Layout(("ID", "TIME", "KIND", "STATUS", "SUMMARY"), _report, "no report yet"),
-    "foreign": Layout(
-        ("ID", "TIME", "CHANGE", "STATE", "SET BY", "NOTE"), _foreign_change, "nobody else changed anything"
-    ),
+    "foreign": Layout(("ID", "TIME", "CHANGE", "STATE", "SET BY", "NOTE"), _foreign_change, "no drift on record"),
     "messages": Layout(("ID", "TIME", "TARGET", "STATE", "ATTEMPTS", "SUMMARY"), _message, "no message on record"),
     "journal": Layout(("ID", "TIME", "SEVERITY", "TOPIC", "ACTOR", "SUMMARY"), _journal, "the journal is empty"),
 }

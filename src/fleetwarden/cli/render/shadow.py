@@ -14,7 +14,7 @@ __all__ = ["show_report", "show_reports"]
 Item = Mapping[str, Any]
 _HOW = "that takes mode: observe, or controller_mode: external_hpa or external_keda"
 _WRITERS = {
-    "observe": "whoever writes its count (mode observe)",
+    "observe": "the current replica writer (mode observe)",
     "external_hpa": "its HorizontalPodAutoscaler",
     "external_keda": "KEDA",
 }
@@ -26,10 +26,10 @@ def show_report(screen: Screen, one: Item, now: Any) -> None:
         why = f"{_HOW}, and a scaling block" if one["writer"] is None else "is the autoscaler on? FLEET_AUTOSCALER=1"
         screen.line(f"{one['service']}: nothing was evaluated in shadow in that time ({why})")
         return
-    other = _WRITERS.get(str(one["writer"]), "whoever wrote its count then")
+    other = _WRITERS.get(str(one["writer"]), "the replica writer at that time")
     screen.line(f"{one['service']}  {shown(one['since'], now)} to {shown(one['until'], now)}, against {other}")
     if one["agreement"] is None:
-        screen.line("no evaluation rests on evidence: nothing to compare", indent=2, tone="warn")
+        screen.line("no evaluation had usable data: nothing to compare", indent=2, tone="warn")
     else:
         screen.line(f"both wanted the same count {_share(one['agreement'])} of {spelled(one['judged_s'])}", indent=2)
     if one["unjudged_s"]:
@@ -71,7 +71,7 @@ def show_reports(screen: Screen, items: Sequence[Item]) -> None:
         for one in items
     ]
     screen.table(("SERVICE", "WRITER", "AGREE", "REPLICA-HOURS", "ACTIONS", "REVERSALS", "UNDERPROVISIONED"), rows)
-    screen.line("pairs: what fleetwarden would have asked for / what the other did", tone="quiet")
+    screen.line("pairs: fleetwarden's recommendation / the actual count", tone="quiet")
 
 
 def _share(value: float) -> str:

@@ -100,7 +100,7 @@ def last_action(item: Item, now: Any) -> str:
     if opened:
         if opened["state"] == "recovery_pending":
             return f"{asked_for(opened)}: outcome unknown ({opened['id']})"
-        state = "under way" if opened["state"] == "running" else "about to begin"
+        state = "in progress" if opened["state"] == "running" else "about to begin"
         return f"{asked_for(opened)}: {state} ({opened['id']})"
     done = item.get("last_action")
     if not done:

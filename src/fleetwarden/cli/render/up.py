@@ -147,7 +147,7 @@ def _tries(services: Sequence[Item], command: Command) -> list[tuple[str, str]]:
     tries: list[tuple[str, str]] = []
     if waiting:
         first = waiting[0]["approval"]
-        tries.append((command("approvals list"), "what waits for you, and what it would change"))
+        tries.append((command("approvals list"), "pending approvals, and what they would change"))
         grant = command(f"approvals grant {first['short_id']}")
         tries.append((grant, f"let it {act(first['kind'])} {first['target']}"))
     if running:
@@ -158,10 +158,10 @@ def _tries(services: Sequence[Item], command: Command) -> list[tuple[str, str]]:
         first_of = (waiting or services)[0]["name"]
         tries.append((command(f"explain {first_of}"), "why it was, or was not, acted upon"))
     tries += [
-        (command('freeze on --reason "lunch"'), "nothing acts until you say: freeze off"),
+        (command('freeze on --reason "lunch"'), "block all actions until: freeze off"),
         (command("status"), "the fleet at a glance"),
         (command("decisions"), "what was decided, and by which rule"),
-        (command("policy check"), "look at a changed policy before it counts"),
+        (command("policy check"), "validate a changed policy"),
     ]
     return tries[:5]
 

@@ -86,11 +86,11 @@ class PolicyContext:
         if request.kind == Kind.ROLLBACK:  # a watch only returns to a verified version
             return ""
         if self._storms is None:
-            return "what is stored of the storm breaker cannot be read"
+            return "the stored circuit breaker state cannot be read"
         breaker = self._storms.for_group(request.group)
         if breaker is None:
             return ""
-        return f"a storm since {rfc3339(breaker.since)}: {breaker.sick} of {breaker.total} services are sick"
+        return f"a storm since {rfc3339(breaker.since)}: {breaker.sick} of {breaker.total} services are unhealthy"
 
     def uses(self, kind: str, target: str, since: Micros, *, dry_run: bool, limit: int) -> Sequence[Use]:
         if target not in self._asked:

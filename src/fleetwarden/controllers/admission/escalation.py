@@ -48,10 +48,10 @@ def escalate_for_approval(
     """
     for known in tx.approvals.open_of(request.target, request.kind):
         if known.status in (ApprovalState.PENDING, ApprovalState.GRANTED):
-            return Escalated(approval=known.id, reason=f"{known.id} stands for it already")
+            return Escalated(approval=known.id, reason=f"{known.id} already covers it")
     ruling = evaluate_policy(tx, configuration, freeze_file, request)
     if ruling.permanent:
-        _tell(tx, request, f"{reason}; nobody can be asked: {ruling.reason}")
+        _tell(tx, request, f"{reason}; approval cannot be requested: {ruling.reason}")
         return Escalated(approval="", reason=ruling.reason)
     texts.keep(tx, configuration)
     queued = tuple(sorted({*ruling.queued_by, "tier"}))
@@ -88,7 +88,7 @@ def escalate_failure_gap(
     """
     service = event.event.service or ""
     names: list[JsonValue] = [outage.id for outage in outages]
-    reason = f"{service} failed {len(outages)} times in a row ({', '.join(map(str, names))}): find out why"
+    reason = f"{service} failed {len(outages)} times in a row ({', '.join(map(str, names))}): investigate the cause"
     request = ActionRequest(
         kind=Kind.FAILURE_GAP,
         target=service,

@@ -157,7 +157,11 @@ class Gate:
             for request in requests:
                 if most is not None and spent >= most:
                     admissions.append(
-                        Admission(request=request, answer=AdmissionResult.DEFERRED, reason="this pass has done enough")
+                        Admission(
+                            request=request,
+                            answer=AdmissionResult.DEFERRED,
+                            reason="deferred: this pass reached its action limit",
+                        )
                     )
                     continue
                 admission = self._admit_one(tx, configuration, freeze_file, request, context)
@@ -196,7 +200,7 @@ class Gate:
             return self._queue(tx, configuration, decision, ruling, waiting)
         for old in waiting:
             if not _claimed(tx, old) and (DEFINITION not in old.request.params or applies_edits(request)):
-                withdraw(tx, old, f"no longer needed: {decision.id} allows it without a person", None)
+                withdraw(tx, old, f"no longer needed: {decision.id} allows it without approval", None)
         if request.kind not in ACTUATED_KINDS:
             return Admission(request=request, answer=AdmissionResult.ALLOWED, reason=ruling.reason, decision=decision)
         return self.prepare(tx, decision, None)
@@ -293,7 +297,7 @@ def simulated_already(tx: Tx, configuration: Configuration, request: ActionReque
         return None
     record = tx.outbox.get(last.action_seq)
     same = canonical_json(record.request.evidence.facts) == canonical_json(request.evidence.facts)
-    return f"simulated already ({record.id})" if same and record.state is OutboxState.SIMULATED else None
+    return f"already simulated ({record.id})" if same and record.state is OutboxState.SIMULATED else None
 
 
 def busy_reason(tx: Tx, request: ActionRequest) -> str | None:
@@ -449,8 +453,8 @@ def _tell_of_broken_glass(tx: Tx, decision: ActionDecision) -> None:
             actor=request.requested_by,
             subject=request.target,
             severity="critical",
-            summary=f"{request.requested_by} broke the glass for {request.kind} {request.target}"
-            f" ({decision.verdict.value}): {request.reason}",
+            summary=f"{request.requested_by} used break-glass for {request.kind} {request.target} "
+            f"({decision.verdict.value}): {request.reason}",
             detail={"decision": decision.id, "passes": ["freeze", "window"]},
         )
 

@@ -89,7 +89,7 @@ def validate_intent(
     if latest.state is not IntentState.INTENT_ACCEPTED:
         return Validation(fate=ValidationResult.GONE, reason=f"{row.id} is {latest.state.value}")
     if request.params.get("replicas") != latest.intent.desired_replicas or request.target != latest.intent.service:
-        return Validation(fate=ValidationResult.GONE, reason=f"the request is not what {row.id} asks for")
+        return Validation(fate=ValidationResult.GONE, reason=f"the request does not match intent {row.id}")
     if configuration.fleet.error:
         return Validation(
             fate=ValidationResult.WAIT, reason=f"the registry cannot be read: {configuration.fleet.error}"
@@ -119,7 +119,7 @@ def _age(tx: Tx, row: IntentRow, limits: IntentLimits) -> Validation | None:
     age = tx.now() - (row.accepted_at or row.moved_at)
     if age < int(limits.max_age_s * SECOND):
         return None
-    reason = f"accepted {seconds(age):.0f} s ago and not carried out: its signals say nothing about now"
+    reason = f"accepted {seconds(age):.0f} s ago and not executed: its samples are stale"
     return Validation(fate=ValidationResult.REJECTED, reason=reason)
 
 
@@ -157,4 +157,4 @@ def _limits(
         return Validation(fate=ValidationResult.PROCEED, reason=ruling.reason)
     needs_approval = ruling.verdict is Verdict.QUEUE_APPROVAL and "tier" in ruling.queued_by
     result = ValidationResult.REJECTED if ruling.permanent or needs_approval else ValidationResult.WAIT
-    return Validation(fate=result, reason=f"refused at the last check: {ruling.reason}")
+    return Validation(fate=result, reason=f"refused by the preflight check: {ruling.reason}")

@@ -214,7 +214,7 @@ def _repeated(sample: Sample, used: float) -> Reading:
         service=sample.service,
         signal=sample.signal,
         fault=SampleFault.REPLAYED,
-        reason="it has the time of the last one that was used, and another value",
+        reason="it has the same timestamp as the previous sample, but a different value",
         source=sample.source,
     )
 
@@ -224,19 +224,19 @@ def _standing(
 ) -> tuple[int, str] | None:
     """Why the service is not evaluated or, with the code `_OPEN`, why it may only grow."""
     if service is None:
-        return Reason.SKIP_INVALID, "it is not declared any more"
+        return Reason.SKIP_INVALID, "it is no longer declared"
     block = service.scaling
     if block is None or service.scaling_error is not None:
         detail = (
             "" if service.scaling_error is None else f"{service.scaling_error.field}: {service.scaling_error.reason}"
         )
-        return Reason.SKIP_INVALID, f"its scaling block is invalid ({detail}): the count is held"
+        return Reason.SKIP_INVALID, f"its scaling block is invalid ({detail}): the count is unchanged"
     if service.desired is DesiredState.STOPPED:
-        return Reason.SKIP_STOPPED, "it is to be stopped"
+        return Reason.SKIP_STOPPED, "its desired state is stopped"
     if service.count_wish is not None:
-        return Reason.SKIP_OVERRIDE, f"its count is held by {service.count_wish.words}"
+        return Reason.SKIP_OVERRIDE, f"its count is pinned by {service.count_wish.words}"
     if block.paused:
-        return Reason.SKIP_PAUSED, "scaling.paused says so"
+        return Reason.SKIP_PAUSED, "scaling.paused is set"
     if service.paused:
         return Reason.PREVENTED, service.paused
     if (rollout := rollouts.get(service.name)) is not None:
@@ -284,8 +284,8 @@ def _fewer(table: BlockTable, memory: TrackingState, row: int, seen: ObservedSer
 def _incomplete(sample: Sample, seen: ObservedService | None) -> str:
     """Return why this sample cannot justify scaling down, or ""."""
     if sample.confidence < CONFIDENT:
-        return f"its source is {sample.confidence:.0%} sure of it, {CONFIDENT:.0%} are needed for fewer"
-    return "it leaves replicas out, or is of another version than runs" if _too_thin(sample, seen) else ""
+        return f"its source reports confidence {sample.confidence:.0%}, and {CONFIDENT:.0%} is required to scale down"
+    return "it omits replicas, or describes a version that is not running" if _too_thin(sample, seen) else ""
 
 
 def _too_thin(sample: Sample, seen: ObservedService | None) -> bool:

@@ -193,12 +193,16 @@ class IntentBatch:
     def _declared_otherwise(self, proposal: ScaleProposal) -> WriteResult | None:
         now = self._configuration.fleet.services.get(proposal.service.name)
         if self._configuration.fleet.error or now is None or now.scaling is None:
-            return _answer(proposal, WriteStatus.STALE, "its declaration cannot be read, or is gone, a moment later")
+            return _answer(proposal, WriteStatus.STALE, "its declaration was just removed or became unreadable")
         if now.count_wish is not None or now.desired is DesiredState.STOPPED:
-            reason = "it is to be stopped" if now.count_wish is None else f"its count is held by {now.count_wish.words}"
+            reason = (
+                ("its desired state is stopped")
+                if now.count_wish is None
+                else (f"its count is pinned by {now.count_wish.words}")
+            )
             return _answer(proposal, WriteStatus.SUSPENDED, reason)
         if now != proposal.service:
-            return _answer(proposal, WriteStatus.STALE, "it was declared anew a moment ago")
+            return _answer(proposal, WriteStatus.STALE, "its declaration has just changed")
         return None
 
     def _other_revision(self, proposal: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
@@ -208,7 +212,7 @@ class IntentBatch:
         return _answer(
             proposal,
             WriteStatus.STALE,
-            f"revision {proposal.expected_revision} is not the latest any more: {newest} is",
+            f"revision {proposal.expected_revision} is outdated: the latest is {newest}",
         )
 
     def _said_already(self, proposal: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
@@ -217,9 +221,9 @@ class IntentBatch:
             return None
         same = latest.intent.desired_replicas == proposal.desired
         if same and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED):
-            return _answer(proposal, WriteStatus.SAME, f"{latest.id} asks for {proposal.desired} already", row=latest)
+            return _answer(proposal, WriteStatus.SAME, f"{latest.id} already requests {proposal.desired}", row=latest)
         if same and latest.state is IntentState.SIMULATED and proposal.request.dry_run:
-            return _answer(proposal, WriteStatus.SAME, f"{latest.id} was simulated already", row=latest)
+            return _answer(proposal, WriteStatus.SAME, f"{latest.id} was already simulated", row=latest)
         wait = int(proposal.cooldown_s * SECOND)
         since = self._tx.now() - latest.moved_at
         if latest.state is IntentState.REJECTED and since < wait:
@@ -252,7 +256,7 @@ class IntentBatch:
         record = self._records.get(proposal.service.name)
         ours = record is not None and latest is not None and latest.action_seq == record.seq
         if record is not None and not (ours and record.state is OutboxState.PREPARED):
-            return _answer(proposal, WriteStatus.BUSY, f"{record.id} ({record.request.kind}) of it is under way")
+            return _answer(proposal, WriteStatus.BUSY, f"{record.id} ({record.request.kind}) is in progress")
         if latest is not None and under_way(self._tx, latest):
             return _answer(proposal, WriteStatus.BUSY, f"the outcome of {latest.id} is unknown")
         return None
@@ -278,10 +282,10 @@ class IntentBatch:
         if needs_approval and open_one is not None and (latest is None or latest.approval_seq != open_one.seq):
             requester = open_one.request.requested_by
             return _answer(
-                proposal, WriteStatus.WAITING, f"{requester} has asked for another count: approval {open_one.id}"
+                proposal, WriteStatus.WAITING, f"{requester} has requested another count: approval {open_one.id}"
             )
         if needs_approval and (until := self._too_soon(proposal, latest)) is not None:
-            reason = "people were asked about it anew a moment ago: the next question waits"
+            reason = "approval requests for this service are rate limited"
             return _answer(proposal, WriteStatus.WAITING, reason, row=latest, until=until)
         draft = draft_of(request, ruling)
         replaces = latest is not None and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
@@ -294,7 +298,7 @@ class IntentBatch:
         decision = tx.decisions.append(draft)
         self._standing.note(draft)
         if latest is not None and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED):
-            latest = supersede(tx, latest, f"{proposal.desired} is wanted by now ({decision.id})")
+            latest = supersede(tx, latest, f"{proposal.desired} is now recommended ({decision.id})")
         approval = None
         if needs_approval:
             waives = tuple(sorted(ruling.queued_by))

@@ -81,7 +81,7 @@ class IntentWriter:
             spent = 0
             for proposal in proposals:
                 if most is not None and spent >= most:
-                    one_by_one.defer(proposal, "this pass has done enough")
+                    one_by_one.defer(proposal, "deferred: this pass reached its action limit")
                     continue
                 spent += one_by_one.put(proposal) in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED)
             results = one_by_one.answers()
@@ -132,7 +132,9 @@ class IntentWriter:
         refused = unit_refusal(tx, configuration.fleet, request, current=row.intent.observed_replicas)
         age = tx.now() - row.intent.created_at
         if refused is None and age >= int(max_age_s * SECOND):
-            reason = f"its window is open, {seconds(age):.0f} s after its signals: what is wanted now is asked for anew"
+            reason = (
+                f"its window opened {seconds(age):.0f} s after its samples were taken: the count will be recomputed"
+            )
             supersede(tx, row, reason)
             return 1
         if refused is None and unfit(want_of(row), tx.now(), self.patience) is not None:
@@ -169,5 +171,5 @@ def _end_if_old(tx: Tx, row: IntentRow, max_age_s: float) -> int:
         OutboxState.RECOVERY_PENDING,
     ):
         return 0
-    reject(tx, row, f"accepted {seconds(age):.0f} s ago and not carried out: its signals say nothing about now")
+    reject(tx, row, f"accepted {seconds(age):.0f} s ago and not executed: its samples are stale")
     return 1

@@ -181,8 +181,8 @@ def _tell(tx: Tx, one: _Shortfall, at: Micros) -> None:
         actor="autoscaler",
         subject=one.row.service,
         severity="error",
-        summary=f"{one.row.service}: {one.ready} of the {one.wanted} replicas that were asked for are ready, for "
-        f"{minutes} minutes (since {rfc3339(one.row.since)}); no more are asked for before these are there",
+        summary=f"{one.row.service}: {one.ready} of the {one.wanted} requested replicas are ready, "
+        f"for {minutes} minutes (since {rfc3339(one.row.since)}); scaling up is paused until the rest are ready",
         detail={
             "incident": "not_placed",
             "wanted": one.wanted,

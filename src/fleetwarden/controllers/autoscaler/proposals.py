@@ -76,7 +76,7 @@ class ProposalBuilder:
             if service.mode is Mode.OBSERVE or service.controller_mode != NATIVE:
                 _hold(verdicts, sight, row, Reason.EXTERNAL)
                 mode = service.controller_mode
-                reason = "its mode is observe" if mode == NATIVE else f"{mode} writes its count"
+                reason = "its mode is observe" if mode == NATIVE else f"{mode} manages its replica count"
                 sight.standing[row] = f"evaluated only: {reason}"
             else:
                 chosen.append(row)

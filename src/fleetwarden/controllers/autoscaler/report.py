@@ -76,26 +76,26 @@ class ServiceEvaluation(Record):
 
 
 _WORDS: Mapping[Reason, str] = {
-    Reason.SCALE_UP: "{current} → {desired} is wanted",
-    Reason.SCALE_DOWN: "{current} → {desired} is wanted",
+    Reason.SCALE_UP: "{current} → {desired} is recommended",
+    Reason.SCALE_DOWN: "{current} → {desired} is recommended",
     Reason.AT_TARGET: "the load needs {current}: no change",
     Reason.AT_MAX: "at its maximum of {current}; the load needs {desired_raw}",
     Reason.AT_MIN: "at its minimum of {current}; the load needs {desired_raw}",
     Reason.DEADBAND: "the load is within the deadband of its target",
     Reason.STABILIZING: "the load needs {desired_raw}: sample {samples} of {needed} in that direction",
-    Reason.WINDOW: "the load needs {desired_raw}: its stabilization window holds {current}",
+    Reason.WINDOW: "the load needs {desired_raw}: the stabilization window keeps {current}",
     Reason.SKIP_METRICS: "no usable sample{detail}",
-    Reason.SKIP_UNOBSERVED: "no observation: nothing is done without evidence",
-    Reason.SKIP_UNKNOWN: "its state is unknown: nothing is done without evidence",
-    Reason.SKIP_DOWN: "it is down: it is repaired, not scaled",
-    Reason.NOT_ASKED: "its signal was not asked for in this batch",
+    Reason.SKIP_UNOBSERVED: "no observation, so no action is taken",
+    Reason.SKIP_UNKNOWN: "its state is unknown, so no action is taken",
+    Reason.SKIP_DOWN: "it is down: repair comes before scaling",
+    Reason.NOT_ASKED: "its signal was not queried in this batch",
     Reason.NO_NEWS: "waiting for the next sample",
-    Reason.NOT_PLACED: "{ready} of {current} replicas are ready: no more are asked for before these are there",
-    Reason.WARMING: "its newest replicas are warming up: their share of the average says nothing yet",
-    Reason.BLOCKED_DOWN: "fewer would do, but a signal is missing or incomplete{detail}: that never shrinks anything",
+    Reason.NOT_PLACED: "{ready} of {current} replicas are ready: scaling up waits for the rest",
+    Reason.WARMING: "its newest replicas are warming up, so the average is not yet reliable",
+    Reason.BLOCKED_DOWN: "scaling down is blocked because a signal is missing or incomplete{detail}",
     Reason.INACTIVE: "scaled to zero: the demand is not above its activation threshold",
-    Reason.SKIP_COST: "more are wanted, and the cost ceiling allows no more than {current}",
-    Reason.RATE_LIMIT: "more change is wanted than `behavior` allows in this period",
+    Reason.SKIP_COST: "the load needs more, but the cost ceiling limits it to {current}",
+    Reason.RATE_LIMIT: "`behavior` allows no further change in this period",
 }
 
 

@@ -88,4 +88,4 @@ class PlacedConfiguration:
         if request.dry_run or not host or declared is None or declared.host != "":
             return None
         owner = tx.placements.claim(request.target, host)
-        return None if owner == host else f"{request.target} belongs to host {owner} by now"
+        return None if owner == host else f"{request.target} belongs to host {owner} now"

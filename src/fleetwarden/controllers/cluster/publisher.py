@@ -72,7 +72,7 @@ class Publisher:
         }
         changed = self._store.transact("publish", lambda tx: self._publish(tx, observation, own))
         if changed is None:
-            log.info("a later look is published already", host=self._host)
+            log.info("a newer observation is already published", host=self._host)
         return bool(changed)
 
     def _publish(self, tx: Tx, look: Observation, own: Mapping[str, ObservedService]) -> bool | None:

@@ -97,10 +97,10 @@ class IngestQueue:
             if full or (queued and queued + len(events) > source_max):
                 self.refused["busy"] += 1
                 raise Retryable(
-                    f"{self._waiting:,} events wait to be kept, "
-                    f"{queued:,} of them of this source: no more are taken now",
+                    f"{self._waiting:,} events are queued, {queued:,} of them from this source: the ingest queue is "
+                    "full",
                     code="busy",
-                    hint="send it again in a second",
+                    hint="retry in a second",
                 )
             self._held[source] += len(events)
             self._waiting += len(events)

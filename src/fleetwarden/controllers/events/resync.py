@@ -64,7 +64,7 @@ class EventResync:
                 self.failures.pop(source.name, None)
             except FleetError as error:
                 if source.name not in self.failures:
-                    log.warning("source of events cannot be asked", source=source.name, reason=str(error))
+                    log.warning("polling an event source failed", source=source.name, reason=str(error))
                 self.failures[source.name] = str(error)
         return healed
 

@@ -125,7 +125,7 @@ class Executor:
         if a thread found that this lease was lost.
         """
         if fence.token <= self._lost_token:
-            raise Fenced(f"the {fence.cadence} lease has moved on")
+            raise Fenced(f"the {fence.cadence} lease was taken over")
         now = self._clock.monotonic()
         with self._lock:
             self._not_before = {seq: at for seq, at in self._not_before.items() if at > now}
@@ -223,7 +223,7 @@ class Executor:
 
         checked = self._store.transact("commit_1", check)
         if checked.fate is not PreflightResult.RUNNING:
-            log.info("action not begun", action=record.id, fate=checked.fate.value, reason=checked.reason)
+            log.info("action not started", action=record.id, fate=checked.fate.value, reason=checked.reason)
             return checked
         assert checked.record is not None
         assert service is not None
@@ -255,7 +255,7 @@ class Executor:
         if request.kind not in actuator.kinds:
             refusal = f"{request.kind} is not served on {service.substrate or 'this substrate'}"
         if actuator.simulates and not request.dry_run:
-            refusal = f"nothing acts on {service.substrate or 'this substrate'} in this plane"
+            refusal = f"no actuator is enabled for {service.substrate or 'this substrate'} in this plane"
         return CallPlan(
             gap_us=int(self._limits.fence_gap_max_s * SECOND),
             deadline_us=int(actuator.deadline_s(request, service) * SECOND),
@@ -334,4 +334,4 @@ class Executor:
 
 
 def _not_called(why: str) -> Outcome:
-    return Outcome(ok=False, code="not_called", detail=f"not begun: {why}")
+    return Outcome(ok=False, code="not_called", detail=f"not started: {why}")

@@ -96,13 +96,13 @@ def commit_one(
     tx.lock_admission(exclusive=True)
     if not _outlives_the_call(tx, fence, plan):
         # Not raised: the new token has to be committed, or a late heartbeat could revive the one that was given up.
-        return Preflight(fate=PreflightResult.WAITS, reason=f"the {fence.cadence} lease had lapsed")
+        return Preflight(fate=PreflightResult.WAITS, reason=f"the {fence.cadence} lease had expired")
     record = tx.outbox.get(seq)
     if record.state is not OutboxState.PREPARED:
         return Preflight(fate=PreflightResult.GONE, reason=f"{record.id} is {record.state.value}", record=record)
     approval = None if record.approval_seq is None else tx.approvals.get(record.approval_seq)
     if tx.now() > record.expires_at:
-        return _end(tx, record, approval, "the authorisation lapsed before it was begun", void=False)
+        return _end(tx, record, approval, "the authorisation expired before the action started", void=False)
     if (reason := _declared_anew(record.request, service, configuration)) is not None:
         return Preflight(fate=PreflightResult.WAITS, reason=reason, record=record)
     if (reason := _never(record, approval, service, plan)) is not None:
@@ -125,7 +125,7 @@ def commit_one(
     request = record.request if observed is None else _with_evidence(record.request, observed)
     ruling = _policy_again(tx, record, request, approval, configuration, freeze_file)
     if not ruling.allows:
-        return _end(tx, record, approval, f"refused at the last check: {ruling.reason}", void=ruling.permanent)
+        return _end(tx, record, approval, f"refused by the preflight check: {ruling.reason}", void=ruling.permanent)
     started = _start(tx, record, request, plan, fence)
     _charge_implied(tx, record, ruling)
     pin_override(tx, request, service)
@@ -172,7 +172,7 @@ def _intent_again(
     """Revalidate the intent behind a native scale: it must still be the latest, accepted and applicable."""
     row = tx.intents.by_action(record.seq)
     if row is None:
-        return _end(tx, record, None, "no intent stands behind it", void=False)
+        return _end(tx, record, None, "it has no matching scale intent", void=False)
     request = record.request if observed is None else _with_evidence(record.request, observed)
     found = validate_intent(
         tx,
@@ -202,7 +202,7 @@ def _declared_anew(request: ActionRequest, service: Service | None, configuratio
     if configuration.fleet.error:
         return f"the registry cannot be read: {configuration.fleet.error}"
     if configuration.fleet.services.get(request.target) != service:
-        return f"{request.target} was declared anew a moment ago"
+        return f"{request.target} was just changed in the registry"
     return None
 
 
@@ -267,7 +267,7 @@ def _end(tx: Tx, record: OutboxRecord, approval: ActionApproval | None, why: str
     if not void:
         retry_follow_up(tx, ended)
     if void and approval is not None and approval.status is ApprovalState.GRANTED:
-        end_approval(tx, approval, ApprovalState.VOIDED, f"not carried out: {why}")
+        end_approval(tx, approval, ApprovalState.VOIDED, f"not executed: {why}")
     return Preflight(fate=PreflightResult.ENDED, reason=why, record=ended)
 
 

@@ -126,7 +126,7 @@ class Recovery:
             now = tx.outbox.get(record.seq)
             if now.state is OutboxState.PREPARED and tx.now() > now.expires_at:
                 abandoned = tx.outbox.abandon(
-                    now.seq, f"the authorisation lapsed: no plane of host {now.host} began it"
+                    now.seq, f"the authorisation expired: no plane of host {now.host} started it"
                 )
                 retry_follow_up(tx, abandoned)
 
@@ -196,7 +196,7 @@ class Recovery:
         if service is None and fleet.error:
             return Judgement(done=None, reason=f"the registry cannot be read: {fleet.error}")
         if service is None and not record.request.dry_run:
-            reason = f"{record.request.target} is no longer in the registry: a person settles it"
+            reason = f"{record.request.target} is no longer in the registry: settle it manually"
             return Judgement(done=None, reason=reason, by_person=True)
         observed = None if service is None else self._sightings.seen(service)
         if service is None or observed is None:

@@ -117,7 +117,7 @@ def _tell(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, settl
         OutboxState.FAILED: ("error", "failed"),
         OutboxState.RECOVERY_PENDING: (
             "critical",
-            "outcome unknown: it is not repeated, evidence or a person settles it",
+            "outcome unknown: it is not retried, and is settled by observation or by an operator",
         ),
     }[to]
     detail = f" ({outcome.detail})" if outcome.detail else ""

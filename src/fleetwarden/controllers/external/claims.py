@@ -63,7 +63,7 @@ def read_external(tx: Tx, decision_seq: int, limits: ExternalLimits) -> External
     """Read a decision's external action. Raises NotFound if it is missing or not external."""
     decision = tx.decisions.get(decision_seq)
     if not executed_externally(decision.request):
-        raise NotFound(f"{decision.id} is about no outside action", hint=f"decisions show {decision.id}")
+        raise NotFound(f"{decision.id} does not refer to an external action", hint=f"decisions show {decision.id}")
     approval = None if decision.approval_seq is None else tx.approvals.get(decision.approval_seq)
     if approval is not None and approval.decision_seq != decision_seq:  # the decision of its claim
         decision = tx.decisions.get(approval.decision_seq)
@@ -196,7 +196,7 @@ class ClaimService:
                 rule_source=first.rule_source,
                 policy_digest=first.policy_digest,
             )
-            reason = "carried out before it was claimed"
+            reason = "executed before it was claimed"
         else:
             self._texts.keep(tx, self._configuration.current())
             base, reason = draft_of(request, ruling), ruling.reason
@@ -237,9 +237,9 @@ class ClaimService:
         holder = "" if record.fence is None else record.fence.holder
         if holder != by:
             raise Refused(
-                f"{record.id} was claimed by {holder}, who says how it ended",
+                f"{record.id} was claimed by {holder}, who must report its result",
                 code="claimed_by_another",
-                hint=f"once its outcome is unknown, a person settles it: recover settle {record.id}",
+                hint=f"once its outcome is unknown, settle it manually: recover settle {record.id}",
             )
         late = record.state is OutboxState.RECOVERY_PENDING
         return end_record(
@@ -248,7 +248,7 @@ class ClaimService:
             outbox_end(outcome),
             outcome,
             settled_by=by if late else "",
-            note="told late" if late else "",
+            note="reported late" if late else "",
             watch_window_s=0,
         )
 
@@ -266,7 +266,7 @@ def _mark(tx: Tx, seq: int, fence: LeaseFence | None) -> int:
     if record.state is not OutboxState.RUNNING or not _overdue(record, tx.now()):
         return 0
     holder = "" if record.fence is None else record.fence.holder
-    message = f"{holder} has not said until {rfc3339(record.horizon_at)} how it ended"
+    message = f"{holder} reported no result by {rfc3339(record.horizon_at)}"
     unknown = Outcome(ok=False, unknown_outcome=True, code="no_result", detail=message)
     end_record(tx, record, OutboxState.RECOVERY_PENDING, unknown, watch_window_s=0)
     return 1
@@ -282,12 +282,12 @@ def _not_authorised(action: ExternalAction, *, reporting: bool = False) -> Confl
     if state is ExternalState.AUTHORISED:
         return None
     if action.record is not None and (reporting or state in (ExternalState.SUCCEEDED, ExternalState.FAILED)):
-        ended = f"{decision.id} has ended already ({action.record.id} is {state.value})"
-        return Conflict(ended, code="already_reported", hint="a new request needs a new key")
+        ended = f"{decision.id} has already ended ({action.record.id} is {state.value})"
+        return Conflict(ended, code="already_reported", hint="use a new key for a new request")
     if action.record is not None:
         holder = "" if action.record.fence is None else action.record.fence.holder
-        message = f"{decision.id} was claimed before, by {holder} ({action.record.id})"
-        return Conflict(message, code="not_authorised", hint="an authorisation is taken up once")
+        message = f"{decision.id} was already claimed by {holder} ({action.record.id})"
+        return Conflict(message, code="not_authorised", hint="an authorisation can be claimed only once")
     return Conflict(f"{decision.id} is {state.value}: {action.stage.reason}", code="not_authorised")
 
 
@@ -311,7 +311,7 @@ def _tell(tx: Tx, record: OutboxRecord, by: str) -> None:
         topic="notice",
         actor=by,
         subject=request.target,
-        summary=f"{request.kind} {request.target} goes ahead, carried out by {by}: {request.reason}",
+        summary=f"{request.kind} {request.target} goes ahead, executed by {by}: {request.reason}",
         detail={"decision": show_id("D", record.decision_seq), "action": record.id},
     )
 
@@ -321,10 +321,10 @@ def _refused(tx: Tx, action: ExternalAction, ruling: Ruling) -> Refused:
     permanent = ruling.verdict is Verdict.QUEUE_APPROVAL or ruling.permanent
     approval = action.approval
     if permanent and approval is not None and approval.status is ApprovalState.GRANTED:
-        end_approval(tx, approval, ApprovalState.VOIDED, f"not carried out: {ruling.reason}")
+        end_approval(tx, approval, ApprovalState.VOIDED, f"not executed: {ruling.reason}")
     named = show_id("D", action.decision.seq)
     return Refused(
         f"{named} cannot be claimed now: {ruling.reason}",
         code="claim_refused",
-        hint="ask again" if permanent else "claim it again later",
+        hint="propose it again" if permanent else "claim it again later",
     )

@@ -83,7 +83,7 @@ class RolloutGate:
             if used is not None:
                 return used
         if admission.answer is AdmissionResult.ALLOWED:
-            return GateAnswer(go=False, reason="what was decided a moment ago does not hold any more")
+            return GateAnswer(go=False, reason="the decision has just become invalid")
         return GateAnswer(
             go=False, reason=admission.reason, decision=admission.decision, approval=admission.approval, fresh=True
         )
@@ -100,7 +100,7 @@ class RolloutGate:
             return self._allowed(tx, request, freeze_file, last) if last.verdict in _YES else None
         approval = tx.approvals.get(last.approval_seq)
         if approval.status is ApprovalState.PENDING and tx.now() < approval.expires_at:
-            message = f"{approval.id} waits for an answer: {approval.reason}"
+            message = f"{approval.id} is pending: {approval.reason}"
             return GateAnswer(go=False, reason=message, decision=last, approval=approval)
         if approval.status is ApprovalState.GRANTED and tx.now() < approval.expires_at:
             return self._use(tx, last, request, freeze_file)
@@ -110,7 +110,9 @@ class RolloutGate:
         if approval.status is ApprovalState.REJECTED and approval.ended_at is not None:
             until = approval.ended_at + self._rejected
             if tx.now() < until:
-                message = f"{approval.id} was rejected ({approval.note}); asked again from {rfc3339(until)} on"
+                message = (
+                    f"{approval.id} was rejected ({approval.note}); it can be requested again after {rfc3339(until)}"
+                )
                 return GateAnswer(go=False, reason=message, decision=last, approval=approval)
         return _of_another(tx, request)
 
@@ -222,7 +224,8 @@ def _of_another(tx: Tx, request: ActionRequest) -> GateAnswer | None:
     for approval in tx.approvals.open_of(request.target, request.kind):
         if _rollout(approval.request) != _rollout(request) and tx.now() < approval.expires_at:
             message = (
-                f"{approval.id} is about another rollout with the target {request.target}: name another target or kind"
+                f"{approval.id} belongs to another rollout with the target {request.target}: name another target or "
+                "kind"
             )
             return GateAnswer(go=False, reason=message, approval=approval)
     return None

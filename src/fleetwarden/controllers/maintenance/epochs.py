@@ -62,8 +62,8 @@ def begin_restored(
     )  # must come first: this restore's freeze needs a number too
     frozen = tx.freezes.add(
         owner=OWNER,
-        reason=f"restored from the backup of {taken}: what happened since is unknown. "
-        "An admin looks, then: fleetwarden db release --reason …",
+        reason=f"restored from the backup of {taken}: later changes are unknown. Review the fleet, then run as admin: "
+        "fleetwarden db release --reason …",
     )
     epoch = tx.epochs.begin("restored", origin, freeze_seq=frozen.seq)
     _doubt_actions(tx, taken)
@@ -109,7 +109,7 @@ def _doubt_actions(tx: Tx, taken: str) -> None:
         ok=False,
         unknown_outcome=True,
         code="restored",
-        detail=f"the store was restored from the backup of {taken}; what became of this since is unknown",
+        detail=f"the store was restored from the backup of {taken}; the later state of this action is unknown",
     )
     for record in tx.outbox.in_state(OutboxState.RUNNING):
         end_record(tx, record, OutboxState.RECOVERY_PENDING, outcome, watch_window_s=0.0)
@@ -120,7 +120,10 @@ def _end_requests(tx: Tx, taken: str) -> None:
     for approval in tx.approvals.in_state(ApprovalState.PENDING, ApprovalState.GRANTED):
         if tx.outbox.by_approval(approval.seq) is not None:
             continue
-        note = f"the store was restored from the backup of {taken}: this may have been answered since; it is asked anew"
+        note = (
+            f"the store was restored from the backup of {taken}: this may have been decided since, so it must be "
+            "requested again"
+        )
         approval_withdrawn(tx, approval, note)
         tx.approvals.move(approval.seq, came_from=approval.status, to=ApprovalState.EXPIRED, note=note)
         requeue_rollback(tx, approval.request)
@@ -145,11 +148,11 @@ def begin_copied(tx: Tx, origin: Mapping[str, JsonValue], *, by: str) -> Epoch:
 def release(tx: Tx, *, by: str, reason: str) -> list[Epoch]:
     """Lift all epoch freezes. Raises Misconfigured (no reason) or Conflict (none is active)."""
     if not reason.strip():
-        raise Misconfigured("a release needs a reason", hint="say what you looked at and found")
+        raise Misconfigured("a release needs a reason", hint="describe what you checked")
     tx.lock_admission(exclusive=True)
     frozen = tx.epochs.holding()
     if not frozen:
-        raise Conflict("nothing is to be released: no restore holds this store", code="nothing_held")
+        raise Conflict("nothing to release: the store is not frozen by a restore", code="nothing_held")
     released = [tx.epochs.release(epoch.seq, by=by, reason=reason) for epoch in frozen]
     for epoch in released:
         tx.journal.write(

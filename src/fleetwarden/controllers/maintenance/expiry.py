@@ -69,7 +69,8 @@ class Expiry:
                 subject=approval.request.target,
                 severity="warning",
                 summary=f"approval {approval.id} ({approval.request.kind} {approval.request.target}) expires at "
-                f"{rfc3339(approval.expires_at)}: {in_favour} of {approval.needed.count} needed have granted it",
+                f"{rfc3339(approval.expires_at)}: {in_favour} of {approval.needed.count} required approvers have "
+                "granted it",
                 detail={"approval": approval.id},
             )
             return 1
@@ -91,8 +92,7 @@ class Expiry:
                 subject=freeze.value,
                 severity="warning",
                 summary=f"the freeze of {freezes.describe_freeze(freeze.scope, freeze.value)} by {freeze.owner} "
-                "ended by itself at "
-                f"{rfc3339(freeze.until)}: what is needed is decided anew",
+                f"expired at {rfc3339(freeze.until)}: actions resume on the next pass",
                 detail={"freeze": freeze.seq},
             )
             tx.after_commit(self._wakes.waker("fleet_reconciler"))

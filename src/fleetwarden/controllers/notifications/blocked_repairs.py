@@ -160,15 +160,15 @@ def _tell(
     if len(told) <= SINGLY_MAX:
         for row, command in sorted(zip(told, commands, strict=True), key=lambda pair: pair[0].code == "waits_for"):
             text = (
-                f"{row.service} is down and its repair is held up for {_minutes(now - row.since)}: {row.reason}. "
-                f"What releases it: {command}"
+                f"{row.service} is down and its repair has been blocked for {_minutes(now - row.since)}: "
+                f"{row.reason}. To unblock it: {command}"
             )
             causes = services[row.service].depends_on if row.code == "waits_for" else ()
             _notice(tx, page_severity(tx, row.service, causes=causes), row.service, text, [row], command=command)
         return len(told)
     text = (
-        f"{len(told)} services are down and their repair is held up: {_names(told)}. "
-        "Why, and what releases them: fleetwarden status; fleetwarden explain SERVICE"
+        f"{len(told)} services are down and their repair is blocked: {_names(told)}. For the cause and the fix: "
+        "fleetwarden status; fleetwarden explain SERVICE"
     )
     _notice(tx, "critical", "", text, told, command="fleetwarden status")
     return 1
@@ -177,10 +177,10 @@ def _tell(
 def _close(tx: Tx, ended: Sequence[BlockedRow], now: Micros) -> int:
     if len(ended) <= SINGLY_MAX:
         for row in ended:
-            text = f"{row.service} is no longer down with its repair held up; that lasted {_minutes(now - row.since)}"
+            text = f"{row.service} no longer has a blocked repair; it was blocked for {_minutes(now - row.since)}"
             _notice(tx, "info", row.service, text, [row], closed=True)
         return len(ended)
-    text = f"{len(ended)} services are no longer down with their repair held up: {_names(ended)}"
+    text = f"{len(ended)} services no longer have a blocked repair: {_names(ended)}"
     _notice(tx, "info", "", text, ended, closed=True)
     return 1
 

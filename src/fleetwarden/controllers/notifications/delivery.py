@@ -92,7 +92,7 @@ class NotificationSender:
                 if claimed is None or not self._send(claimed):
                     return
         except FleetError as error:  # lease lost or store unavailable: the next leader continues
-            log.warning("messages wait", target=name, error=str(error))
+            log.warning("message delivery deferred", target=name, error=str(error))
         finally:
             self._leave(name)
 
@@ -108,7 +108,7 @@ class NotificationSender:
         """Send a claimed message and return whether to continue with the next."""
         target = self._source.current().targets.get(claimed.target)
         if target is None:
-            gone = f"{claimed.target} is no target of notify.yml any more"
+            gone = f"{claimed.target} is no longer a target in notify.yml"
             self._store.transact("bury_message", partial(_bury, claimed, gone))
             return True
         error = ""
@@ -127,7 +127,7 @@ def _settle(claimed: Delivery, error: str, tx: Tx) -> None:
         if not error:
             tx.deliveries.finish(claimed, state=DeliveryState.DELIVERED, not_before=claimed.not_before, error="")
         elif claimed.attempts >= ATTEMPTS_MAX:
-            _bury(claimed, f"failed {claimed.attempts} times, the last time: {error}", tx)
+            _bury(claimed, f"failed {claimed.attempts} times, most recently: {error}", tx)
         else:
             later = tx.now() + retry_after(claimed.attempts)
             tx.deliveries.finish(claimed, state=DeliveryState.WAITING, not_before=later, error=error)
@@ -143,7 +143,7 @@ def _bury(claimed: Delivery, error: str, tx: Tx) -> None:
         actor="notifier",
         subject=claimed.subject,
         severity="error",
-        summary=f"message {claimed.id} to {claimed.target} was given up: {error}",
+        summary=f"message {claimed.id} to {claimed.target} was abandoned: {error}",
         detail={"message": claimed.id, "target": claimed.target, "notices": claimed.count},
     )
 

@@ -62,7 +62,9 @@ class CaptureCollector:
         """
         source = self._sources.get(service.substrate)
         if source is None:
-            raise Refused(f"what {service.name} writes is not read: its substrate gives none", code="no_output")
+            raise Refused(
+                f"the output of {service.name} is unavailable: its substrate provides no logs", code="no_output"
+            )
         return _body(service, source.capture(service, None, lines_max=LINES_MAX, bytes_max=BYTES_MAX))
 
 
@@ -102,7 +104,7 @@ def keep(tx: Tx, action_seq: int, body: Mapping[str, JsonValue] | None) -> None:
     try:
         tx.captures.put(action_seq, body)
     except Refused as error:  # raised before any statement is sent
-        log.warning("evidence not kept", action=action_seq, error=str(error))
+        log.warning("evidence not stored", action=action_seq, error=str(error))
 
 
 def prune(store: Store) -> int:

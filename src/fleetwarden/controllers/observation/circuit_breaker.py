@@ -129,7 +129,7 @@ def cleared(tx: Tx, services: Mapping[str, Service], *, by: str, reason: str) ->
         topic="notice",
         actor=by,
         severity="warning",
-        summary=f"{by} closed the storm breaker ({open_now})" + (f": {reason}" if reason else ""),
+        summary=f"{by} closed the circuit breaker ({open_now})" + (f": {reason}" if reason else ""),
         detail={"storm": sorted(storms.open)},
     )
     return after
@@ -154,8 +154,8 @@ def _tell(tx: Tx, before: Storms, after: Storms) -> None:
             topic="notice",
             actor="storm breaker",
             severity="critical",
-            summary=f"storm: {summary}. What controllers ask is denied until it is calm for 5 minutes, or: "
-            "fleetwarden storm clear --reason …",
+            summary=f"storm: {summary}. Automatic actions are denied until the fleet has been stable for 5 minutes, "
+            "or: fleetwarden storm clear --reason …",
             detail={"incident": INCIDENT, "storm": sorted(opened), **_group(opened)},
         )
     if closed := [scope for scope in before.open if scope not in after.open]:
@@ -163,7 +163,7 @@ def _tell(tx: Tx, before: Storms, after: Storms) -> None:
             topic="notice",
             actor="storm breaker",
             severity="info",
-            summary=f"the storm is over ({', '.join(map(describe_scope, closed))}): controllers repair again",
+            summary=f"the storm is over ({', '.join(map(describe_scope, closed))}): automatic repairs resume",
             detail={"incident": INCIDENT, "storm": closed, **_group(closed)},
         )
 
@@ -176,4 +176,7 @@ def _group(scopes: Collection[str]) -> dict[str, JsonValue]:
 
 def _words(scope: str, one: Breaker) -> str:
     names = ", ".join(one.names[:NAMES_TOLD]) + (f" and {one.sick - NAMES_TOLD} more" if one.sick > NAMES_TOLD else "")
-    return f"{one.sick} of {one.total} services of {describe_scope(scope)} are sick ({names}), from {one.threshold} on"
+    return (
+        f"{one.sick} of {one.total} services of {describe_scope(scope)} are unhealthy ({names}), and the threshold is "
+        f"{one.threshold}"
+    )

@@ -159,7 +159,7 @@ class ObservationCollector:
                 errors[observer.name] = type(error).__name__
                 continue
             if (took := self._monotonic() - began) > self._slow_s:
-                slow[observer.name] = f"its last answer took {took:.0f} s, more than {self._slow_s:.0f} s"
+                slow[observer.name] = f"its last response took {took:.0f} s, more than {self._slow_s:.0f} s"
             for name, observed in self._evidence(observer.name, covered, results, at).items():
                 known = seen.get(name)
                 if known is None or observed.observed_at > known.observed_at:

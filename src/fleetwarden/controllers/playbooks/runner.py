@@ -76,7 +76,7 @@ class PlaybookRunner:
         try:
             event = self._store.read(lambda tx: tx.events.get(seq))
         except NotFound:
-            return Step.done("the event was pruned meanwhile")
+            return Step.done("the event was deleted by retention")
         if not event.remediation_log:
             event = self._begin(item, event)
         for _ in range(STEPS_AT_ONCE):
@@ -157,12 +157,12 @@ class PlaybookRunner:
         """End the playbook before any new request if the outage is over or the run has timed out."""
         proposed = any(entry.get("kind") == "decide" for entry in event.remediation_log)
         if event.ended_at is not None and not proposed:
-            return End(status="resolved", reason="it ended before anything was done")
+            return End(status="resolved", reason="the alert resolved before any action")
         now, options = self._store.read(lambda tx: tx.now()), self._configuration.current().policy.options
         if not proposed and event.event.class_ is EventClass.DOWN and now - event.at > options.event_max_age_s * SECOND:
             if (recovered := self._steps.well(event.event.service or "")) is not None:
-                return End(status="recovered", reason=f"too old to act on, and well by now: {recovered}")
-            return End(status="too_old", reason="too old to act on by now: a notice is logged")
+                return End(status="recovered", reason=f"too old to act on, and now healthy: {recovered}")
+            return End(status="too_old", reason="too old to act on: a notification is logged")
         if now - event.at > RUN_MAX:
             return End(status="failed", reason="it did not end within a day")
         return None

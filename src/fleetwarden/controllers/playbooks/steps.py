@@ -171,11 +171,13 @@ class PlaybookSteps:
                     return Wait(seconds=POLL_S, reason=need.reason)
                 return StepOutcome(word="not_confirmed", ok=False, detail={"reason": need.reason})
             if need.code in _AT_REST:
-                return End(status="recovered", reason=f"{doing.service} is well by now: {need.reason}")
+                return End(status="recovered", reason=f"{doing.service} is healthy again: {need.reason}")
             return End(status="left_alone", reason=need.reason)
         assert seen is not None
         if need.kind != Kind.RESTART:
-            return End(status="left_alone", reason=f"it needs {need.kind} ({need.reason}), which is the reconciler's")
+            return End(
+                status="left_alone", reason=f"it needs {need.kind} ({need.reason}), which is left to the reconciler"
+            )
         return need, service, seen
 
     def _confirm(self, doing: PlaybookRun) -> StepOutcome | Wait | End:
@@ -254,7 +256,7 @@ class PlaybookSteps:
             return StepOutcome(word="nothing_done", ok=False)
         status = self._store.read(lambda tx: _watched(tx, parse_id("X", action)))
         if status is None:
-            return Wait(seconds=WATCH_POLL_S, reason=f"the watch over {action} is not over")
+            return Wait(seconds=WATCH_POLL_S, reason=f"the watch of {action} is still running")
         if status == WatchStatus.UNOBSERVED and doing.event.ended_at is not None:
             return End(status="recovered", reason=f"the alert resolved after {action}")
         return StepOutcome(word=status, ok=status == "success", detail={"action": action})
@@ -264,7 +266,7 @@ class PlaybookSteps:
         fleet_event, event = doing.event.event, doing.event
         service = self._configuration.current().last_good_fleet.services.get(doing.service)
         group = "" if service is None else service.group
-        text = step.text or "nothing is done about it by itself"
+        text = step.text or "no automatic action is taken"
         summary = (
             f"{fleet_event.subject}: {fleet_event.summary or fleet_event.status} ({event.id}, "
             f"{fleet_event.source}): {text}"
@@ -313,14 +315,14 @@ class PlaybookSteps:
             done = escalate_for_approval(tx, configuration, self._gate.texts, file, request, reason)
             return {"approval": done.approval, "reason": done.reason}
 
-        return StepOutcome(word="put before a person", write=write)
+        return StepOutcome(word="escalated for approval", write=write)
 
 
 def _why(doing: PlaybookRun) -> str:
     """Describe the failure for the approver."""
     failed = next((entry for entry in reversed(doing.log) if entry.get("ok") is False), None)
     if failed is None:
-        return f"the playbook {doing.playbook} asks for it"
+        return f"the playbook {doing.playbook} requested it"
     reason = str(failed.get("reason") or "")
     return f"{failed.get('kind')} came to {str(failed.get('outcome')).replace('_', ' ')}" + (
         f" ({reason})" if reason else ""
@@ -351,7 +353,7 @@ def _restart_of_outage(tx: Tx, run: PlaybookRun, request: ActionRequest) -> Step
     for record in tx.outbox.list(Page(target=request.target, kind=Kind.RESTART, limit=1)):
         done = record.state is OutboxState.SUCCEEDED and (record.finished_at or 0) > began
         if done and record.request_digest == request.digest() and _watched(tx, record.seq) != WatchStatus.SUCCESS:
-            detail = {"action": record.id, "reason": f"{record.id} has restarted it for this outage"}
+            detail = {"action": record.id, "reason": f"{record.id} has already restarted it for this outage"}
             detail["decision"] = show_id("D", record.decision_seq)
             return StepOutcome(word="authorised", detail=detail)
     return None

@@ -100,7 +100,7 @@ class ProposalFilter:
         if waits is not None:
             return Deferral(code="waits_for", reason=waits, kind=request.kind)
         if request.kind == Kind.RESTART and (until := known.rollbacks.get(request.target)) is not None:
-            reason = "its version failed, and the rollback goes before a repair"
+            reason = "its version failed, and the rollback takes precedence over a repair"
             return Deferral(code="waits_for", reason=reason, kind=request.kind, until=until)
         return self._rejected(request, known) or self._failing(request, known)
 
@@ -113,7 +113,7 @@ class ProposalFilter:
         if known.now >= at:
             return None
         by = ", ".join(vote.by for vote in refused.votes if vote.decision != "approved")
-        reason = f"{refused.id} was rejected{f' by {by}' if by else ''}: not asked again before {rfc3339(at)}"
+        reason = f"{refused.id} was rejected{(f' by {by}' if by else '')}: not proposed again before {rfc3339(at)}"
         return Deferral(code=REJECTED, reason=reason, kind=request.kind, until=at)
 
     def _failing(self, request: ActionRequest, known: _Known) -> Deferral | None:

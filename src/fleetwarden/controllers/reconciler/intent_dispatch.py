@@ -163,7 +163,7 @@ def _accepted(tx: Tx, services: Mapping[str, Service]) -> tuple[list[DispatchRes
 
 
 def _deferred(row: IntentRow) -> DispatchResult:
-    return _answer(row, "deferred", "this pass has done enough")
+    return _answer(row, "deferred", "deferred: this pass reached its action limit")
 
 
 def _answer(

@@ -68,7 +68,7 @@ class IntentVerifier:
         An executed intent cannot be superseded, so it ends as failed with `overtaken_by` set.
         """
         convergence = msgspec.structs.replace(row.convergence, overtaken_by=newer.seq)
-        note = f"carried out, and overtaken by {newer.id} before it was seen to hold"
+        note = f"executed, and superseded by {newer.id} before it was verified"
         tx.intents.move(row, IntentState.FAILED, note=note, convergence=convergence)
 
     @staticmethod
@@ -91,14 +91,14 @@ class IntentVerifier:
     @staticmethod
     def _never(tx: Tx, row: IntentRow, told: Convergence) -> int:
         name, wanted = row.intent.service, row.intent.desired_replicas
-        reason = f"{wanted} ready replicas were not seen to hold by {rfc3339(told.deadline)}"
+        reason = f"{wanted} ready replicas were not verified by {rfc3339(told.deadline)}"
         tx.intents.move(row, IntentState.FAILED, note=reason, convergence=told)
         tx.journal.write(
             topic="notice",
             actor="autoscaler",
             subject=name,
             severity="error",
-            summary=f"{name} was scaled to {wanted} and did not get there ({row.id}): {reason}",
+            summary=f"{name} was scaled to {wanted} and did not reach that count ({row.id}): {reason}",
             detail={"incident": "not_converged", "intent": row.id, "evidence": dict(told.evidence)},
         )
         return 1
@@ -153,4 +153,4 @@ def _evidence(observed: ObservedService) -> Mapping[str, JsonValue]:
 
 
 def _words(observed: ObservedService) -> str:
-    return f"{observed.ready} of {observed.total} ready, seen by {observed.source}"
+    return f"{observed.ready} of {observed.total} ready, observed by {observed.source}"

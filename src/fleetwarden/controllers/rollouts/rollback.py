@@ -78,9 +78,9 @@ class WatchFollowUp:
             return Step.later(AGAIN_S, f"the registry cannot be read: {files.fleet.error}")
         service = files.fleet.services.get(watch.service)
         if service is None:
-            return self._escalated(watch, f"{watch.service} is not in the registry any more")
+            return self._escalated(watch, f"{watch.service} is no longer in the registry")
         if service.mode is Mode.OBSERVE:
-            return self._escalated(watch, "its mode is observe: it is looked at and left alone")
+            return self._escalated(watch, "its mode is observe, so no action is taken")
         seen = self._sightings.look_at(service)
         if seen is None:
             return self._later(watch, AGAIN_S, f"{watch.service} cannot be observed now")
@@ -90,21 +90,21 @@ class WatchFollowUp:
 
     def _roll_back(self, watch: DeployWatch, service: Service, seen: ObservedService, fence: LeaseFence) -> Step:
         if seen.presence is not Presence.STARTED:
-            return self._escalated(watch, f"{watch.service} does not run any more")
+            return self._escalated(watch, f"{watch.service} is no longer running")
         running = list(versions.running(seen))
         if versions.unclear(seen):  # a restarting replica's version is unknown
-            return self._later(watch, BUSY_S, f"a replica of {watch.service} does not tell its version yet")
+            return self._later(watch, BUSY_S, f"a replica of {watch.service} has not reported its version yet")
         if running and watch.version not in running:
-            return self._escalated(watch, f"version {watch.version} does not run any more", severity="warning")
+            return self._escalated(watch, f"version {watch.version} is no longer running", severity="warning")
         newer, target, key = self._store.read(
             lambda tx: (*_target(tx, watch, service, running), key_of_attempt(tx, watch))
         )
         if newer is not None:
-            return Step.done(f"left to watch {newer.id}, of a later change of version")
+            return Step.done(f"left to watch {newer.id}, which covers a later version change")
         if not target.version:
             return self._escalated(watch, target.reason)
         if key is None:
-            return self._escalated(watch, f"nothing came of {ATTEMPTS_MAX} rollbacks to {target.version}")
+            return self._escalated(watch, f"gave up after {ATTEMPTS_MAX} rollbacks to {target.version}")
         reason = f"version {watch.version} failed watch {watch.id} ({watch.reason[:300]}); {target.reason}"
         need = PlannedAction(kind=Kind.ROLLBACK, params={"version": target.version}, reason=reason)
         request = request_for(
@@ -120,7 +120,7 @@ class WatchFollowUp:
             return self._escalated(watch, refusal)
         if (blocker := self._held(request)) is not None:
             return self._later(
-                watch, HELD_S, f"rollback of {watch.service} to {target.version} waits: {blocker}", held=True
+                watch, HELD_S, f"rollback of {watch.service} to {target.version} is deferred: {blocker}", held=True
             )
         [admission] = self._gate.admit([request], fence=fence)
         return self._answered(watch, target, admission)
@@ -148,10 +148,10 @@ class WatchFollowUp:
         """Propose the previous replica count as an intent, after the failed change's cooldown."""
         block, count = service.scaling, watch.from_replicas
         if block is None or block.controller_mode != "native" or count is None:
-            return self._escalated(watch, f"the count of {watch.service} does not follow load here any more")
+            return self._escalated(watch, f"the count of {watch.service} is no longer autoscaled by this plane")
         count = max(block.min, min(count, block.max))
         if count == seen.total:
-            return self._escalated(watch, f"{watch.service} has {count} replicas by now", severity="warning")
+            return self._escalated(watch, f"{watch.service} has {count} replicas now", severity="warning")
         # Overload or a crash of older replicas fails the watch although the added ones work.
         removed = () if service.capabilities.adopts else seen.instances[count:]  # an orchestrator picks for itself
         if seen.ready > count or any(replica.status is InstanceStatus.UP for replica in removed):
@@ -165,7 +165,7 @@ class WatchFollowUp:
             return self._escalated(watch, f"unit.rollback is manual; to go back: {command}")
         latest = self._store.read(lambda tx: tx.intents.latest(watch.service))
         if latest is not None and latest.action_seq != watch.action_seq and latest.moved_at > (watch.ended_at or 0):
-            return self._escalated(watch, f"{latest.id} came after it", severity="warning")
+            return self._escalated(watch, f"{latest.id} superseded it", severity="warning")
         revision = 0 if latest is None else latest.intent.revision
         up = count > seen.total
         summary = f"{seen.total} → {count} replicas: watch {watch.id} failed ({watch.reason[:300]})"
@@ -176,7 +176,9 @@ class WatchFollowUp:
             need, service, seen, key="", source=Source.DEPLOY_WATCH, by=Source.DEPLOY_WATCH, acting=self._acting
         )
         if (blocker := self._held(request)) is not None:
-            return self._later(watch, HELD_S, f"{watch.service} back to {count} replicas waits: {blocker}", held=True)
+            return self._later(
+                watch, HELD_S, f"{watch.service} back to {count} replicas is deferred: {blocker}", held=True
+            )
         since: Micros = watch.started
         signal = SignalSummaryRef(
             digest=digest(["watch", watch.id, watch.reason]),
@@ -202,7 +204,7 @@ class WatchFollowUp:
         if put.answer in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED, WriteStatus.SAME):
             waits = f", waits for approval {put.approval.id}" if put.approval is not None else ""
             row = "" if put.row is None else f" ({put.row.id})"
-            return self._told(watch, "warning", f"{description} is asked for{row}{waits}")
+            return self._told(watch, "warning", f"{description} is requested{row}{waits}")
         if put.answer in (WriteStatus.DENIED, WriteStatus.REPEATED, WriteStatus.UNIT, WriteStatus.SUSPENDED):
             return self._escalated(watch, f"{description}: {put.reason}")
         wait = AGAIN_S
@@ -221,11 +223,11 @@ class WatchFollowUp:
             until = max(until, (watch.ended_at or now) + HELD_MAX)
         if now + int(wait_s * SECOND) > until:
             waited = seconds(now - (watch.ended_at or now)) / 60
-            return self._escalated(watch, f"given up after {waited:.0f} minutes: {why}")
+            return self._escalated(watch, f"abandoned after {waited:.0f} minutes: {why}")
         return Step.later(wait_s, why)
 
     def _escalated(self, watch: DeployWatch, why: str, *, severity: str = "critical") -> Step:
-        return self._told(watch, severity, f"nothing is done about it: {why}")
+        return self._told(watch, severity, f"no action is taken: {why}")
 
     def _told(self, watch: DeployWatch, severity: str, what: str, *, action: int = 0) -> Step:
         summary = f"{describe_watch(watch)} failed: {what}"

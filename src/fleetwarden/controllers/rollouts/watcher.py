@@ -103,7 +103,7 @@ class DeployWatches:
                 break
             lost = [item for item in items if item.attempts > item.max_attempts]
             for item in lost:  # poison items: earlier holders crashed on them
-                self._put_off(item, "whoever carried it out never came back")
+                self._put_off(item, "its worker stopped before finishing")
             self._batch([item for item in items if item not in lost] if lost else items, fence)
             done += len(items)
             if len(items) < BATCH_MAX:
@@ -119,7 +119,7 @@ class DeployWatches:
             raise  # they are reclaimed when their leases expire
         except Exception as error:  # one failing item must not block the others
             if len(items) > 1:
-                log.warning("a batch of watches is done one by one", error=str(error))
+                log.warning("watch batch failed; processing each watch separately", error=str(error))
                 for item in items:
                     self._batch([item], fence)
                 return
@@ -234,7 +234,7 @@ class _Batch:
         for item in items:
             watch = watches.get(_watch_seq(item) or 0)
             if watch is None:
-                self._done(item, "unobserved", "its watch is not on record")
+                self._done(item, "unobserved", "its watch record is missing")
             elif watch.status is WatchStatus.FAILED and watch.follow_up == PENDING:
                 follow.append((item, watch))
             elif watch.status is not WatchStatus.RUNNING:

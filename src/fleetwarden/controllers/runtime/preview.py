@@ -31,4 +31,4 @@ def preview_transaction(store: Store, fn: Callable[[Tx], T]) -> T:
         store.transact("rehearsal", run)
     except _RolledBack:
         return results[-1]
-    raise AssertionError("a rehearsal was kept")
+    raise AssertionError("a preview transaction was committed")

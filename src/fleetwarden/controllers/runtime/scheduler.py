@@ -260,7 +260,7 @@ class Loop:
             try:
                 self._store.transact("release_lease", partial(self._give_back, fence))
             except FleetError as error:
-                log.warning("lease not given back", cadence=fence.cadence, error=str(error))
+                log.warning("lease not released", cadence=fence.cadence, error=str(error))
         self._fences.clear()
 
     def _give_back(self, fence: LeaseFence, tx: Tx) -> None:

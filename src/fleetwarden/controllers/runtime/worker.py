@@ -71,12 +71,12 @@ class Worker:
 
     def _one(self, item: WorkItem) -> None:
         if item.attempts > item.max_attempts:  # poison item: earlier holders crashed on it
-            self._failed(item, "whoever carried it out never came back")
+            self._failed(item, "its worker stopped before finishing")
             return
         try:
             step = self._handlers[item.kind](item)
         except StoreUnavailable as error:
-            log.warning("work waits for the store", work=item.seq, error=str(error))
+            log.warning("work deferred: store unavailable", work=item.seq, error=str(error))
             return  # it is reclaimed when its lease expires
         except FleetError as error:
             self._failed(item, str(error))
@@ -103,7 +103,7 @@ class Worker:
         except (Fenced, Conflict) as error:
             log.warning("work was taken over", work=item.seq, error=str(error))
         except FleetError as error:  # must not block the rest of the batch
-            log.warning("work waits", work=item.seq, error=str(error))
+            log.warning("work deferred", work=item.seq, error=str(error))
 
 
 def retry_later(tx: Tx, item: WorkItem, error: str) -> bool:
@@ -118,7 +118,7 @@ def retry_later(tx: Tx, item: WorkItem, error: str) -> bool:
             actor="worker",
             subject=item.target,
             severity="error",
-            summary=f"work W-{item.seq} ({item.kind}) failed {item.attempts} times and is given up: {error}",
+            summary=f"work W-{item.seq} ({item.kind}) failed {item.attempts} times and was abandoned: {error}",
             detail={"work": f"W-{item.seq}"},
         )
         return False

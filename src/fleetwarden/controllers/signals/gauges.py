@@ -30,7 +30,7 @@ class LocalGauges:
         """Raises Misconfigured for a definition that names no service."""
         for name, definition in definitions.items():
             if not definition.services:
-                raise Misconfigured(f"gauge {name} names no service", hint="services=(…) says whom it answers for")
+                raise Misconfigured(f"gauge {name} names no service", hint="list its services with services=(…)")
         self._definitions = dict(definitions)
         self._lock = Lock()
         self._kept: dict[Pair, tuple[float, Micros]] = {}

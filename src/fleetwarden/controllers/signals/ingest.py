@@ -52,7 +52,7 @@ class SignalIntake:
     ) -> None:
         if authenticator.fixture:
             raise Misconfigured(
-                "the fixture authenticator vouches for nothing: it is refused for pushed samples",
+                "the fixture authenticator verifies nothing and cannot be used for pushed samples",
                 hint="give an authenticator with keys",
             )
         self._store = store
@@ -72,7 +72,7 @@ class SignalIntake:
         page_max = self._document().caps.page_size
         if len(samples) > page_max:
             raise Refused(
-                f"{len(samples):,} samples are more than the {page_max:,} that one batch may have",
+                f"{len(samples):,} samples exceed the limit of {page_max:,} per batch",
                 code="too_large",
                 hint="push several batches",
             )
@@ -146,7 +146,7 @@ def _sequence(sample: SentSample, marks: dict[str, int], fitting: set[str], most
         return None
     known = marks.get(sample.source)
     if known is None and sample.source not in fitting:
-        return Rejection.GUARD_FULL, f"{most:,} sources are remembered: no new one is taken"
+        return Rejection.GUARD_FULL, f"{most:,} sources are already tracked, which is the limit"
     if known is not None and sample.sequence <= known:
         return Rejection.REPLAYED, f"sequence {sample.sequence} is not above {known}"
     marks[sample.source] = sample.sequence

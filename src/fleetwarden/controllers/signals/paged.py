@@ -145,7 +145,9 @@ def _ambiguous(pair: Pair, own: Definition, asked: Sequence[tuple[Pair, Definiti
             own.unit,
             own.aggregation,
         ):
-            reason = f"its samples cannot be told from those of {other.signal}: declare another kind for one of them"
+            reason = (
+                f"its samples are indistinguishable from those of {other.signal}: declare another kind for one of them"
+            )
             return NoSample(
                 service=pair.service, signal=pair.signal, fault=SampleFault.MISMATCH, reason=reason, source=name
             )
@@ -199,5 +201,5 @@ def _answer(
         if refused.refused.sampled_at is not None:
             age = seconds(now - refused.refused.sampled_at)
     elif cut:
-        fault, reason = SampleFault.NOT_ASKED, "the read ended at its most samples before it came to one"
+        fault, reason = SampleFault.NOT_ASKED, "the read reached its sample limit before finding one"
     return NoSample(service=pair.service, signal=pair.signal, fault=fault, reason=reason, age_s=age, source=source)

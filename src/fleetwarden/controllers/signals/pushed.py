@@ -126,4 +126,4 @@ def _place(after: str) -> tuple[int, SampleKey | None]:
     try:
         return msgspec.json.decode(after.encode(), type=tuple[int, SampleKey | None])
     except (msgspec.MsgspecError, UnicodeError):
-        raise Refused("this is no place of the pushed samples", code=SignalFault.MALFORMED_CURSOR.value) from None
+        raise Refused("invalid cursor for pushed samples", code=SignalFault.MALFORMED_CURSOR.value) from None

@@ -52,7 +52,7 @@ class SignalReader:
         """Raises Misconfigured if a remote source has no real authenticator."""
         if source.remote and (authenticator is None or authenticator.fixture):
             raise Misconfigured(
-                f"{source.name} is remote, and nothing would check who its samples are from",
+                f"{source.name} is remote, and its samples would not be authenticated",
                 hint="give an authenticator with keys; the fixture authenticator is for tests in this process",
             )
         self._source = source
@@ -111,16 +111,16 @@ class SignalReader:
         except Exception as error:  # may be third-party code
             raise Retryable(f"{self._source.name} failed: {type(error).__name__}: {error}"[:300]) from error
         if found.query_digest != place.query_digest:
-            raise _refused(SignalFault.QUERY_DIGEST, f"{self._source.name} answers another query")
+            raise _refused(SignalFault.QUERY_DIGEST, f"{self._source.name} responded to a different query")
         if place.snapshot and found.snapshot != place.snapshot:
             raise _refused(SignalFault.SNAPSHOT_CHANGED, f"{self._source.name} has changed since the first page")
         if len(found.samples) > limit:
-            message = f"{self._source.name} answers {len(found.samples):,} samples, asked for were {limit:,}"
+            message = f"{self._source.name} returned {len(found.samples):,} samples, more than the requested {limit:,}"
             raise _refused(SignalFault.PAGE_TOO_LARGE, message)
         if len(found.snapshot) > SNAPSHOT_MAX or not found.snapshot.isprintable():
-            raise _refused(SignalFault.SNAPSHOT_CHANGED, f"{self._source.name} names no snapshot of its own")
+            raise _refused(SignalFault.SNAPSHOT_CHANGED, f"{self._source.name} returned no snapshot id")
         if found.next == place.after != "" or len(found.next) > POSITION_MAX or not found.next.isprintable():
-            raise _refused(SignalFault.PAGE_REPEATS, f"{self._source.name} does not say where its next page begins")
+            raise _refused(SignalFault.PAGE_REPEATS, f"{self._source.name} returned no cursor for its next page")
         return found
 
     def _judged(
@@ -181,15 +181,15 @@ def _other_scope(query: SignalQuery, sample: SentSample) -> tuple[Rejection, str
     if at > query.window_end + _SKEW_MAX:
         return Rejection.FUTURE, "it was measured after the query's window"
     if query.sources and sample.source not in query.sources:
-        return Rejection.SOURCE, f"{sample.source!r} is none of the sources that were asked"
+        return Rejection.SOURCE, f"{sample.source!r} is not one of the queried sources"
     if query.services and sample.service not in query.services:
-        return Rejection.SCOPE, f"{sample.service!r} was not asked for"
+        return Rejection.SCOPE, f"{sample.service!r} was not requested"
     if query.kinds and sample.kind not in query.kinds:
-        return Rejection.SCOPE, f"kind {sample.kind.value} was not asked for"
+        return Rejection.SCOPE, f"kind {sample.kind.value} was not requested"
     if query.tenant and sample.tenant != query.tenant:
-        return Rejection.SCOPE, f"tenant {sample.tenant!r}, asked for was {query.tenant!r}"
+        return Rejection.SCOPE, f"tenant {sample.tenant!r}, expected {query.tenant!r}"
     if query.scale_unit and sample.scale_unit != query.scale_unit:
-        return Rejection.SCOPE, f"unit {sample.scale_unit!r}, asked for was {query.scale_unit!r}"
+        return Rejection.SCOPE, f"unit {sample.scale_unit!r}, expected {query.scale_unit!r}"
     return None
 
 
@@ -201,5 +201,5 @@ def _timed_out(name: str, query: SignalQuery) -> Retryable:
     return Retryable(
         f"{name} was not read within {query.timeout_s:g} s",
         code=SignalFault.TIMED_OUT.value,
-        hint="ask for less, or go on from the last page's cursor",
+        hint="narrow the query, or continue from the last page's cursor",
     )

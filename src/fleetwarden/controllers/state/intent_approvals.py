@@ -156,13 +156,13 @@ def _says(row: IntentRow, table: BlockTable, columns: Seen, verdicts: Verdicts) 
     if reason in _SILENT:
         return Says.SILENT, f"there is no evidence ({reason.code})"
     if (requested - current) * sign <= 0:
-        return Says.AGAINST, f"it has {current} replicas by now"
+        return Says.AGAINST, f"it has {current} replicas now"
     if desired != current:
         way = "more" if desired > current else "fewer"
         if (desired - current) * sign > 0:
             far = sign < 0 and requested < desired
-            return (Says.TOO_FAR, f"load asks for {desired}, not for {requested}") if far else (Says.WANTED, "")
-        return Says.AGAINST, f"load asks for {way} replicas by now ({reason.code})"
+            return (Says.TOO_FAR, f"the load needs {desired}, not {requested}") if far else (Says.WANTED, "")
+        return Says.AGAINST, f"the load now needs {way} replicas ({reason.code})"
     if reason is Reason.STABILIZING and int(verdicts.streak[number]) * sign > 0:
-        return Says.SILENT, f"not enough samples in a row yet ({reason.code})"
-    return Says.AGAINST, f"load does not ask for it ({reason.code})"
+        return Says.SILENT, f"not enough consecutive samples yet ({reason.code})"
+    return Says.AGAINST, f"the load does not require it ({reason.code})"

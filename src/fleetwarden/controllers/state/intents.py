@@ -72,9 +72,9 @@ def reject(tx: Tx, row: IntentRow, why: str) -> IntentRow:
         approval = tx.approvals.get(row.approval_seq)
         if approval.status is ApprovalState.GRANTED:
             tx.approvals.move(
-                approval.seq, came_from=ApprovalState.GRANTED, to=ApprovalState.VOIDED, note=f"not carried out: {why}"
+                approval.seq, came_from=ApprovalState.GRANTED, to=ApprovalState.VOIDED, note=f"not executed: {why}"
             )
-            _tell(tx, row, f"approval {approval.id} was not carried out: {why}")
+            _tell(tx, row, f"approval {approval.id} was not executed: {why}")
         elif approval.status is ApprovalState.PENDING:
             tx.approvals.move(approval.seq, came_from=ApprovalState.PENDING, to=ApprovalState.SUPERSEDED, note=why)
     return tx.intents.move(row, IntentState.REJECTED, note=why)

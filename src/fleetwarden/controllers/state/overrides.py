@@ -85,7 +85,7 @@ def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override |
         actor=request.requested_by,
         subject=request.target,
         severity="warning",
-        summary=f"{request.kind} {request.target} of {request.requested_by} is held by override {override.id}: "
+        summary=f"{request.kind} {request.target} of {request.requested_by} is pinned by override {override.id}: "
         f"{override.words}",
         detail={"override": override.id, "reason": request.reason},
     )
@@ -116,5 +116,5 @@ def describe_pin(request: ActionRequest) -> str:
         return ""
     clear = f"fleetwarden override clear {request.target}"
     if request.kind == Kind.START:
-        return f"what the files do not say already is held by an override once it has begun; {clear} ends that"
-    return f"an override holds it once it has begun, so that no pass puts it back; {clear} ends that"
+        return f"any difference from the files is kept by an override once the action starts; {clear} clears it"
+    return f"an override keeps this change once the action starts; {clear} clears it"

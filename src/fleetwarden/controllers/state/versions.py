@@ -70,8 +70,8 @@ def redeploy_refusal(row: RanVersion, version: str) -> str:
     if version == row.version or version not in row.before.split(SEPARATOR):
         return ""
     return (
-        f"version {version} was rolled back to {row.version} ({show_id('X', row.action_seq)}): it is deployed again "
-        "once a person asks for it, or when another version is declared"
+        f"version {version} was rolled back to {row.version} ({show_id('X', row.action_seq)}): to deploy it again, "
+        "request it explicitly or declare another version"
     )
 
 
@@ -84,7 +84,7 @@ def rollouts_under_way(tx: Tx) -> Mapping[str, str]:
     """By service, a description of the deploy or rollback whose action is still open."""
     states = (OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
     return {
-        record.request.target: f"{record.id} ({record.request.kind}) is under way"
+        record.request.target: f"{record.id} ({record.request.kind}) is in progress"
         for record in tx.outbox.in_state(*states)
         if record.request.kind in ROLLOUTS
     }
@@ -99,7 +99,7 @@ def rollouts_watched(tx: Tx) -> Mapping[str, str]:
             page = tx.work.list(Page(kind=WATCH, state=state.value, before=before, limit=PAGE))
             for item in page:
                 if item.payload.get("kind") in ROLLOUTS or item.payload.get("rollout"):
-                    reason = f"the watch of {_watched(item)} still runs"
+                    reason = f"the watch of {_watched(item)} is still running"
                     found.setdefault(item.target, reason)
             if len(page) < PAGE:
                 break

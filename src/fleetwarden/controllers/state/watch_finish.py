@@ -55,7 +55,7 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         if ended.kind == Kind.RESTART and ended.action_seq is not None:
             escalate(tx, tx.outbox.get(ended.action_seq), Outcome(ok=False, detail="down again within its watch"))
     elif verdict.status is WatchStatus.UNOBSERVED:
-        notify_watch(tx, ended, "warning", f"{describe_watch(ended)} saw nothing: {verdict.reason}")
+        notify_watch(tx, ended, "warning", f"{describe_watch(ended)} had no usable observation: {verdict.reason}")
     elif verdict.status is WatchStatus.SUCCESS and ended.probes and ended.probes[-1].ready >= ended.probes[-1].total:
         end_outages(tx, [ended.service])
     return ended

@@ -79,7 +79,7 @@ def fail_rollout(tx: Tx, record: OutboxRecord, outcome: Outcome, window_s: float
 def open_watch(tx: Tx, draft: WatchDraft, before: DeployWatch | None) -> DeployWatch:
     """Start a watch and enqueue its first step, marking any running watch as replaced."""
     if before is not None:  # only one watch may run per service
-        end_watch(tx, before, WatchVerdict(status=WatchStatus.REPLACED, reason="a later watch took its place"))
+        end_watch(tx, before, WatchVerdict(status=WatchStatus.REPLACED, reason="replaced by a later watch"))
     watch = tx.watches.begin(draft)
     if before is not None:
         tx.watches.replaced(before.seq, watch.seq)

@@ -57,16 +57,16 @@ def closed(service: Service | None) -> str | None:
     if service is None:
         return "it is no longer in the registry"
     if service.desired is DesiredState.STOPPED:
-        return "it is to be stopped"
+        return "its desired state is stopped"
     if service.count_wish is not None:
-        return f"its count is held by {service.count_wish.words}"
+        return f"its count is pinned by {service.count_wish.words}"
     if service.mode is Mode.OBSERVE:
         return "its mode is observe"
     block = service.scaling
     if block is None or service.scaling_error is not None:
-        return "it has no valid scaling block any more"
+        return "it no longer has a valid scaling block"
     if block.controller_mode != NATIVE:
-        return f"{block.controller_mode} writes its count"
+        return f"{block.controller_mode} manages its replica count"
     return "its scaling is paused" if block.paused else None
 
 
@@ -86,19 +86,19 @@ def heard(want: Want, says: Says, why: str, at: Micros, patience: ApprovalValidi
     kept = says is Says.SILENT and (since is not None or want.too_far)  # keep the last reason while data is missing
     updated = Want(wanted_at=want.wanted_at, against_since=since, why=want.why if kept else why, too_far=want.too_far)
     if says is Says.AGAINST and since is not None and at - since >= int(patience.absent_s * SECOND):
-        return updated, f"not wanted any more for {seconds(at - since):.0f} s: {why}"
+        return updated, f"no longer recommended for {seconds(at - since):.0f} s: {why}"
     if at - want.wanted_at >= int(patience.silent_s * SECOND):
-        return updated, f"nothing has wanted it for {seconds(at - want.wanted_at):.0f} s: {why}"
+        return updated, f"no evaluation has recommended it for {seconds(at - want.wanted_at):.0f} s: {why}"
     return updated, None
 
 
 def unfit(want: Want, now: Micros, patience: ApprovalValidity) -> str | None:
     """Return why the latest evidence no longer supports executing the request, or None."""
     if want.against_since is not None:
-        return f"load has not asked for it since {rfc3339(want.against_since)}: {want.why}"
+        return f"the load has not required it since {rfc3339(want.against_since)}: {want.why}"
     if want.too_far:
-        return f"it takes away more than load allows by now: {want.why}"
+        return f"it removes more replicas than the load now allows: {want.why}"
     if now - want.wanted_at >= int(patience.silent_s * SECOND):
         detail = f": {want.why}" if want.why else ""
-        return f"no tick has found it wanted since {rfc3339(want.wanted_at)}{detail}"
+        return f"no tick has recommended it since {rfc3339(want.wanted_at)}{detail}"
     return None

@@ -38,7 +38,7 @@ def _rules(node: Node, field: str, default: Rules) -> Rules:
         select_node = keys["selectPolicy"]
         if select_node.value not in list(Select):
             raise PartProblem(
-                select_node, f"{field}.selectPolicy", f"{quoted(select_node)} is none of Max, Min, Disabled"
+                select_node, f"{field}.selectPolicy", f"{quoted(select_node)} is not one of Max, Min, Disabled"
             )
         select = Select(select_node.value)
     if "stabilizationWindowSeconds" in keys:
@@ -71,7 +71,7 @@ def _policies(node: Node, field: str) -> tuple[RatePolicy, ...]:
 def _policy(node: Node, field: str) -> RatePolicy:
     keys = read_mapping(node, field, ("type", "value", "periodSeconds"), ("type", "value", "periodSeconds"))
     if keys["type"].value not in list(PolicyType):
-        raise PartProblem(keys["type"], f"{field}.type", f"{quoted(keys['type'])} is none of Pods, Percent")
+        raise PartProblem(keys["type"], f"{field}.type", f"{quoted(keys['type'])} is not one of Pods, Percent")
     for name, high in (("value", 2_147_483_647), ("periodSeconds", 1800)):
         if problem := problem_of_whole(keys[name], 1, high):
             raise PartProblem(keys[name], f"{field}.{name}", problem)

@@ -33,7 +33,7 @@ class PartProblem(Exception):
 def read_mapping(node: Node, field: str, known: tuple[str, ...], needed: tuple[str, ...] = ()) -> dict[str, Node]:
     """Return a nested mapping's entries. Raises PartProblem for an unknown, duplicate or missing key."""
     if not node.mapping:
-        raise PartProblem(node, field, f"{described(node)}, a mapping is needed")
+        raise PartProblem(node, field, f"{described(node)}, expected a mapping")
     found: dict[str, Node] = {}
     for key, value in node.fields():
         name = str(key.value)
@@ -62,7 +62,7 @@ def read_signals(
     """Parse `[{signal: queue_depth, target: 100}, {signal: cpu, target: 60}]`. The highest recommendation wins."""
     items = node.items()
     if not 1 <= len(items) <= most:
-        raise PartProblem(node, "signals", f"{len(items)} signals, 1 to {most} can be followed")
+        raise PartProblem(node, "signals", f"{len(items)} signals, expected 1 to {most}")
     found: dict[str, SignalTarget] = {}
     for place, item in enumerate(items):
         field = f"signals[{place}]"
@@ -81,7 +81,7 @@ def read_schedules(node: Node, *, low: int, high: int) -> tuple[Schedule, ...]:
     """`[{window: "08:00-18:00", min: 4}]`: floors by the time of day, windows as in a policy file."""
     items = node.items()
     if not 1 <= len(items) <= SCHEDULES_MAX:
-        raise PartProblem(node, "schedules", f"{len(items)} schedules, 1 to {SCHEDULES_MAX} can be kept")
+        raise PartProblem(node, "schedules", f"{len(items)} schedules, expected 1 to {SCHEDULES_MAX}")
     found = []
     for place, item in enumerate(items):
         field = f"schedules[{place}]"
@@ -103,12 +103,16 @@ def read_cost(node: Node) -> CostCeiling:
     )
     price, ceiling = (_money(keys[name], f"cost.{name}") for name in ("per_replica_hour", "ceiling_per_hour"))
     if price <= 0:
-        raise PartProblem(keys["per_replica_hour"], "cost.per_replica_hour", "0 costs nothing: leave cost out")
+        raise PartProblem(
+            keys["per_replica_hour"], "cost.per_replica_hour", "must be above 0; omit cost if there is none"
+        )
     return CostCeiling(per_replica_hour=price, ceiling_per_hour=ceiling)
 
 
 def _money(node: Node, field: str) -> Decimal:
     text = node.text if type(node.value) in (int, float) else node.value
     if not isinstance(text, str) or not _MONEY.fullmatch(text):
-        raise PartProblem(node, field, f'{quoted(node)} is no amount such as "0.12", 0 to 999,999,999.999999999')
+        raise PartProblem(
+            node, field, f'{quoted(node)} is not a valid amount such as "0.12", 0 to 999,999,999.999999999'
+        )
     return Decimal(text)

@@ -60,7 +60,7 @@ def read_block(node: Node, *, external_scaling: bool, most: int = REPLICAS_MAX) 
     substrate can have.
     """
     if not node.mapping:
-        return _error(node, "", f"{described(node)}, a block such as {{max: 6, signal: cpu, target: 50}} is needed")
+        return _error(node, "", f"{described(node)}, expected a block such as {{max: 6, signal: cpu, target: 50}}")
     found: dict[str, Node] = {}
     for key, value in node.fields():
         name = key.value
@@ -93,13 +93,13 @@ def _together(found: Mapping[str, Node], *, external_scaling: bool, most: int) -
         return _error(high, "max", f"{high.value} is more than the {most:,} replicas that can run there")
     for name in ("signal", "target"):
         if name in found and "signals" in found:
-            return _error(found[name], name, "cannot stand beside signals, each of which has its own")
+            return _error(found[name], name, "cannot be combined with signals, where each signal has its own")
     if "behavior" in found:
         for name in _NOT_WITH_BEHAVIOR:
             if name in found:
-                return _error(found[name], name, "cannot stand beside behavior, which replaces it")
+                return _error(found[name], name, "cannot be combined with behavior, which replaces it")
     if "activation" in found and low > 0:
-        return _error(found["activation"], "activation", "only a service with min: 0 rests at zero and is woken")
+        return _error(found["activation"], "activation", "requires min: 0, as it applies to scaling up from zero")
     written = found.get("controller_mode")
     mode = CONTROLLER_MODES[written.value] if written is not None else NATIVE
     if written is not None and mode != NATIVE and not external_scaling:
@@ -163,7 +163,10 @@ def _number(low: float, high: float, *, above: bool = False) -> Callable[[Node],
 def _signal(node: Node) -> str | None:
     if isinstance(node.value, str) and _SIGNAL.fullmatch(node.value):
         return None
-    return f"{quoted(node)} is no signal's name: letters, digits, '_', '.', ':', '-', at most 128, such as queue_depth"
+    return (
+        f"{quoted(node)} is not a valid signal name: letters, digits, '_', '.', ':', '-', at most 128, such as "
+        "queue_depth"
+    )
 
 
 _target = _number(0, 1e12, above=True)
@@ -173,24 +176,28 @@ def _mode(node: Node) -> str | None:
     if isinstance(node.value, str) and node.value in CONTROLLER_MODES:
         return None
     hint = close(node.value, CONTROLLER_MODES) if isinstance(node.value, str) else ""
-    return f"{quoted(node)} is no controller mode: native, external_hpa (hpa) or external_keda (keda){hint}"
+    return f"{quoted(node)} is not a valid controller mode: native, external_hpa (hpa) or external_keda (keda){hint}"
 
 
 def _mapping(node: Node) -> str | None:
-    return None if node.mapping else f"{described(node)}, a mapping is needed"
+    return None if node.mapping else f"{described(node)}, expected a mapping"
 
 
 def _list(node: Node) -> str | None:
-    return None if node.is_list else f"{described(node)}, a list is needed"
+    return None if node.is_list else f"{described(node)}, expected a list"
 
 
 def _switch(node: Node) -> str | None:
-    return None if isinstance(node.value, bool) else f"{described(node)}, true or false is needed"
+    return None if isinstance(node.value, bool) else f"{described(node)}, expected true or false"
 
 
 def _step(node: Node) -> str | None:
     if isinstance(node.value, str):
-        return None if re.fullmatch(r"[1-9][0-9]{0,3}%", node.value) else f'{quoted(node)} is no step: 2, or "25%"'
+        return (
+            None
+            if re.fullmatch(r"[1-9][0-9]{0,3}%", node.value)
+            else (f'{quoted(node)} is not a valid step: 2, or "25%"')
+        )
     return problem_of_whole(node, 1, REPLICAS_MAX)
 
 

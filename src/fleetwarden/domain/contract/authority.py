@@ -133,8 +133,8 @@ def domain_problem(catalogue: Catalogue, unit: ScaleUnit) -> str | None:
             if recovery is OfflineRecovery.HOLD:
                 return f"failure domain {name} is offline, and its recovery is hold: no new count is accepted"
             return (
-                f"failure domain {name} is offline: {recovery.value} needs a new revision from a placement policy,"
-                " never one that follows load"
+                f"failure domain {name} is offline: {recovery.value} needs a new revision from a placement policy, "
+                "not from the autoscaler"
             )
     return None
 
@@ -222,17 +222,17 @@ def _quotas(catalogue: Catalogue) -> list[ContractProblem]:
             found.append(_problem("quota", subject, f"{reason}{workload.quota.max_units}", [unit.name]))
         pool = catalogue.pool_of(unit)
         if pool is not None and max_units > pool.usable:
-            reason = f"its quota of {max_units} units is more than pool {pool.name} has to give, {pool.usable}"
+            reason = f"its quota of {max_units} units exceeds what pool {pool.name} has available, {pool.usable}"
             found.append(_problem("quota", subject, reason, [unit.name]))
     for workload in catalogue.workloads.values():
         subject, units = f"workload {workload.name}", names[workload.name]
         max_units = workload.quota.max_units
         if floors[workload.name] > max_units:
-            reason = f"its units' floors come to {floors[workload.name]}, its quota is {max_units} units"
+            reason = f"its units' floors total {floors[workload.name]}, its quota is {max_units} units"
             found.append(_problem("quota", subject, reason, units))
         pool = catalogue.pools.get(workload.pool)
         if pool is not None and max_units > pool.usable:
-            reason = f"its quota of {max_units} units is more than pool {pool.name} has to give, {pool.usable}"
+            reason = f"its quota of {max_units} units exceeds what pool {pool.name} has available, {pool.usable}"
             found.append(_problem("quota", subject, reason, units))
     return found
 
@@ -255,7 +255,7 @@ def _capacities(catalogue: Catalogue) -> list[ContractProblem]:
     for name, floor in floors.items():
         pool = catalogue.pools[name]
         if floor > pool.limit:
-            reason = f"its units' floors come to {floor}, {pool.limit} units may be had"
+            reason = f"its units' floors total {floor}, {pool.limit} units are available"
             found.append(_problem("capacity", f"pool {name}", reason, users[name]))
     return found
 
@@ -270,7 +270,7 @@ def _writers(catalogue: Catalogue) -> list[ContractProblem]:
         writers = [candidate for candidate in known if candidate.writes_replicas]
         if len(writers) != 1:
             writer_names = ", ".join(sorted(writer.controller for writer in writers)) or "nobody"
-            reason = f"exactly one controller may write its replicas, registered are {len(writers)} ({writer_names})"
+            reason = f"exactly one controller may write its replicas, found {len(writers)} ({writer_names})"
             found.append(_problem("writers", subject, reason, [unit.name]))
         found += _strangers(unit, known)
     return found

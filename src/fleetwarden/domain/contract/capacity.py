@@ -112,7 +112,7 @@ def _ownership(catalogue: Catalogue, problems: Mapping[str, str], unit: ScaleUni
             code="writers", reason=f"the replicas of {unit.name} are written by {writer_name}", lasting=True
         )
     if (broken := problems.get(unit.name)) is not None:
-        return UnitRefusal(code="contract", reason=f"the scaling contract does not hold: {broken}")
+        return UnitRefusal(code="contract", reason=f"the scaling contract is invalid: {broken}")
     return None
 
 
@@ -132,7 +132,7 @@ def _growth(catalogue: Catalogue, unit: ScaleUnit, change: CountChange, room: Ca
     if change.desired > ceiling:
         kept = ""
         if change.follows_load and unit.quota.burst_units:
-            kept = f" ({unit.quota.burst_units} of {unit.quota.max_units} are kept for a person's wish)"
+            kept = f" ({unit.quota.burst_units} of {unit.quota.max_units} are reserved for manual requests)"
         reason = f"{change.desired} replicas of {unit.name} are more than its quota of {ceiling} units{kept}"
         return UnitRefusal(code="quota", reason=reason, lasting=True)
     workload = catalogue.workloads.get(unit.workload)
@@ -141,21 +141,23 @@ def _growth(catalogue: Catalogue, unit: ScaleUnit, change: CountChange, room: Ca
         return None  # a missing pool already blocks autoscaling; let an operator repair the service
     taken = room()
     if (busy := taken.busy_beside(unit)) >= workload.concurrency:
-        reason = f"{busy} other units of workload {workload.name} are changing, {workload.concurrency} may at once"
+        reason = (
+            f"{busy} other units of workload {workload.name} are changing, {workload.concurrency} may change at once"
+        )
         return UnitRefusal(code="concurrency", reason=reason)
     max_units = workload.quota.max_units - (workload.quota.burst_units if change.follows_load else 0)
     used_by_others = taken.taken_beside(unit)
     if used_by_others + change.desired > max_units:
         reason = (
-            f"workload {workload.name} may have {max_units} units: "
-            f"others take {used_by_others}, {change.desired} are wanted"
+            f"workload {workload.name} may have {max_units} units: others use {used_by_others}, {change.desired} are "
+            "requested"
         )
         return UnitRefusal(code="quota", reason=reason)
     used_by_others = taken.taken_in(pool, unit)
     if used_by_others + change.desired > pool.limit:
         reason = (
-            f"pool {pool.name} has {pool.limit} units to give ({pool.capacity} less {pool.headroom} reserved):"
-            f" others take {used_by_others}, {change.desired} are wanted"
+            f"pool {pool.name} has {pool.limit} units available ({pool.capacity} less {pool.headroom} reserved): "
+            f"others use {used_by_others}, {change.desired} are requested"
         )
         return UnitRefusal(code="capacity", reason=reason)
     return None

@@ -160,9 +160,11 @@ class ScaleExecution(Record):
         if failed != bool(self.failure_code):
             raise ValueError(f"failure_code: {self.phase.value} {'needs one' if failed else 'has none'}")
         if self.failure_code and self.failure_code not in FAILURE_CODES:
-            raise ValueError(f"failure_code: {self.failure_code[:64]!r} is none of {', '.join(sorted(FAILURE_CODES))}")
+            raise ValueError(
+                f"failure_code: {self.failure_code[:64]!r} is not one of {', '.join(sorted(FAILURE_CODES))}"
+            )
         if (self.operation is IntentOperation.ROLLBACK) != (self.target_replicas is not None):
-            raise ValueError("target_replicas: a rollback says what it returns to, and nothing else does")
+            raise ValueError("target_replicas: required for a rollback, and not allowed otherwise")
 
 
 class OutcomeStatus(StrEnum):
@@ -202,9 +204,9 @@ class ObservedOutcome(Record):
     def __post_init__(self) -> None:
         times = [observation.observed_at for observation in self.evidence]
         if any(later <= earlier for earlier, later in pairwise(times)):
-            raise ValueError("evidence: looks are told oldest first, each later than the one before")
+            raise ValueError("evidence: observations must be in strictly increasing time order")
         if self.status is OutcomeStatus.CONVERGED and len(times) < 2:
-            raise ValueError("evidence: converged needs two looks that agree")
+            raise ValueError("evidence: converged needs two observations that agree")
 
 
 def chain_problems(

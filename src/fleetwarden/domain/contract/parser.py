@@ -104,7 +104,7 @@ def _named(
     if node is None or node.value is None:
         return entries
     if not node.mapping:
-        found.problem(node, f"{what}: {described(node)}, a mapping of names is needed")
+        found.problem(node, f"{what}: {described(node)}, expected a mapping of names")
         return entries
     seen: set[str] = set()
     for key, value in node.pairs():
@@ -116,7 +116,7 @@ def _named(
             own.problem(key, f"{field} appears twice: neither is used")
             entries.pop(key.value, None)
         elif value.value is not None and not value.mapping:
-            own.problem(value, f"{field}: {described(value)}, a mapping is needed")
+            own.problem(value, f"{field}: {described(value)}, expected a mapping")
         seen.add(str(key.value))
         entry = None if own.problems else read(own, str(key.value), _or_empty(value))
         if entry is not None and not own.problems:
@@ -210,14 +210,14 @@ def _name(own: Findings, field: str, node: Node | None) -> str:
 def read_unit(findings: Findings, node: Node) -> UnitSpec | None:
     """The `unit:` block of a service, or None with the problems in `findings`."""
     if not node.mapping:
-        findings.problem(node, f"unit: {described(node)}, a mapping such as {{pool: default, headroom: 0}} is needed")
+        findings.problem(node, f"unit: {described(node)}, expected a mapping such as {{pool: default, headroom: 0}}")
         return None
     own = Findings()
     keys = own.keys(node, _UNIT)
     max_units = whole(own, "unit.max_units", keys["max_units"], 0, UNITS_MAX) if "max_units" in keys else None
     burst = whole(own, "unit.burst_units", keys["burst_units"], 0, UNITS_MAX) if "burst_units" in keys else 0
     if "pool" in keys and "workload" in keys:
-        own.problem(keys["pool"], "unit.pool cannot stand beside unit.workload, which says the pool itself")
+        own.problem(keys["pool"], "unit.pool cannot be combined with unit.workload, which determines the pool")
     if "burst_units" in keys and max_units is None:
         own.problem(keys["burst_units"], "unit.burst_units is a part of max_units, which is missing")
     elif burst and max_units is not None and burst > max_units:
@@ -228,7 +228,7 @@ def read_unit(findings: Findings, node: Node) -> UnitSpec | None:
     if "depends_on" in keys:
         own.problem(
             keys["depends_on"],
-            "unit.depends_on: nothing waits for a unit; write depends_on beside unit:, for which the service waits",
+            "unit.depends_on: not supported inside unit; put depends_on on the service, next to unit:",
         )
     names = {name: _name(own, f"unit.{name}", keys.get(name)) for name in ("pool", "workload", "failure_domain")}
     headroom = whole(own, "unit.headroom", keys["headroom"], 0, UNITS_MAX) if "headroom" in keys else 0
@@ -253,7 +253,7 @@ def read_unit(findings: Findings, node: Node) -> UnitSpec | None:
 def _maintenance(own: Findings, node: Node) -> UnitMaintenance | None:
     if not node.mapping:
         example = '{window: "22:00-04:00", outside: queue}'
-        own.problem(node, f"unit.maintenance: {described(node)}, a mapping such as {example} is needed")
+        own.problem(node, f"unit.maintenance: {described(node)}, expected a mapping such as {example}")
         return None
     keys = own.keys(node, ("window", "outside"))
     for needed in ("window", "outside"):

@@ -213,7 +213,7 @@ class ScaleUnit(Record):
         _within("headroom", self.headroom, 0, UNITS_MAX)
         if self.controller_mode not in ("native", "external_hpa", "external_keda"):
             raise ValueError(
-                f"controller_mode: {self.controller_mode!r} is none of native, external_hpa, external_keda"
+                f"controller_mode: {self.controller_mode!r} is not one of native, external_hpa, external_keda"
             )
 
 
@@ -232,7 +232,7 @@ class ControllerRegistration(Record):
         _named("unit", self.unit)
         _named("controller", self.controller)
         if (self.mode is RegistrationMode.DELEGATED) != (self.delegate is not None):
-            raise ValueError("delegate: a delegated registration names hpa or keda, a native one names nobody")
+            raise ValueError("delegate: must be hpa or keda for a delegated registration, and unset for a native one")
 
 
 def _version(found: str) -> None:
@@ -242,7 +242,7 @@ def _version(found: str) -> None:
 
 def _named(field: str, value: str) -> None:
     if not NAME.fullmatch(value):
-        raise ValueError(f"{field}: {value[:80]!r} is no name: 1 to 63 letters, digits, '.', '_' or '-'")
+        raise ValueError(f"{field}: {value[:80]!r} is not a valid name: 1 to 63 letters, digits, '.', '_' or '-'")
 
 
 def _within(field: str, value: int, low: int, high: int) -> None:

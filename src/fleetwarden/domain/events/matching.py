@@ -41,7 +41,7 @@ def read_match(findings: Findings, node: Node) -> tuple[Match, ...]:
     """The list as it is written: 1 to MATCHES_MAX mappings, each of 1 to LABELS_MAX labels to texts."""
     if not node.is_list or not node.items():
         actual = "an empty list" if node.is_list else f"{described(node)}"
-        findings.problem(node, f"match: {actual}, a list of labels such as [{{job: shop}}] is needed")
+        findings.problem(node, f"match: {actual}, expected a list of labels such as [{{job: shop}}]")
         return ()
     if len(node.items()) > MATCHES_MAX:
         findings.problem(node, f"match: {len(node.items())} entries, at most {MATCHES_MAX} can be given")
@@ -49,7 +49,7 @@ def read_match(findings: Findings, node: Node) -> tuple[Match, ...]:
     found = []
     for place, item in enumerate(node.items()):
         if not item.mapping or not item.pairs():
-            findings.problem(item, f"match[{place}]: {item.shape}, a mapping of labels such as {{job: shop}} is needed")
+            findings.problem(item, f"match[{place}]: {item.shape}, expected a mapping of labels such as {{job: shop}}")
             continue
         if len(item.pairs()) > LABELS_MAX:
             findings.problem(item, f"match[{place}]: {len(item.pairs())} labels, at most {LABELS_MAX} can be given")
@@ -70,7 +70,7 @@ def _labels(findings: Findings, field: str, item: Node) -> Match:
         if Glob(pattern).unclosed:
             findings.problem(value, f"{field}.{name}: a '[' that is never closed")
         if set(pattern) == {"*"} and len(item.pairs()) == 1:
-            findings.problem(value, f"{field}.{name}: {pattern!r} alone fits every event that has the label")
+            findings.problem(value, f"{field}.{name}: {pattern!r} alone matches every event that has the label")
         labels[name] = pattern
     return tuple(labels.items())
 

@@ -75,7 +75,7 @@ def read_events_file(node: Node, *, digest: str = "") -> EventsDocument:
     """Parse the file. Raises Misconfigured listing every problem with its line."""
     found = Findings()
     if not node.mapping:
-        found.problem(node, f"the file is {quoted(node)}, a mapping with sources: is needed")
+        found.problem(node, f"the file is {quoted(node)}, expected a mapping with sources:")
         found.raise_if_any(f"{node.file} cannot be used")
     keys = found.keys(node, ("version", "sources"))
     version = keys.get("version")
@@ -90,7 +90,7 @@ def _sources(found: Findings, node: Node | None) -> dict[str, EventSource]:
     if node is None or node.value is None:
         return {}
     if not node.mapping:
-        found.problem(node, f"sources: {described(node)}, a mapping of names is needed")
+        found.problem(node, f"sources: {described(node)}, expected a mapping of names")
         return {}
     if len(node.pairs()) > SOURCES_MAX:
         found.problem(node, f"sources: {len(node.pairs())} sources, at most {SOURCES_MAX} can be declared")
@@ -101,7 +101,7 @@ def _sources(found: Findings, node: Node | None) -> dict[str, EventSource]:
         if problem := name_problem(key.value):
             found.problem(key, f"sources: {problem}")
         elif name != name.lower():
-            found.problem(key, f"sources.{name}: names of sources are in lower case: {name.lower()}")
+            found.problem(key, f"sources.{name}: source names must be lower case: {name.lower()}")
         elif name in sources:
             found.problem(key, f"sources.{name} appears twice")
         elif (source := _source(found, name, value)) is not None:
@@ -112,7 +112,7 @@ def _sources(found: Findings, node: Node | None) -> dict[str, EventSource]:
 def _source(found: Findings, name: str, node: Node) -> EventSource | None:
     before, where = len(found.problems), f"sources.{name}"
     if not node.mapping:
-        found.problem(node, f"{where}: {described(node)}, a mapping such as {{kind: alertmanager}} is needed")
+        found.problem(node, f"{where}: {described(node)}, expected a mapping such as {{kind: alertmanager}}")
         return None
     known = ("kind", "hmac_files", "signature_header", "timestamp_header", "mapping", "poll")
     keys = found.keys(node, known)
@@ -130,7 +130,7 @@ def _source(found: Findings, name: str, node: Node) -> EventSource | None:
         if header in keys:
             headers[header] = text(found, f"{where}.{header}", keys[header], longest=64) or ""
             if not files:
-                found.problem(keys[header], f"{where}.{header}: nothing is signed without hmac_files")
+                found.problem(keys[header], f"{where}.{header}: requires hmac_files")
     mapping = _mapping(found, where, kind, keys["mapping"]) if "mapping" in keys else None
     poll = _polling(found, where, kind, keys["poll"]) if "poll" in keys else None
     if len(found.problems) > before:
@@ -140,9 +140,9 @@ def _source(found: Findings, name: str, node: Node) -> EventSource | None:
 
 def _mapping(found: Findings, where: str, kind: str, node: Node) -> dict[str, str]:
     if kind != "generic":
-        found.problem(node, f"{where}.mapping: only a source of kind generic has one")
+        found.problem(node, f"{where}.mapping: only allowed for a source of kind generic")
     if not node.mapping or not node.pairs():
-        found.problem(node, f"{where}.mapping: {node.shape}, a mapping such as {{subject: data.host}} is needed")
+        found.problem(node, f"{where}.mapping: {node.shape}, expected a mapping such as {{subject: data.host}}")
         return {}
     keys = found.keys(node, MAPPED)
     return {name: text(found, f"{where}.mapping.{name}", value, longest=256) or "" for name, value in keys.items()}
@@ -150,10 +150,10 @@ def _mapping(found: Findings, where: str, kind: str, node: Node) -> dict[str, st
 
 def _polling(found: Findings, where: str, kind: str, node: Node) -> Polling | None:
     if kind not in POLLED:
-        found.problem(node, f"{where}.poll: only {' and '.join(POLLED)} can be asked")
+        found.problem(node, f"{where}.poll: only {' and '.join(POLLED)} can be polled")
         return None
     if not node.mapping:
-        found.problem(node, f'{where}.poll: {node.shape}, a mapping such as {{url: "http://127.0.0.1:9093"}} is needed')
+        found.problem(node, f'{where}.poll: {node.shape}, expected a mapping such as {{url: "http://127.0.0.1:9093"}}')
         return None
     keys = found.keys(
         node,
@@ -170,7 +170,7 @@ def _polling(found: Findings, where: str, kind: str, node: Node) -> Polling | No
     username = password = ""
     if "basic" in keys:
         if bearer:
-            found.problem(keys["basic"], f"{where}.poll: bearer_file and basic cannot stand together")
+            found.problem(keys["basic"], f"{where}.poll: bearer_file and basic are mutually exclusive")
         basic = found.keys(keys["basic"], ("username", "password_file")) if keys["basic"].mapping else {}
         if set(basic) != {"username", "password_file"}:
             found.problem(keys["basic"], f"{where}.poll.basic: username and password_file are needed")

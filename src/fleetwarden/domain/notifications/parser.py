@@ -67,7 +67,7 @@ def read_notify_file(node: Node, *, digest: str = "") -> NotifyDocument:
     """Parse the file. Raises Misconfigured listing every problem with its line."""
     found = Findings()
     if not node.mapping:
-        found.problem(node, f"the file is {quoted(node)}, a mapping with targets: and routes: is needed")
+        found.problem(node, f"the file is {quoted(node)}, expected a mapping with targets: and routes:")
         found.raise_if_any(f"{node.file} cannot be used")
     keys = found.keys(node, ("version", "targets", "routes"))
     version = keys.get("version")
@@ -85,13 +85,15 @@ def _targets(found: Findings, node: Node | None) -> tuple[set[str], dict[str, Ta
     if node is None or node.value is None:
         return names, targets
     if not node.mapping:
-        found.problem(node, f"targets: {node.shape} stands here, a mapping of names is needed")
+        found.problem(node, f"targets: {node.shape} was given, expected a mapping of names")
         return names, targets
     if len(node.pairs()) > TARGETS_MAX:
-        found.problem(node, f"targets: {len(node.pairs())} entries, at most {TARGETS_MAX} can be kept")
+        found.problem(node, f"targets: {len(node.pairs())} entries, at most {TARGETS_MAX} are allowed")
     for key, value in node.pairs():
         if not isinstance(key.value, str) or not _NAME.fullmatch(key.value):
-            found.problem(key, f"targets: {quoted(key)} is no name: letters, digits, '_', '.', '-', at most 63")
+            found.problem(
+                key, f"targets: {quoted(key)} is not a valid name: letters, digits, '_', '.', '-', at most 63"
+            )
         elif key.value in names:
             found.problem(key, f"targets.{key.value} appears twice")
         else:
@@ -104,7 +106,7 @@ def _targets(found: Findings, node: Node | None) -> tuple[set[str], dict[str, Ta
 def _target(found: Findings, key: Node, value: Node) -> Target | None:
     location = f"targets.{key.value}"
     if not value.mapping:
-        found.problem(value, f"{location}: {value.shape} stands here, {{url_file: FILE}} or {{url: …}} is needed")
+        found.problem(value, f"{location}: {value.shape} was given, expected {{url_file: FILE}} or {{url: …}}")
         return None
     before = len(found.problems)
     keys = found.keys(value, ("url", "url_file", "plugin"))
@@ -118,10 +120,10 @@ def _target(found: Findings, key: Node, value: Node) -> Target | None:
     if written is None:
         return None
     if field == "url" and not _URL.fullmatch(written):
-        found.problem(given, f"{location}.url: this is no address of the form scheme://…")
+        found.problem(given, f"{location}.url: expected a URL of the form scheme://…")
         return None
     if field == "plugin" and not _NAME.fullmatch(written):
-        found.problem(given, f"{location}.plugin: {quoted(given)} is no name of a notifier")
+        found.problem(given, f"{location}.plugin: {quoted(given)} is not a valid notifier name")
         return None
     return Target(name=str(key.value), line=key.line, **{field: written})
 
@@ -130,17 +132,17 @@ def _routes(found: Findings, node: Node | None, names: set[str]) -> tuple[Route,
     if node is None or node.value is None:
         return ()
     if not node.is_list:
-        found.problem(node, f"routes: {described(node)}, a list of routes is needed")
+        found.problem(node, f"routes: {described(node)}, expected a list of routes")
         return ()
     if len(node.items()) > ROUTES_MAX:
-        found.problem(node, f"routes: {len(node.items())} entries, at most {ROUTES_MAX} can be kept")
+        found.problem(node, f"routes: {len(node.items())} entries, at most {ROUTES_MAX} are allowed")
     routes = [_route(found, f"routes[{place}]", item, names) for place, item in enumerate(node.items())]
     return tuple(route for route in routes if route is not None)
 
 
 def _route(found: Findings, about: str, node: Node, names: set[str]) -> Route | None:
     if not node.mapping:
-        found.problem(node, f"{about}: {described(node)}, a mapping such as {{to: [oncall]}} is needed")
+        found.problem(node, f"{about}: {described(node)}, expected a mapping such as {{to: [oncall]}}")
         return None
     keys = found.keys(node, ("group", "severity", "to"))
     group = text(found, f"{about}.group", keys["group"], longest=128) if "group" in keys else ""
@@ -152,13 +154,13 @@ def _route(found: Findings, about: str, node: Node, names: set[str]) -> Route | 
         if (name := word(found, f"{about}.severity", item, SEVERITIES)) is not None
     )
     if "to" not in keys:
-        found.problem(node, f"{about}: to: is missing, so nobody would be told")
+        found.problem(node, f"{about}: to: is missing, so nobody would be notified")
         return None
     recipients = []
     for item in _each(found, f"{about}.to", keys["to"]):
         name = text(found, f"{about}.to", item, longest=63)
         if name is not None and name not in names:
-            found.problem(item, f"{about}.to: {quoted(item)} is no target of this file{close(name, names)}")
+            found.problem(item, f"{about}.to: {quoted(item)} is not a target in this file{close(name, names)}")
         elif name is not None:
             recipients.append(name)
     return Route(to=tuple(recipients), group=group or "", severity=severities)

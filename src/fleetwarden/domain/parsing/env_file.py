@@ -70,7 +70,7 @@ def _value(rest: str) -> tuple[str, str]:
             return (quoted["text"], "") if quote == "'" else _unescaped(quoted["text"])
     value = _COMMENT.sub("", rest).strip()
     if _FILLED_IN.search(value):
-        return "", "variables and commands are not filled in here: write the value, in '…' if it holds a '$' or '`'"
+        return "", "variables and commands are not expanded: write the value, in '…' if it contains a '$' or '`'"
     return value, ""
 
 
@@ -85,7 +85,7 @@ def _unescaped(text: str) -> tuple[str, str]:
             plain.append(_ESCAPES[escape])
             place += 2
         elif _FILLED_IN.match(text, place):
-            return "", "variables and commands are not filled in here: write the value, in '…' if it holds a '$' or '`'"
+            return "", "variables and commands are not expanded: write the value, in '…' if it contains a '$' or '`'"
         else:
             plain.append(text[place])
             place += 1

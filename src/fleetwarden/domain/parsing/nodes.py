@@ -102,7 +102,7 @@ class Findings:
         for key, value in node.fields():
             name = key.value
             if not isinstance(name, str):
-                self.problem(key, f"key {key.text or name!r} is {key.shape}, a key is text")
+                self.problem(key, f"key {key.text or name!r} is {key.shape}, a key must be text")
             elif name in found:
                 self.problem(key, f"key {name!r} appears twice")
             elif name in later:

@@ -60,9 +60,9 @@ def problem_of_whole(node: Node, low: int, high: int) -> str | None:
     value = node.value
     wanted = f"a whole number from {low:,} to {high:,}"
     if type(value) is not int:
-        return f"{described(node)}, {wanted} is needed{_unquote(node)}"
+        return f"{described(node)}, expected {wanted}{_unquote(node)}"
     if not low <= value <= high:
-        return f"{quoted(node)} is out of range, {wanted} is needed"
+        return f"{quoted(node)} is out of range, expected {wanted}"
     return None
 
 
@@ -71,9 +71,9 @@ def problem_of_number(node: Node, low: float, high: float, *, above: bool = Fals
     value = node.value
     wanted = f"a number {'above' if above else 'from'} {low:,g} to {high:,g}"
     if type(value) not in (int, float):
-        return f"{described(node)}, {wanted} is needed{_unquote(node)}"
+        return f"{described(node)}, expected {wanted}{_unquote(node)}"
     if not low <= value <= high or (above and value == low):  # false for NaN, too
-        return f"{quoted(node)} is out of range, {wanted} is needed"
+        return f"{quoted(node)} is out of range, expected {wanted}"
     return None
 
 
@@ -107,14 +107,14 @@ def text(
         if node.mapping and len(node.pairs()) == 1 and node.pairs()[0][1].value is None and show:
             hint = f': quote a placeholder: "{{{node.pairs()[0][0].text[:SHOWN_MAX]}}}"'
         findings.problem(
-            node, f"{field}: {quoted(node) + ' is ' if plain and show else ''}{node.shape}, text is needed{hint}"
+            node, f"{field}: {(quoted(node) + ' is ' if plain and show else '')}{node.shape}, expected text{hint}"
         )
     elif not value:
         findings.problem(node, f"{field}: empty text")
     elif len(value) > longest:
         findings.problem(node, f"{field}: {len(value):,} characters, the limit is {longest:,}")
     elif not (CONTROL - {"\n", "\t"} if lines else CONTROL).isdisjoint(value):
-        findings.problem(node, f"{field}: control characters (a line break?) cannot stand here")
+        findings.problem(node, f"{field}: control characters (a line break?) are not allowed")
     else:
         return value
     return None
@@ -124,7 +124,7 @@ def texts(findings: Findings, field: str, node: Node) -> tuple[str, ...] | None:
     """Read a non-empty list of strings, such as command arguments. Unquoted numbers are taken as written."""
     if not node.is_list:
         example = '["python", "server.py"]'
-        findings.problem(node, f"{field}: {described(node)}, a list of words is needed, such as {example}")
+        findings.problem(node, f"{field}: {described(node)}, expected a list of words, such as {example}")
         return None
     if not node.items():
         findings.problem(node, f"{field}: an empty list")
@@ -146,7 +146,7 @@ def word(findings: Findings, field: str, node: Node, known: Iterable[str]) -> st
     if isinstance(node.value, str) and node.value in known:
         return node.value
     hint = close(node.value, known) if isinstance(node.value, str) else ""
-    findings.problem(node, f"{field}: {quoted(node)} is none of {', '.join(known)}{hint}")
+    findings.problem(node, f"{field}: {quoted(node)} is not one of {', '.join(known)}{hint}")
     return None
 
 

@@ -130,9 +130,9 @@ _DOWN = (
     PlaybookStep(kind=StepKind.WATCH),
     PlaybookStep(kind=StepKind.ESCALATE, when=When.FAILED),
 )
-_FLAPPING = (PlaybookStep(kind=StepKind.ESCALATE, text="it goes down again and again: restarting it hides the fault"),)
+_FLAPPING = (PlaybookStep(kind=StepKind.ESCALATE, text="it is flapping: a restart would hide the fault"),)
 _PRESSURE = (
-    PlaybookStep(kind=StepKind.NOTIFY, text="a resource is short: restarting is no cure, so nothing is restarted"),
+    PlaybookStep(kind=StepKind.NOTIFY, text="a resource is exhausted: a restart would not help, so none is proposed"),
     PlaybookStep(kind=StepKind.ESCALATE, action=Kind.INVESTIGATE),
 )
 _TELL = (PlaybookStep(kind=StepKind.NOTIFY),)
@@ -161,19 +161,21 @@ def inert(event: StoredEvent, now: Micros, max_age: Micros) -> End | None:
     """
     fleet_event = event.event
     if fleet_event.phase is Phase.RESOLVED:
-        return End(status="resolved", reason="it is over: nothing is done")
+        return End(status="resolved", reason="the alert is resolved: no action is taken")
     if fleet_event.phase is Phase.NOTE:
-        return End(status="noted", reason="it says of nothing that it began or ended")
+        return End(status="noted", reason="the event is informational: it neither fires nor resolves")
     if event.late:
-        return End(status="late", reason="something newer is known of this alert")
+        return End(status="late", reason="a newer event exists for this alert")
     if event.repeat_of is not None:
-        return End(status="repeat", reason="a reminder of an outage that is dealt with already")
+        return End(status="repeat", reason="a repeated alert for an outage that is already handled")
     if event.ended_at is not None:
-        return End(status="resolved", reason="it ended before anything was done")
+        return End(status="resolved", reason="the alert resolved before any action")
     if fleet_event.severity not in REMEDIATED:
-        return End(status="triaged", reason=f"{fleet_event.severity}: the default playbook is all")
+        return End(status="triaged", reason=f"{fleet_event.severity}: only the default playbook runs")
     if fleet_event.service is None:
-        return End(status="unmatched", reason=f"{fleet_event.subject} is no service of this fleet: nothing is done")
+        return End(
+            status="unmatched", reason=f"{fleet_event.subject} is not a service of this fleet: no action is taken"
+        )
     if now - event.at > max_age:
         return End(status="too_old", reason="too old to act on: a notice is logged")
     return None

@@ -54,7 +54,7 @@ def read_playbooks_file(node: Node) -> tuple[PlaybookEntry, ...]:
     """The playbooks in the order of the file.  Raises Misconfigured naming every problem with its line."""
     found = Findings()
     if not node.mapping:
-        found.problem(node, f"{described(node)}, a mapping of version and playbooks is needed")
+        found.problem(node, f"{described(node)}, expected a mapping of version and playbooks")
         found.raise_if_any(f"{node.file} cannot be used")
     keys = found.keys(node, ("version", "playbooks"))
     version = keys.get("version")
@@ -64,7 +64,7 @@ def read_playbooks_file(node: Node) -> tuple[PlaybookEntry, ...]:
     listed = keys.get("playbooks")
     if listed is not None and listed.value is not None:
         if not listed.is_list:
-            found.problem(listed, f"playbooks: {described(listed)}, a list is needed")
+            found.problem(listed, f"playbooks: {described(listed)}, expected a list")
         else:
             if len(listed.items()) > PLAYBOOKS_MAX:
                 found.problem(listed, f"playbooks: {len(listed.items())} entries, at most {PLAYBOOKS_MAX} are kept")
@@ -76,7 +76,7 @@ def read_playbooks_file(node: Node) -> tuple[PlaybookEntry, ...]:
 
 def _entry(found: Findings, node: Node, entries: dict[str, PlaybookEntry]) -> None:
     if not node.mapping:
-        found.problem(node, f"{described(node)}, a mapping such as {{name: …, on: […], steps: […]}} is needed")
+        found.problem(node, f"{described(node)}, expected a mapping such as {{name: …, on: […], steps: […]}}")
         return
     keys = found.keys(node, ("name", "on", "class", "services", "steps"))
     for needed in ("name", "on", "steps"):
@@ -84,9 +84,11 @@ def _entry(found: Findings, node: Node, entries: dict[str, PlaybookEntry]) -> No
             found.problem(node, f"{needed}: is missing")
     name = text(found, "name", keys["name"]) if "name" in keys else None
     if name is not None and not _NAME.fullmatch(name):
-        found.problem(keys["name"], f"name: {name!r} is none: a letter, then letters, digits, '_' or '-', at most 64")
+        found.problem(
+            keys["name"], f"name: {name!r} is invalid: expected a letter, then letters, digits, '_' or '-', at most 64"
+        )
     elif name in BUILT_IN:
-        found.problem(keys["name"], f"name: {name!r} is a shipped playbook: take another name")
+        found.problem(keys["name"], f"name: {name!r} is a built-in playbook: choose another name")
     elif name in entries:
         found.problem(keys["name"], f"playbook {name!r} appears twice, first at {entries[str(name)].where}")
     on = texts(found, "on", keys["on"]) if "on" in keys else None
@@ -108,16 +110,19 @@ def _entry(found: Findings, node: Node, entries: dict[str, PlaybookEntry]) -> No
 def key_problem(key: str) -> str | None:
     """Return an error unless `key` has the form `source` or `source:severity`."""
     if not _KEY.fullmatch(key):
-        return f"{key!r} is no key: a source such as alertmanager, or a source and a severity: alertmanager:critical"
+        return (
+            f"{key!r} is not a valid key: expected a source such as alertmanager, or a source and a severity: "
+            "alertmanager:critical"
+        )
     _, _, severity = key.partition(":")
     if severity and severity not in (Severity.CRITICAL, Severity.ERROR):
-        return f"{key!r}: only critical and error events go beyond the default playbook"
+        return f"{key!r}: playbooks other than the default run only for critical and error events"
     return None
 
 
 def _steps(found: Findings, node: Node) -> tuple[PlaybookStep, ...]:
     if not node.is_list or not node.items():
-        found.problem(node, f"steps: {described(node)}, a list of at least one step is needed")
+        found.problem(node, f"steps: {described(node)}, expected a list of at least one step")
         return ()
     if len(node.items()) > STEPS_MAX:
         found.problem(node, f"steps: {len(node.items())} steps, at most {STEPS_MAX} are taken")
@@ -126,9 +131,9 @@ def _steps(found: Findings, node: Node) -> tuple[PlaybookStep, ...]:
     known: set[StepKind] = set()
     for item, step in parsed:
         if (before := _NEEDS.get(step.kind)) is not None and before not in known:
-            found.problem(item, f"{step.kind}: {_AN[before]} step has to stand before it")
+            found.problem(item, f"{step.kind}: {_AN[before]} step must come before it")
         if step.kind in known and step.kind in (StepKind.DECIDE, StepKind.ACT, StepKind.WATCH):
-            found.problem(item, f"{step.kind}: appears twice; a playbook asks for one action")
+            found.problem(item, f"{step.kind}: appears twice; a playbook may request only one action")
         known.add(step.kind)
     return tuple(step for _, step in parsed)
 
@@ -140,9 +145,9 @@ def steps_problem(steps: tuple[PlaybookStep, ...]) -> str | None:
         return f"{len(steps)} steps: a playbook has 1 to {STEPS_MAX}"
     for step in steps:
         if (before := _NEEDS.get(step.kind)) is not None and before not in known:
-            return f"{step.kind}: {_AN[before]} step has to stand before it"
+            return f"{step.kind}: {_AN[before]} step must come before it"
         if step.kind in known and step.kind in (StepKind.DECIDE, StepKind.ACT, StepKind.WATCH):
-            return f"{step.kind} appears twice: a playbook asks for one action"
+            return f"{step.kind} appears twice: a playbook may request only one action"
         if problem := _step_problem(step):
             return problem
         known.add(step.kind)
@@ -152,7 +157,7 @@ def steps_problem(steps: tuple[PlaybookStep, ...]) -> str | None:
 def _step_problem(step: PlaybookStep) -> str | None:
     """Validate one step in isolation."""
     if step.kind is StepKind.DECIDE and step.action != Kind.RESTART:
-        return f"decide {step.action}: a playbook may ask for {Kind.RESTART} only"
+        return f"decide {step.action}: a playbook may request {Kind.RESTART} only"
     if step.kind is StepKind.ESCALATE and step.action not in ESCALATE_KINDS:
         return f"escalate {step.action}: one of {', '.join(ESCALATE_KINDS)}"
     if not 0 <= step.wait_s <= WAIT_MAX_S or (step.kind is StepKind.WAIT) != (step.wait_s > 0):
@@ -160,7 +165,7 @@ def _step_problem(step: PlaybookStep) -> str | None:
     if step.kind not in _TOLD and (step.text or step.when is not When.ALWAYS):
         return f"{step.kind} takes no text and no when: only notify and escalate do"
     if step.kind not in (StepKind.DECIDE, StepKind.ESCALATE) and step.action != Kind.RESTART:
-        return f"{step.kind} asks for nothing, so it takes no action"
+        return f"{step.kind} requests nothing, so it takes no action"
     return None
 
 
@@ -169,14 +174,14 @@ def asked_problem(asked: Any, taken: Sequence[Entry]) -> str | None:
     if isinstance(asked, End):
         status, reason = (str(value) if isinstance(value, str) else "" for value in msgspec.structs.astuple(asked))
         known = _STATUS.fullmatch(status) is not None and status != "running" and reason == asked.reason
-        return None if known else "ends with a status that is no word of its own, or a reason that is no text"
+        return None if known else "ends with an invalid status, or a reason that is not text"
     if not isinstance(asked, PlaybookStep):
         return f"returned {type(asked).__name__}, and not a PlaybookStep or an End"
     if len(taken) >= TAKEN_MAX:
-        return f"has taken {TAKEN_MAX} steps and asks for more"
+        return f"has taken {TAKEN_MAX} steps, which is the limit"
     once = (StepKind.DECIDE, StepKind.ACT, StepKind.WATCH)
     if asked.kind in once and any(entry.get("kind") == asked.kind for entry in taken):
-        return f"asks to {asked.kind} twice: a playbook asks for one action"
+        return f"tries to {asked.kind} twice: a playbook may request only one action"
     return _step_problem(asked)
 
 
@@ -200,7 +205,7 @@ def _step(found: Findings, node: Node) -> PlaybookStep | None:
         action = word(found, "decide", value, [Kind.RESTART.value])
         return None if action is None else PlaybookStep(kind=step.kind, action=action)
     if step.kind not in _TOLD:
-        found.problem(value, f"{kind}: takes nothing, write it as a word")
+        found.problem(value, f"{kind}: takes no arguments; write it as a single word")
         return None
     return _told(found, step, value)
 
@@ -213,7 +218,7 @@ def _plain(kind: StepKind) -> PlaybookStep:
 def _told(found: Findings, step: PlaybookStep, node: Node) -> PlaybookStep | None:
     name = step.kind.value
     if not node.mapping:
-        found.problem(node, f"{name}: {described(node)}, a mapping such as {{text: …, when: failed}} is needed")
+        found.problem(node, f"{name}: {described(node)}, expected a mapping such as {{text: …, when: failed}}")
         return None
     keys: Mapping[str, Node] = found.keys(node, ("text", "when", *(("action",) if name == StepKind.ESCALATE else ())))
     message = text(found, f"{name}.text", keys["text"], longest=500) if "text" in keys else ""

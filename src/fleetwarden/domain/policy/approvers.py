@@ -34,12 +34,12 @@ def read_approvers(findings: Findings, node: Node) -> Approvers | None:
     """The block `{teams: [dba], count: 2}`, or None with the problems in `findings`."""
     example = "such as {teams: [dba], count: 2}"
     if not node.mapping:
-        findings.problem(node, f"approvers: {quoted(node)} is no mapping with teams and count, {example}")
+        findings.problem(node, f"approvers: {quoted(node)} is not a mapping with teams and count, {example}")
         return None
     before = len(findings.problems)
     parts = findings.keys(node, ("teams", "count"))
     if not parts and len(findings.problems) == before:
-        findings.problem(node, f"approvers says nothing: give teams, count or both, {example}")
+        findings.problem(node, f"approvers is empty: give teams, count or both, {example}")
     teams = _teams(findings, parts["teams"]) if "teams" in parts else None
     count = whole(findings, "approvers.count", parts["count"], 1, COUNT_MAX) if "count" in parts else 1
     if len(findings.problems) > before or count is None:
@@ -49,14 +49,14 @@ def read_approvers(findings: Findings, node: Node) -> Approvers | None:
 
 def _teams(findings: Findings, node: Node) -> tuple[str, ...]:
     if not node.is_list:
-        findings.problem(node, f"approvers.teams: {quoted(node)} is no list of teams (write [] for nobody)")
+        findings.problem(node, f"approvers.teams: {quoted(node)} is not a list of teams (write [] for nobody)")
         return ()
     if len(node.items()) > TEAMS_MAX:
         findings.problem(node, f"approvers.teams: {len(node.items())} teams, the limit is {TEAMS_MAX}")
     named: list[str] = []
     for item in node.items():
         if not isinstance(item.value, str):
-            findings.problem(item, f"approvers.teams: {quoted(item)} is no name of a team")
+            findings.problem(item, f"approvers.teams: {quoted(item)} is not a valid team name")
         elif problem := name_problem(item.value):
             findings.problem(item, f"approvers.teams: {problem}")
         elif item.value in named:
@@ -71,7 +71,7 @@ def read_teams(names: Iterable[str]) -> tuple[str, ...]:
     teams = tuple(dict.fromkeys(names))
     for name in teams:
         if problem := name_problem(name):
-            raise Misconfigured(f"that is no name of a team: {problem}")
+            raise Misconfigured(f"invalid team name: {problem}")
     if len(teams) > TEAMS_MAX:
         raise Misconfigured(f"{len(teams)} teams for one identity", hint=f"at most {TEAMS_MAX}")
     return teams

@@ -62,7 +62,7 @@ def read_cases(tree: Node, fleet: Fleet) -> CasesFile:
     """
     findings = Findings()
     read = _file(tree, fleet, findings)
-    findings.raise_if_any(f"{tree.file} is no valid cases file")
+    findings.raise_if_any(f"{tree.file} is not a valid cases file")
     assert read is not None
     return read
 
@@ -92,7 +92,7 @@ def _meets(name: str, wanted: str, got: str) -> bool:
 
 def _file(tree: Node, fleet: Fleet, findings: Findings) -> CasesFile | None:
     if not tree.mapping:
-        findings.problem(tree, f"the file holds {tree.shape}: it is a mapping with the keys {', '.join(_KEYS)}")
+        findings.problem(tree, f"the file contains {tree.shape}: expected a mapping with the keys {', '.join(_KEYS)}")
         return None
     parts = findings.keys(tree, _KEYS)
     version = parts.get("version")
@@ -121,14 +121,14 @@ def _fleet(node: Node, findings: Findings) -> dict[str, dict[str, JsonValue]]:
         if value.mapping:
             found[str(key.value)] = {name: field.value for name, field in findings.keys(value, _FLEET_KEYS).items()}
         else:
-            findings.problem(value, f"fleet: {quoted(key)} is {value.shape}, a mapping is needed")
+            findings.problem(value, f"fleet: {quoted(key)} is {value.shape}, expected a mapping")
     return found
 
 
 def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: Findings) -> Case | None:
     before = len(findings.problems)
     if not node.mapping:
-        findings.problem(node, f"a case is a mapping, not {node.shape}")
+        findings.problem(node, f"a case must be a mapping, not {node.shape}")
         return None
     parts = findings.keys(node, _CASE_KEYS)
     name = text(findings, "name", parts["name"], longest=TEXT_MAX) if "name" in parts else f"case {place}"
@@ -166,13 +166,13 @@ def _moment(findings: Findings, node: Node) -> Micros | None:
     try:
         return micros_of(str(node.value))
     except (ValueError, OverflowError):
-        findings.problem(node, f"{quoted(node)} is no time, write one such as 2026-12-02T12:00:00Z")
+        findings.problem(node, f"{quoted(node)} is not a valid time, write one such as 2026-12-02T12:00:00Z")
         return None
 
 
 def _expect(node: Node | None, case: Node, findings: Findings) -> dict[str, str]:
     if node is None or not node.mapping:
-        findings.problem(node or case, "expect: what is expected is missing, such as {verdict: allow}")
+        findings.problem(node or case, "expect: is missing, such as {verdict: allow}")
         return {}
     parts = findings.keys(node, _EXPECT_KEYS)
     found: dict[str, str] = {}
@@ -181,7 +181,7 @@ def _expect(node: Node | None, case: Node, findings: Findings) -> dict[str, str]
         read = word(findings, name, value, known) if known else text(findings, name, value, longest=TEXT_MAX)
         found[name] = read or ""
     if not parts:
-        findings.problem(node, f"expect: nothing is expected: name any of {', '.join(_EXPECT_KEYS)}")
+        findings.problem(node, f"expect: is empty: name any of {', '.join(_EXPECT_KEYS)}")
     return found
 
 
@@ -228,7 +228,7 @@ def _ledger(node: Node | None, request: ActionRequest, now: Micros, findings: Fi
     rows: list[dict[str, Any]] = []
     for item in node.items() if node is not None else ():
         if not item.mapping:
-            findings.problem(item, f"ledger: a row is a mapping, not {item.shape}")
+            findings.problem(item, f"ledger: a row must be a mapping, not {item.shape}")
             continue
         parts = findings.keys(item, _ROW_KEYS)
         row: dict[str, Any] = {"kind": request.kind, "target": request.target, "verdict": "allow"}
@@ -247,7 +247,7 @@ def _ledger(node: Node | None, request: ActionRequest, now: Micros, findings: Fi
 
 def _row_time(item: Node, parts: Mapping[str, Node], now: Micros, findings: Findings) -> Any:
     if ("at" in parts) == ("ago_s" in parts):
-        findings.problem(item, "ledger: a row says when: either at, or ago_s (seconds before now)")
+        findings.problem(item, "ledger: a row needs a time: either at, or ago_s (seconds before now)")
         return moment(now)
     if "at" in parts:
         return moment(_moment(findings, parts["at"]) or now)

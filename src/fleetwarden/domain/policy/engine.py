@@ -108,7 +108,7 @@ def decide(
         return _decide(walk, waives)
     except Exception as error:  # noqa: BLE001 - fail closed: any error becomes a denial
         message = f"{type(error).__name__}: {error}"
-        return refuse(policy, "error", f"denied, because deciding failed: {message}; see the log, then ask again")
+        return refuse(policy, "error", f"denied, because policy evaluation failed: {message}; see the log, then retry")
 
 
 def refuse(policy: Policy, code: str, reason: str, *, rule: str = "internal error") -> Ruling:
@@ -221,7 +221,7 @@ class _Walk:
         if not frozen or self.observing:
             return None
         self.numbers["freeze"] = frozen
-        return _Answer(True, f"denied, {'; '.join(frozen)}; ask again once that is lifted", "freeze", "freeze")
+        return _Answer(True, f"denied, {'; '.join(frozen)}; retry once that is lifted", "freeze", "freeze")
 
     def check_tier(self) -> _Answer | None:
         """Find the applicable rules and take the strictest tier."""
@@ -232,12 +232,12 @@ class _Walk:
             return _Answer(True, reason, rule_text, where)
         if self.tier is APPROVAL_REQUIRED:
             by = f"no rule matches, and by the {where}" if rule_text == DEFAULTS else f"by {where}"
-            return _Answer(False, f"{by} a person is asked first: approve or reject it", rule_text, where)
+            return _Answer(False, f"{by} it requires approval: approve or reject it", rule_text, where)
         if validation.is_irreversible(self.request) or self.situation.irreversible:
             self.tier = APPROVAL_REQUIRED
             marked = f" ({self.situation.irreversible})" if self.situation.irreversible else ""
-            reason = f"{self._asked()} cannot be undone{marked}, so a person decides, whatever {where} says"
-            return _Answer(False, reason, "irreversible actions need a person", BUILT_IN)
+            reason = f"{self._asked()} cannot be undone{marked}, so it requires approval, whatever {where} says"
+            return _Answer(False, reason, "irreversible actions require approval", BUILT_IN)
         return None
 
     def _asked(self) -> str:
@@ -319,10 +319,12 @@ class _Walk:
         if not use.exceeded:
             return None
         limit = use.limit
-        opens = f"; without a person {_at(use.next_slot_at)} at the earliest" if use.next_slot_at is not None else ""
+        opens = (
+            (f"; allowed automatically {_at(use.next_slot_at)} at the earliest") if use.next_slot_at is not None else ""
+        )
         reason = (
-            f"{self.request.kind} would have reached {use.targets} targets within {limit.window_s} s, "
-            f"the limit is {limit.max_targets} ({bound.blast_where}): a person decides{opens}"
+            f"{self.request.kind} would have reached {use.targets} targets within {limit.window_s} s, the limit is "
+            f"{limit.max_targets} ({bound.blast_where}): approval is required{opens}"
         )
         return _Answer(False, reason, bound.words, bound.where)
 
@@ -355,8 +357,8 @@ class _Walk:
         if is_open:
             return None
         reason = (
-            f"outside the maintenance window {window.words()} ({bound.window_where}): a person decides; "
-            f"it opens {_at(opens)}"
+            f"outside the maintenance window {window.words()} ({bound.window_where}): approval is required; it opens "
+            f"{_at(opens)}"
         )
         return _Answer(False, reason, bound.words, bound.where)
 
@@ -364,7 +366,7 @@ class _Walk:
         """Build the result when every check passed or was waived."""
         decider = self.decider
         by = f"the {decider.where}" if decider.words == DEFAULTS else f"{decider.where}: {decider.words}"
-        reason = f"allowed, a person's grant answers {', '.join(waived)}" if waived else f"allowed by {by}"
+        reason = f"allowed, an approval satisfies {', '.join(waived)}" if waived else f"allowed by {by}"
         return _Answer(False, reason, decider.words, decider.where)
 
 

@@ -74,7 +74,7 @@ def explain(
         alone = policies.decide(_only(policy, rule), (), request, ledger, situation, now)
         role, reason = _role(level, rule, winner, before)
         if role == "binds" and rule is not None and (ruling.rule, ruling.rule_source) == (rule.words, rule.where):
-            reason = "final, and stricter than the most specific rule: the answer is by this one"
+            reason = "final, and stricter than the most specific rule, so it decides"
         found.append(
             Considered(
                 rule=DEFAULTS if rule is None else rule.words,
@@ -121,14 +121,16 @@ def _role(level: str, rule: Rule | None, winner: Rule | None, before: tuple[str,
     if rule is winner:
         return "decides", "no rule matches" if rule is None else "the strongest source, and its most specific rule"
     if rule is not None and rule.final:
-        return "binds", "final: its tier and its limits hold as well, whoever decides"
+        return "binds", "final: its tier and limits also apply, whichever rule decides"
     if before is None or before[0] != level or rule is None:
         return "outranked", "a weaker source" if rule is not None else "a rule matches"
     above = before[1]
     for own, others, criterion in zip(rule.specificity, above.specificity, _STEPS, strict=True):
         if own != others:
             return "outranked", criterion
-    return "outranked", "as specific, and looser" if rule.tier is not above.tier else "the same, and stands later"
+    return "outranked", (
+        "equally specific, and less strict"
+    ) if rule.tier is not above.tier else "identical, and later in the file"
 
 
 def _limits(policy: Policy, rule: Rule | None, *, observing: bool) -> dict[str, JsonValue]:

@@ -82,9 +82,9 @@ def executed_externally(request: ActionRequest) -> bool:
 def kind_problem(kind: str) -> str | None:
     """Return why `kind` is not a valid external kind (reserved or malformed), or None."""
     if kind in ACTUATED_KINDS or (kind in KNOWN_KINDS and kind not in OBSERVING_KINDS):
-        return f"{kind} is a kind of fleetwarden's own, which nobody else carries out"
+        return f"{kind} is a built-in kind, which only fleetwarden executes"
     if not OWN_KIND.fullmatch(kind):
-        return f"{kind[:80]!r} is no kind: a letter, then at most 63 letters, digits or any of _ . : / -"
+        return f"{kind[:80]!r} is not a valid kind: a letter, then at most 63 letters, digits or any of _ . : / -"
     return None
 
 
@@ -105,10 +105,12 @@ def stage_of(
     if approval is not None:
         return _asked(approval, now)
     if decision.verdict is Verdict.QUEUE_APPROVAL:
-        return Stage(state=ExternalState.DENIED, reason="a person had to be asked, and none was")
+        return Stage(state=ExternalState.DENIED, reason="approval was required, but none was requested")
     until = decision.at + limits.start_us
     if now >= until:
-        return Stage(state=ExternalState.LAPSED, reason=f"allowed, and not claimed until {rfc3339(until)}: ask again")
+        return Stage(
+            state=ExternalState.LAPSED, reason=f"allowed, but not claimed by {rfc3339(until)}: propose it again"
+        )
     return Stage(state=ExternalState.AUTHORISED, reason=decision.reason, until=until)
 
 
@@ -118,7 +120,7 @@ def _asked(approval: ActionApproval, now: Micros) -> Stage:
         message = f"{approval.id} expired at {rfc3339(approval.expires_at)}"
         return Stage(state=ExternalState.EXPIRED, reason=message)
     if approval.status is ApprovalState.PENDING:
-        message = f"{approval.id} waits for an answer: {approval.reason}"
+        message = f"{approval.id} is pending: {approval.reason}"
         return Stage(state=ExternalState.WAITING, reason=message, until=approval.expires_at)
     if approval.status is ApprovalState.GRANTED:
         return Stage(state=ExternalState.AUTHORISED, reason=f"granted with {approval.id}", until=approval.expires_at)

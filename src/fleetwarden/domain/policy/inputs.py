@@ -53,7 +53,7 @@ class Rows:
 def request_problem(request: object) -> str | None:
     """Why a plain request cannot be read at all, or None."""
     if not isinstance(request, Mapping):
-        return f"it is a mapping with kind and target, not {type(request).__name__}"
+        return f"expected a mapping with kind and target, not {type(request).__name__}"
     unknown = sorted(str(key) for key in request if key not in REQUEST_KEYS)
     if unknown:
         return f"unknown key {unknown[0]!r}; it may have {', '.join(sorted(REQUEST_KEYS))}"
@@ -61,7 +61,7 @@ def request_problem(request: object) -> str | None:
     if missing:
         return f"it has no {missing[0]}"
     if not isinstance(request.get("dry_run", False), bool):
-        return "dry_run is true or false"
+        return "dry_run must be true or false"
     return None
 
 

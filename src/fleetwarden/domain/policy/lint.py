@@ -39,13 +39,13 @@ def warn(rules: Sequence[tuple[Node, Rule]], findings: Findings) -> None:
     for node, rule in rules:
         first = decides[_selection(rule)]
         if first is not rule and not rule.final:
-            reason = "stands first" if first.tier is rule.tier else f"is stricter ({first.tier.value})"
+            reason = "comes first" if first.tier is rule.tier else f"is stricter ({first.tier.value})"
             findings.warn(node, f"this rule never decides: {first.where} selects the same and {reason}")
         _warn_kind(node, rule, findings)
         _warn_idle_blocks(node, rule, findings)
         _warn_broad(node, rule, findings)
         if rule.approvers is not None and rule.approvers.teams == () and rule.tier is not Tier.FORBIDDEN:
-            findings.warn(node, "approvers: an empty list of teams is nobody: what this rule asks cannot be granted")
+            findings.warn(node, "approvers: the list of teams is empty, so nobody can approve requests under this rule")
 
 
 def _selection(rule: Rule) -> tuple[str, ...]:
@@ -58,7 +58,7 @@ def mistyped_kind(kind: str) -> str:
         return ""
     whole = f"{kind}_service"
     close = [whole] if whole in KNOWN_KINDS else get_close_matches(kind, [known.value for known in Kind], 1, LIKELY)
-    return f"kind {kind!r} is none of fleetwarden's own (did you mean {close[0]!r}?)" if close else ""
+    return f"kind {kind!r} is not a built-in kind (did you mean {close[0]!r}?)" if close else ""
 
 
 def target_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
@@ -76,7 +76,7 @@ def target_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
         compared = rule.target_glob.exact and number < STRAYS_COMPARED
         if compared and (close := get_close_matches(rule.target, names, 1, LIKELY_NAME)):
             found.append(
-                _at(rule.where, f"target {rule.target!r} is no service of this fleet (did you mean {close[0]!r}?)")
+                _at(rule.where, f"target {rule.target!r} is not a service of this fleet (did you mean {close[0]!r}?)")
             )
         elif any(map(rule.kind_glob.matches, ACTUATED_KINDS)):
             reason = (
@@ -92,7 +92,7 @@ def _warn_kind(node: Node, rule: Rule, findings: Findings) -> None:
     if warning := mistyped_kind(rule.kind):
         findings.warn(node, warning)
     if rule.source and not validation.may_ask(rule.source, rule.kind):
-        findings.warn(node, f"this rule never matches: the {rule.source} does not ask for {rule.kind}")
+        findings.warn(node, f"this rule never matches: the {rule.source} does not request {rule.kind}")
 
 
 def _warn_broad(node: Node, rule: Rule, findings: Findings) -> None:
@@ -115,7 +115,9 @@ def _warn_idle_blocks(node: Node, rule: Rule, findings: Findings) -> None:
         if idle:
             findings.warn(node, f"{', '.join(idle)} has no effect at tier forbidden: it is denied at any time")
     elif rule.tier is Tier.APPROVAL_REQUIRED and rule.window is not None:
-        findings.warn(node, "maintenance_window has no effect at tier approval_required: a person decides at any hour")
+        findings.warn(
+            node, "maintenance_window has no effect at tier approval_required: approval is required at any hour"
+        )
 
 
 class _Held(Record):
@@ -147,12 +149,14 @@ def throttle_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
             text = f"blast_radius {blast.max_targets} targets per {blast.window_s} s"
             wide.setdefault(_Held(where=place, said=text, most=blast.max_targets), set()).add(service.name)
     found = [
-        _problem(limit, f"allows fewer steps than the cooldown of {_named(names)} would ask for: the rest is denied")
+        _problem(limit, f"allows fewer steps than the cooldown of {_named(names)} permits: the rest are denied")
         for limit, names in slow.items()
     ]
     found += [
         _problem(
-            limit, f"is smaller than the {len(names)} services that scale under it ({_named(names)}): the rest waits"
+            limit,
+            f"is smaller than the {len(names)} services that scale under it ({_named(names)}): the rest require "
+            "approval",
         )
         for limit, names in wide.items()
         if len(names) > limit.most

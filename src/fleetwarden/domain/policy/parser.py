@@ -49,7 +49,7 @@ def read_policy(tree: Node, *, text_digest: str) -> Policy:
     """
     findings = Findings()
     policy = _policy(tree, text_digest, findings)
-    findings.raise_if_any(f"{tree.file} is no valid policy")
+    findings.raise_if_any(f"{tree.file} is not a valid policy")
     assert policy is not None
     return policy
 
@@ -94,24 +94,28 @@ def _payload(tree: Node, findings: Findings) -> Node | None:
         return Node(flat, tree.file, tree.line, mapping=True)
     if flat:
         findings.problem(
-            tree, f"rule_json stands beside {', '.join(str(key.value) for key, _ in flat)}: one or the other"
+            tree,
+            f"rule_json cannot be combined with {', '.join((str(key.value) for key, _ in flat))}: give one or the "
+            "other",
         )
     if payload.mapping:
         return payload
     if not isinstance(payload.value, str):
-        findings.problem(payload, f"rule_json: {quoted(payload)} is no JSON object")
+        findings.problem(payload, f"rule_json: {quoted(payload)} is not a JSON object")
         return payload
     try:
         return located(msgspec.json.decode(payload.value), tree.file)
     except msgspec.DecodeError as error:
-        findings.problem(payload, f"rule_json is no JSON: {error}")
+        findings.problem(payload, f"rule_json is not valid JSON: {error}")
         return payload
 
 
 def _policy(tree: Node, text_digest: str, findings: Findings) -> Policy | None:
     if not tree.mapping or not tree.pairs():  # an empty file is one that is being written, or was lost
         shape = "nothing" if tree.mapping else tree.shape
-        findings.problem(tree, f"the file holds {shape}: a policy is a mapping with the keys {', '.join(_FILE_KEYS)}")
+        findings.problem(
+            tree, f"the file contains {shape}: a policy must be a mapping with the keys {', '.join(_FILE_KEYS)}"
+        )
         return None
     parts = findings.keys(tree, _FILE_KEYS)
     version = parts.get("version")
@@ -155,7 +159,7 @@ def _rules(node: Node | None, findings: Findings) -> list[tuple[Node, Rule]]:
     if node is None:
         return []
     if not node.is_list:
-        findings.problem(node, f"rules: {quoted(node)} is no list of rules (write [] for none)")
+        findings.problem(node, f"rules: {quoted(node)} is not a list of rules (write [] for none)")
         return []
     if len(node.items()) > MAX_RULES:
         findings.problem(node, f"rules: {len(node.items()):,} rules, the limit is {MAX_RULES:,}")
@@ -207,7 +211,7 @@ def _rule(node: Node, findings: Findings, *, where: str) -> Rule | None:
     tier = word(findings, "tier", parts["tier"], _TIERS) if "tier" in parts else None
     if len(findings.problems) == before:  # a misspelt key already says what is missing
         if not selectors:
-            findings.problem(node, 'the rule selects nothing: say what it is for (kind: "*" is every kind)')
+            findings.problem(node, 'the rule selects nothing: add a selector (kind: "*" matches every kind)')
         if tier is None:
             findings.problem(node, f"the rule has no tier: one of {', '.join(_TIERS)}")
     rate, blast, window = _blocks(parts, findings)
@@ -268,7 +272,7 @@ def _limit(findings: Findings, name: str, node: Node, most: str) -> tuple[int, i
         if node.value is None or node.value is False:
             findings.problem(node, f"{name}: a limit cannot be switched off, write a larger one, such as {example}")
         else:
-            findings.problem(node, f"{name}: {quoted(node)} is no limit, write one such as {example}")
+            findings.problem(node, f"{name}: {quoted(node)} is not a valid limit, write one such as {example}")
         return None
     parts = findings.keys(node, (most, "window_s"))
     written = {key.value for key, _ in node.pairs() if isinstance(key.value, str)}
@@ -300,7 +304,7 @@ def _options(node: Node | None, findings: Findings) -> Options:
 
 def _is_mapping(findings: Findings, name: str, node: Node) -> bool:
     if not node.mapping:
-        findings.problem(node, f"{name}: {quoted(node)} is no mapping of keys to values")
+        findings.problem(node, f"{name}: {quoted(node)} is not a mapping of keys to values")
     return node.mapping
 
 

@@ -61,14 +61,14 @@ def _source_problem(request: ActionRequest) -> str | None:
     if not isinstance(_as_given(source), str) or source not in _MAY_ASK:
         return f"unknown source {source!r}: one of {', '.join(Source)}"
     if not isinstance(_as_given(kind), str) or not (kind in KNOWN_KINDS or OWN_KIND.fullmatch(kind)):
-        return f"{kind!r} is no kind: a letter, then at most 63 letters, digits or any of _ . : / -"
+        return f"{kind!r} is not a valid kind: a letter, then at most 63 letters, digits or any of _ . : / -"
     allowed = _MAY_ASK[source]
     if allowed is not None:
         if kind in allowed:
             return None
         if kind in KNOWN_KINDS:
-            return f"the {source} may not ask for {kind}, only for {', '.join(sorted(allowed))}"
-        return f"the {source} may not ask for {kind!r}, a kind that fleetwarden does not know"
+            return f"the {source} may not request {kind}, only {', '.join(sorted(allowed))}"
+        return f"the {source} may not request {kind!r}, a kind that fleetwarden does not know"
     return None
 
 
@@ -92,7 +92,7 @@ def _target_problem(request: ActionRequest) -> str | None:
 def _params_problem(request: ActionRequest) -> str | None:
     params = request.params
     if not isinstance(_as_given(params), Mapping):
-        return f"params are a mapping of names to values, not {type(params).__name__}"
+        return f"params must be a mapping of names to values, not {type(params).__name__}"
     if params:
         size = len(canonical_json(params))
         if size > MAX_PARAMS_BYTES:

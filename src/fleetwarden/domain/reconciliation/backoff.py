@@ -65,8 +65,8 @@ def held_reason(streak: Streak, interval_s: float) -> str:
     at = next_try_at(streak, interval_s)
     times = "once" if streak.count == 1 else f"{streak.count} times in a row"
     return (
-        f"{streak.kind} {streak.target} failed {times}: tried again after {rfc3339(at)};"
-        f" sooner once it is declared differently or an action on {streak.target} succeeds"
+        f"{streak.kind} {streak.target} failed {times}: backing off until {rfc3339(at)}; sooner if its declaration "
+        f"changes or an action on {streak.target} succeeds"
     )
 
 

@@ -25,7 +25,7 @@ _RING_SHOWN_MAX = 6
 def read_depends_on(findings: Findings, node: Node) -> tuple[str, ...]:
     """Parse a list of at most DEPENDENCIES_MAX distinct service names."""
     if not node.is_list:
-        findings.problem(node, f"depends_on: {described(node)}, a list of services such as [db] is needed")
+        findings.problem(node, f"depends_on: {described(node)}, expected a list of services such as [db]")
         return ()
     items = node.items()
     if len(items) > DEPENDENCIES_MAX:
@@ -129,7 +129,7 @@ def _way_round(start: str, members: frozenset[str], needs: Mapping[str, Sequence
             if following in members and following not in parents:
                 parents[following] = name
                 ahead.append(following)
-    raise AssertionError(f"{start} is on no ring")
+    raise AssertionError(f"{start} is not in a dependency cycle")
 
 
 def _words(way: Sequence[str]) -> str:

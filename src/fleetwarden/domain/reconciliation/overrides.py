@@ -179,11 +179,11 @@ def _held(name: str, change: ForeignChange) -> str:
 
 def _paused(name: str, held: Sequence[ForeignChange]) -> str:
     last = held[-1]
-    return f"paused, since somebody else goes on changing it: {last.words} ({last.id}); {_commands(name)}"
+    return f"paused, because it keeps being changed outside fleetwarden: {last.words} ({last.id}); {_commands(name)}"
 
 
 def _commands(name: str) -> str:
-    return f"keep it: fleetwarden adopt {name}; put it back: fleetwarden reassert {name}"
+    return f"keep it: fleetwarden adopt {name}; revert it: fleetwarden reassert {name}"
 
 
 def asked_for(service: Service, change: Change) -> bool:

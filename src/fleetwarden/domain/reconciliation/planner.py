@@ -74,15 +74,13 @@ def identity(service: Service, observed: ObservedService | None = None) -> Mappi
 def converge(service: Service, observed: ObservedService | None) -> PlannedAction | NoAction:
     """Plan the service's next action."""
     if service.mode is Mode.OBSERVE:
-        return NoAction(code="observe_only", reason="mode is observe: it is looked at and left alone")
+        return NoAction(code="observe_only", reason="mode is observe, so no action is taken")
     if service.paused:
         return NoAction(code="foreign_paused", reason=service.paused)
     if observed is None:
-        return NoAction(code="unobserved", reason="no observation: nothing is done without evidence")
+        return NoAction(code="unobserved", reason="no observation, so no action is taken")
     if observed.status is ServiceStatus.UNKNOWN:
-        return NoAction(
-            code="unknown", reason=f"its state is unknown{_because(observed)}: nothing is done without evidence"
-        )
+        return NoAction(code="unknown", reason=f"its state is unknown{_because(observed)}, so no action is taken")
     if service.desired is DesiredState.STOPPED:
         return _towards_stopped(service, observed)
     if observed.presence is not Presence.STARTED:
@@ -130,7 +128,7 @@ def _towards_started(service: Service, observed: ObservedService) -> PlannedActi
         Presence.NEVER_STARTED: "never started",
         Presence.NOT_SINCE_BOOT: "not started since the machine booted",
         Presence.STOPPED_BY_US: "stopped earlier, and declared running",
-        Presence.STOPPED_BY_OTHER: "stopped by somebody else, and declared running",
+        Presence.STOPPED_BY_OTHER: "stopped outside fleetwarden, but declared running",
     }[observed.presence]
     origin = service.state_wish or service.count_wish
     if origin is not None:
@@ -182,14 +180,14 @@ def _count(service: Service, observed: ObservedService, bad: list[ObservedInstan
             return _at_rest(service, observed)  # the files control the version but not the count
         owner = service.scaling.controller_mode
         if owner != "native":
-            return NoAction(code="count_not_ours", reason=f"its count is written by {owner}, not here")
-        return NoAction(code="follows_load", reason="its count follows load: it changes by an accepted intent only")
+            return NoAction(code="count_not_ours", reason=f"its count is managed by {owner}, not by this plane")
+        return NoAction(code="follows_load", reason="it is autoscaled: only an accepted scale intent changes its count")
     return PlannedAction(
         kind=Kind.SCALE,
         params={"replicas": service.replicas},
         direction="up" if service.replicas > observed.total else "down",
-        reason=f"{service.replicas} {'declared' if origin is None else f'asked for by {origin.words}'},"
-        f" {observed.total} there (dead ones included)",
+        reason=f"{service.replicas} {'declared' if origin is None else f'requested by {origin.words}'}, "
+        f"{observed.total} present (dead ones included)",
         by="" if origin is None else origin.person,
     )
 
@@ -222,7 +220,7 @@ def _settled(service: Service, code: str, what: str, wish: Wish | None) -> NoAct
     """Describe a service that is in sync with the files, an override or held drift."""
     if service.held:
         return NoAction(code="foreign_held", reason=service.held)
-    description = "as declared" if wish is None else f"as {wish.words} asks"
+    description = "as declared" if wish is None else f"as {wish.words} requests"
     return NoAction(code=code if wish is None else "as_asked", reason=f"{what}, {description}" if what else description)
 
 
@@ -272,7 +270,7 @@ def undecidable(request: ActionRequest, observed: ObservedService | None) -> str
     if observed.status is ServiceStatus.UNKNOWN and not request.is_manual:
         return f"the state of {request.target} is unknown{_because(observed)}"
     if request.kind == Kind.ROLLBACK and request.source == Source.DEPLOY_WATCH and versions.unclear(observed):
-        return f"a replica of {request.target} does not tell its version yet"
+        return f"a replica of {request.target} has not reported its version yet"
     return None
 
 
@@ -296,11 +294,11 @@ def still_needed(request: ActionRequest, service: Service, observed: ObservedSer
     """
     if not _same_identity(request, service, observed):
         recreated = "was recreated or " if observed is not None and observed.uid else ""
-        return f"{service.name} {recreated}is declared differently by now"
+        return f"{service.name} {recreated}has a changed declaration"
     if service.mode is Mode.OBSERVE:
-        return f"the mode of {service.name} is observe by now: it is looked at and left alone"
+        return f"the mode of {service.name} is now observe, so no action is taken"
     if service.mode is Mode.DRY_RUN and not request.dry_run:
-        return f"the mode of {service.name} is dry_run by now"
+        return f"the mode of {service.name} is now dry_run"
     if observed is None:
         return f"{service.name} cannot be observed now"
     if request.is_manual:
@@ -319,9 +317,9 @@ def still_needed(request: ActionRequest, service: Service, observed: ObservedSer
         return _rollout_still_needed(request, service, observed)
     now = converge(service, observed)
     if isinstance(now, NoAction):
-        return f"{service.name} needs nothing now: {now.reason}"
+        return f"{service.name} no longer needs an action: {now.reason}"
     if now.kind != request.kind or dict(now.params) != dict(request.params):
-        return f"{service.name} needs something else now: {now.kind.value} ({now.reason})"
+        return f"{service.name} now needs a different action: {now.kind.value} ({now.reason})"
     return None
 
 
@@ -335,18 +333,18 @@ def in_service(service: Service, observed: ObservedService) -> bool:
 def _scale_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
     """An autoscaling request stays valid while the service is autoscaled and the direction is unchanged."""
     if service.scaling is None or service.scaling.controller_mode != "native":
-        return f"the count of {service.name} does not follow load here any more"
+        return f"the count of {service.name} is no longer autoscaled by this plane"
     if service.scaling.paused:
-        return f"the scaling of {service.name} is paused by now"
+        return f"the scaling of {service.name} is now paused"
     if service.count_wish is not None:
-        return f"the count of {service.name} is held by {service.count_wish.words}"
+        return f"the count of {service.name} is pinned by {service.count_wish.words}"
     if service.desired is DesiredState.STOPPED or not in_service(service, observed):
-        return f"{service.name} is not running by now"
+        return f"{service.name} is no longer running"
     wanted = int(request.params.get("replicas", -1))
     if observed.total == wanted:
-        return f"{service.name} has {wanted} replicas by now"
+        return f"{service.name} has {wanted} replicas now"
     if ("up" if wanted > observed.total else "down") != request.direction:
-        return f"{service.name} has {observed.total} replicas by now: {wanted} lie the other way"
+        return f"{service.name} has {observed.total} replicas now: {wanted} would scale it in the opposite direction"
     return None
 
 
@@ -354,14 +352,14 @@ def _rollout_still_needed(request: ActionRequest, service: Service, observed: Ob
     if request.kind == Kind.ROLLBACK:
         return _rollback_still_needed(request, service, observed)
     if service.desired is DesiredState.STOPPED or observed.presence is not Presence.STARTED:
-        return f"{service.name} is not running by now"
+        return f"{service.name} is no longer running"
     if service.quarantined or service.rolled_back:
         return service.quarantined or service.rolled_back
     differs = versions.differing(service, observed)
     if differs is None:
-        return f"{service.name} runs version {service.version} by now"
+        return f"{service.name} runs version {service.version} now"
     if dict(_rollout(service, differs).params) != dict(request.params):
-        return f"{service.name} is declared in version {service.version} by now"
+        return f"{service.name} is declared in version {service.version} now"
     return None
 
 
@@ -369,9 +367,9 @@ def _rollback_still_needed(request: ActionRequest, service: Service, observed: O
     """A watch's rollback stays valid while any version other than its target is running."""
     wanted = request.params.get("version")
     if observed.presence is not Presence.STARTED:
-        return f"{observed.name} is not running by now"
+        return f"{observed.name} is no longer running"
     if list(versions.deployed(service, observed)) == [wanted]:
-        return f"{observed.name} runs version {wanted} by now"
+        return f"{observed.name} runs version {wanted} now"
     return None
 
 
@@ -383,14 +381,12 @@ def _restart_still_needed(request: ActionRequest, service: Service, observed: Ob
     if isinstance(now, PlannedAction) and now.kind == request.kind and dict(now.params) == dict(request.params):
         return None
     if replica is None:
-        return None if observed.status is ServiceStatus.DOWN else f"{service.name} is {observed.status.value} by now"
+        return None if observed.status is ServiceStatus.DOWN else f"{service.name} is {observed.status.value} now"
     instance = next((i for i in observed.instances if i.id == str(replica)), None)
     if instance is None:
         return f"{service.name}#{replica} is gone"
     return (
-        None
-        if instance.status is InstanceStatus.DOWN
-        else f"{service.name}#{replica} is {instance.status.value} by now"
+        None if instance.status is InstanceStatus.DOWN else f"{service.name}#{replica} is {instance.status.value} now"
     )
 
 

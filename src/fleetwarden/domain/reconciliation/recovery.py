@@ -46,9 +46,9 @@ def judge(record: OutboxRecord, observed: ObservedService | None, capabilities: 
     if done:
         return Judgement(done=True, reason=detail, evidence=evidence)
     if done is None:
-        return Judgement(done=None, reason=f"{detail}: only a person can settle it", evidence=evidence, by_person=True)
+        return Judgement(done=None, reason=f"{detail}: settle it manually", evidence=evidence, by_person=True)
     if record.negatives_by_person:
-        reason = "its adapter knows no lateness bound: only a person can settle it as failed"
+        reason = "its adapter has no lateness bound, so it can only be settled as failed manually"
         return Judgement(done=None, reason=reason, by_person=True)
     if not after_horizon(record, observed.observed_at):
         return Judgement(done=None, reason="not seen yet, and its effect may still land")
@@ -67,10 +67,10 @@ def _seen(record: OutboxRecord, observed: ObservedService, capabilities: Capabil
     if kind == Kind.SCALE and (orchestrated or int(params.get("replicas", -1)) <= int(before.get("total", 0))):
         wanted, previous = int(params["replicas"]), int(before.get("total", 0))
         done = observed.total == wanted and previous != wanted
-        return done, observed.total != previous, f"{observed.total} replicas, {previous} before, {wanted} asked for"
+        return done, observed.total != previous, f"{observed.total} replicas, {previous} before, {wanted} requested"
     known = _identities_before(record)
     if known is None and not all(instance.key for instance in observed.instances):
-        return None, False, "what runs carries no key, and what ran before is not known"
+        return None, False, "the running replicas carry no action key, and the earlier ones are unknown"
     started = [instance for instance in observed.instances if _made_by(instance, record, known or frozenset())]
     if kind == Kind.RESTART and orchestrated and any(not replica.key for replica in started):
         return None, False, "a new replica carries no action key, and the substrate may have replaced it itself"
@@ -101,7 +101,7 @@ def _added(
     }
     if all(instance in made or instance.identity in lived for instance in observed.instances):
         return True, False, f"{told}, the others ran before"
-    return None, True, f"{told}, and whether the others needed it cannot be told"
+    return None, True, f"{told}, and it is unknown whether the others needed it"
 
 
 def _stopped(record: OutboxRecord, observed: ObservedService) -> tuple[bool, bool, str]:
@@ -112,7 +112,7 @@ def _stopped(record: OutboxRecord, observed: ObservedService) -> tuple[bool, boo
         detail = "stopped by this action" if observed.stop_key == record.key else "stopped by another action"
         return observed.stop_key == record.key, False, detail
     if observed.presence is Presence.STOPPED_BY_OTHER:
-        return False, False, "stopped by somebody else"
+        return False, False, "stopped outside fleetwarden"
     done = observed.total == 0 and total > 0
     partly = observed.existing < existing or observed.total < total
     return done, partly, f"{observed.total} of {total} slots are left, {observed.existing} of {existing} instances live"
@@ -131,7 +131,7 @@ def _rolled_out(record: OutboxRecord, observed: ObservedService) -> tuple[bool |
     wanted = str(record.request.params.get("version", ""))
     slots = observed.instances
     if not slots or not all(instance.version for instance in slots):
-        return None, False, "which version its replicas run cannot be seen"
+        return None, False, "the version of its replicas cannot be observed"
     # skip slots without a process
     there = [instance for instance in slots if instance.version == wanted and instance.identity]
     started = [instance for instance in there if instance.key == record.key]

@@ -67,7 +67,7 @@ def _told(problem: ContractProblem, keys: Mapping[str, Node], services: Mapping[
         file, _, line = service.source.split(",")[0].rpartition(":")
         if service.unit is not None:
             file, line = service.unit.file, str(service.unit.line)
-        return Problem(file, int(line or 0), f"{name}: scaling contract: {problem.reason}: its count is held")
+        return Problem(file, int(line or 0), f"{name}: scaling contract: {problem.reason}: its count is unchanged")
     place = None if node is None or not node.mapping else node.get(name)
     where = place or node
     stopped = f" (held: {', '.join(problem.units[:5])})" if problem.units else ""
@@ -103,7 +103,7 @@ def read_fleet(
         layers = [read_entry(node, parsers, override=True) for node in _entries(top, override, layer_keys)]
     groups_node = keys.get("groups")
     if groups_node is not None and groups_node.value is not None and not groups_node.mapping:
-        top.problem(groups_node, f"groups: {described(groups_node)}, a mapping of names is needed")
+        top.problem(groups_node, f"groups: {described(groups_node)}, expected a mapping of names")
     if top.problems:
         return failed_fleet(top.problems, digest)
     found = Findings()
@@ -159,7 +159,7 @@ def failed_fleet(problems: Iterable[Problem], digest: str = "") -> Fleet:
 
 def _top_level(top: Findings, node: Node, known: Sequence[str]) -> dict[str, Node]:
     if not node.mapping:
-        top.problem(node, f"the file is {quoted(node)}, a mapping with services: is needed")
+        top.problem(node, f"the file is {quoted(node)}, expected a mapping with services:")
         return {}
     keys = top.keys(node, known)
     version = keys.get("version")
@@ -180,7 +180,7 @@ def _entries(top: Findings, file: Node, keys: Mapping[str, Node]) -> tuple[Node,
     elif services.mapping and services.pairs() and not _is_single_entry(services):
         return tuple(_named(key, entry) for key, entry in services.pairs())
     elif not services.is_list:
-        top.problem(services, f"services: {described(services)}, a list is needed, such as [{{name: web}}]")
+        top.problem(services, f"services: {described(services)}, expected a list, such as [{{name: web}}]")
     else:
         if not services.items() and "discover" not in keys:
             top.warn(services, "services: an empty list, so nothing is declared here")
@@ -213,7 +213,7 @@ def _groups(found: Findings, node: Node | None) -> dict[str, Group]:
         elif name in groups:
             own.problem(key, f"group {name!r} appears twice, first at {groups[name].where}: neither is used")
         if value.value is not None and not value.mapping:
-            own.problem(value, f"group {name}: {described(value)}, a mapping such as {{mode: live}} is needed")
+            own.problem(value, f"group {name}: {described(value)}, expected a mapping such as {{mode: live}}")
         elif value.mapping:
             keys = own.keys(value, ("mode", "min_healthy"))
             if "min_healthy" in keys:
@@ -288,6 +288,6 @@ def _refuse_dependencies(entries: Sequence[Entry], services: Mapping[str, Servic
     for name, (leads_on, cycle) in refuse_cycles(needs).items():
         items = nodes[name].keys["depends_on"].items()
         place = next(item for item in items if item.value == leads_on)
-        nodes[name].findings.problem(place, f"depends_on: these wait for each other: {cycle}")
+        nodes[name].findings.problem(place, f"depends_on: dependency cycle: {cycle}")
         refused.append(name)
     return list(dict.fromkeys(refused))

@@ -73,7 +73,7 @@ def read_entry(node: Node, substrates: Collection[str], *, override: bool) -> En
     """An entry with its name ("" if it has none that can be used), its known keys, and findings for the others."""
     findings = Findings()
     if not node.mapping:
-        findings.problem(node, f"a service is a mapping such as {{name: web}}, not {node.shape}")
+        findings.problem(node, f"a service must be a mapping such as {{name: web}}, not {node.shape}")
         return Entry("", node, {}, findings)
     if override:
         keys = findings.keys(_without_misplaced(findings, node, substrates), ("name", *OVERRIDABLE))
@@ -109,7 +109,8 @@ def version_of(findings: Findings, node: Node) -> str | None:
     """Parse a version. It must be a string, since YAML reads 1.10 as 1.1."""
     if type(node.value) in (int, float):
         findings.problem(
-            node, f'version: {node.text} is a number to YAML, a version is text: quote it: version: "{node.text}"'
+            node,
+            f'version: {node.text} is a number in YAML, but a version must be text: quote it: version: "{node.text}"',
         )
         return None
     return text(findings, "version", node, longest=VERSION_CHARACTERS_MAX)
@@ -214,7 +215,7 @@ def _check_version(findings: Findings, node: Node, spec: SubstrateSpec | None, v
         return
     listed = ", ".join(spec.versions)
     if version:
-        reason = f'version: "{version}" is none of the listed versions {listed}{close(version, spec.versions)}'
+        reason = f'version: "{version}" is not one of the listed versions {listed}{close(version, spec.versions)}'
     else:
         reason = f"version is missing: the {spec.substrate} block lists versions ({listed}), and one has to run"
     findings.problem(node, reason)
@@ -226,7 +227,7 @@ def desired_of(findings: Findings, node: Node) -> DesiredState | None:
         return DesiredState(node.value)
     suggestion = _MEANT.get(node.text.strip().lower())
     hint = f" (here probably {suggestion})" if suggestion else ""
-    findings.problem(node, f"desired: {quoted(node)} is no state: write running or stopped{hint}")
+    findings.problem(node, f"desired: {quoted(node)} is not a valid state: write running or stopped{hint}")
     return None
 
 
@@ -240,7 +241,7 @@ def _group_and_mode(findings: Findings, keys: Mapping[str, Node], groups: Mappin
                 node, f"group {group!r} is not declared{close(group, groups) or f': add groups: {{{group}: {{}}}}'}"
             )
         elif group and not groups[group].usable:
-            findings.problem(node, f"group {group!r} is rejected itself ({groups[group].where})")
+            findings.problem(node, f"group {group!r} is itself invalid ({groups[group].where})")
         elif group:
             mode = groups[group].mode or mode
     if "mode" in keys:
@@ -275,6 +276,6 @@ def _scaling(
     then = (
         "its replica count stays as declared, or as an autoscaler last set it"
         if held is None
-        else "its replica count is held, as under the last valid block"
+        else "its replica count stays as under the last valid block"
     )
     return held, block, (Problem(block.file, block.line, f"{field}: {block.reason}; the block is not used: {then}"),)

@@ -43,7 +43,7 @@ def rollback_target(
     last resort for an adopted workload, whose first version no watch has seen.
     """
     if watch.kind == Kind.ROLLBACK:
-        return Target(version="", reason="what failed is a rollback itself, and a rollback is not rolled back")
+        return Target(version="", reason="the failed action was a rollback, and a rollback is not rolled back")
     return verified_before(
         service,
         leaving={watch.version},
@@ -134,16 +134,16 @@ def _unfit(
     if version in quarantined:
         return f"{version} is in quarantine"
     if set(running) == {version}:
-        return f"{version} runs already"
+        return f"{version} is already running"
     if not complete.get(version, True):
         return f"the last roll-out of {version} was aborted"
     if not versions.runnable(service, version):
-        return f"{version} is not in the registry any more"
+        return f"{version} is no longer in the registry"
     if _irreversible(service, version):
         return f"{version} is marked irreversible"
     now = versions.definition(service, version)
     if one.definition and now and one.definition != now:
-        return f"{version} is made from something else than when it passed"
+        return f"{version} has a different definition than when it passed"
     return ""
 
 

@@ -155,8 +155,8 @@ class Quarantine(Record):
         """Why the version is not deployed, and what ends that."""
         return (
             f"version {self.version} of {self.service} is in quarantine ({self.id}: it failed watch "
-            f"{show_id('V', self.watch_seq)}): it is deployed again once a person clears it with "
-            f"`fleetwarden quarantine clear {self.service} --reason TEXT`, or another version is declared"
+            f"{show_id('V', self.watch_seq)}): to deploy again, clear it with `fleetwarden quarantine clear "
+            f"{self.service} --reason TEXT`, or declare another version"
         )
 
 
@@ -181,7 +181,7 @@ def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: 
     if observed is None:
         return Probe(at=at, sight=Sight.BLIND, detail="no observation")
     if observed.observed_at <= watch.settled:
-        return Probe(at=at, sight=Sight.BLIND, detail="seen before the action was done")
+        return Probe(at=at, sight=Sight.BLIND, detail="observed before the action finished")
     result, detail = _sight(watch, observed)
     if result is Sight.DOWN and observed.observed_at < watch.grace_until:
         result = Sight.EARLY
@@ -283,17 +283,17 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
         return None
     if watch.usable == 0:
         detail = f" ({watch.probes[-1].detail})" if watch.probes and watch.probes[-1].detail else ""
-        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=f"nothing usable was seen of it{detail}")
+        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=f"no usable observation{detail}")
     if watch.last is Sight.AWAY:
-        reason = f"it was not there to be judged at the end ({watch.probes[-1].detail})"
+        reason = f"it could not be evaluated when the watch ended ({watch.probes[-1].detail})"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
     if watch.healthy == 0:
-        return WatchVerdict(status=WatchStatus.FAILED, reason=f"never seen healthy in {watch.usable} looks")
+        return WatchVerdict(status=WatchStatus.FAILED, reason=f"never healthy in {watch.usable} checks")
     if silent := [check.signal for check in checks if check.signal not in watch.judged]:
         reason = f"no value of {', '.join(silent)} since the action was within bounds: the version could not be judged"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
     return WatchVerdict(
-        status=WatchStatus.SUCCESS, reason=f"healthy in {watch.healthy} of {watch.made} looks, never down"
+        status=WatchStatus.SUCCESS, reason=f"healthy in {watch.healthy} of {watch.made} checks, never down"
     )
 
 

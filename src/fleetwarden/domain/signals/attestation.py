@@ -105,7 +105,7 @@ def judge(sample: SentSample, now: Micros, services: Container[str]) -> tuple[Re
     if (reason := _malformed(sample)) is not None:
         return Rejection.MALFORMED, reason
     if not math.isfinite(sample.value):
-        return Rejection.NOT_FINITE, "value is no finite number"
+        return Rejection.NOT_FINITE, "value is not a finite number"
     if sample.value < 0:
         return Rejection.NEGATIVE, f"value is {sample.value:g}, below 0"
     if sample.value > VALUE_MAX:
@@ -113,7 +113,7 @@ def judge(sample: SentSample, now: Micros, services: Container[str]) -> tuple[Re
     if not _opaque(sample.source) or (sample.evidence and not all(map(_opaque, sample.evidence))):
         return Rejection.CREDENTIALS, "source or evidence looks like a credential: give opaque references"
     if sample.sampled_at is None:
-        return Rejection.MISSING_TIMESTAMP, "sampled_at is missing: a sample without a time is no evidence"
+        return Rejection.MISSING_TIMESTAMP, "sampled_at is missing: a sample needs a timestamp"
     if sample.service not in services:
         return Rejection.SCOPE, f"no service {sample.service!r} is declared"
     age = now - sample.sampled_at
@@ -144,7 +144,7 @@ def source_label(source: str) -> str:
 
 def _malformed(sample: SentSample) -> str | None:
     if not _is_source(sample.source):
-        return "source is no name: letters, digits, '_', '.', ':', '/', '-', at most 128"
+        return "source is not a valid name: letters, digits, '_', '.', ':', '/', '-', at most 128"
     if problem := name_problem(sample.service):
         return f"service: {problem}"
     if sample.scale_unit and (problem := name_problem(sample.scale_unit)):
@@ -152,17 +152,17 @@ def _malformed(sample: SentSample) -> str | None:
     if sample.tenant and (problem := name_problem(sample.tenant)):
         return f"tenant: {problem}"
     if not 1 <= len(sample.unit) <= 64:
-        return "unit is text of 1 to 64 characters"
+        return "unit must be text of 1 to 64 characters"
     if not 0 < sample.freshness_s <= AGE_MAX_S:
-        return f"freshness_s is above 0 and at most {AGE_MAX_S:g}"
+        return f"freshness_s must be above 0 and at most {AGE_MAX_S:g}"
     if not 0 <= sample.confidence <= 1:
-        return "confidence is from 0 to 1"
+        return "confidence must be from 0 to 1"
     if sample.evidence and (
         len(sample.evidence) > EVIDENCE_MAX or not all(1 <= len(reference) <= 256 for reference in sample.evidence)
     ):
-        return f"evidence is at most {EVIDENCE_MAX} references of 1 to 256 characters"
+        return f"evidence must be at most {EVIDENCE_MAX} references of 1 to 256 characters"
     if (sample.event_at or 0) < 0:
         return "event_at is before 1970"  # also, times before year 1 cannot be serialised for signing
     if sample.sequence is not None and not 0 <= sample.sequence < 2**63:
-        return "sequence is a whole number of at least 0"
+        return "sequence must be a whole number of at least 0"
     return None

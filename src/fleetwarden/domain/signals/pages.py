@@ -131,7 +131,7 @@ class Summing:
     def add(self, page: SignalPage) -> None:
         """Add the next page.  Raises ValueError for a page of another query."""
         if page.query_digest != self._begun.query_digest:
-            raise ValueError("query_digest: the page answers another query")
+            raise ValueError("query_digest: the page belongs to another query")
         if not self._pages:
             self._begun = msgspec.structs.replace(self._begun, snapshot=page.snapshot)
         self._pages += 1
@@ -175,7 +175,7 @@ class SignalDecisionEvidence(Record):
 
     def __post_init__(self) -> None:
         if self.summary.query_digest != self.query_digest or self.summary.snapshot != self.snapshot:
-            raise ValueError("summary: it sums up another read than query_digest and snapshot name")
+            raise ValueError("summary: it does not match query_digest and snapshot")
 
     @classmethod
     def of(cls, query: SignalQuery, summary: SignalSummary) -> SignalDecisionEvidence:
@@ -218,7 +218,7 @@ class ReplayGuard:
             return None
         known = self._marks.get(sample.source)
         if known is None and len(self._marks) >= self._most:
-            return Rejection.GUARD_FULL, f"{self._most:,} sources are remembered: no new one is taken"
+            return Rejection.GUARD_FULL, f"{self._most:,} sources are already tracked, which is the limit"
         if known is not None and sample.sequence <= known:
             return Rejection.REPLAYED, f"sequence {sample.sequence} is not above {known}"
         self._marks[sample.source] = sample.sequence

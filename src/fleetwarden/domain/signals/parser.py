@@ -111,7 +111,7 @@ def read_signals_file(node: Node, *, digest: str = "", default_url: str = "") ->
     """
     found = Findings()
     if not node.mapping:
-        found.problem(node, f"the file is {quoted(node)}, a mapping with signals: is needed")
+        found.problem(node, f"the file is {quoted(node)}, expected a mapping with signals:")
         found.raise_if_any(f"{node.file} cannot be used")
     keys = found.keys(node, ("version", "sources", "signals", "attestation", "caps"))
     version = keys.get("version")
@@ -131,7 +131,7 @@ def _mapping(found: Findings, node: Node | None, what: str, most: int) -> tuple[
     if node is None or node.value is None:
         return ()
     if not node.mapping:
-        found.problem(node, f"{what}: {described(node)}, a mapping of names is needed")
+        found.problem(node, f"{what}: {described(node)}, expected a mapping of names")
         return ()
     pairs, seen = [], set[str]()
     for key, value in node.pairs():
@@ -139,14 +139,16 @@ def _mapping(found: Findings, node: Node | None, what: str, most: int) -> tuple[
         if name in seen:
             found.problem(key, f"{what}.{name} appears twice")
         elif not isinstance(key.value, str) or not _NAME.fullmatch(key.value):
-            found.problem(key, f"{what}: {quoted(key)} is no name: letters, digits, '_', '.', ':', '-', at most 128")
+            found.problem(
+                key, f"{what}: {quoted(key)} is not a valid name: letters, digits, '_', '.', ':', '-', at most 128"
+            )
         elif not value.mapping:
-            found.problem(value, f"{what}.{name}: {described(value)}, a mapping is needed")
+            found.problem(value, f"{what}.{name}: {described(value)}, expected a mapping")
         else:
             pairs.append((key, value))
         seen.add(name)
     if len(pairs) > most:
-        found.problem(node, f"{what}: {len(pairs)} entries, at most {most} can be kept")
+        found.problem(node, f"{what}: {len(pairs)} entries, at most {most} are allowed")
     return tuple(pairs)
 
 
@@ -169,7 +171,7 @@ def _sources(found: Findings, node: Node | None) -> dict[str, SourceSpec]:
         basic = _part(found, keys, "basic", path, ("username", "password_file"), all_needed=True)
         tls = read_tls(found, keys, path)
         if basic and "bearer_file" in keys:
-            found.problem(keys["bearer_file"], f"{path}: bearer_file and basic cannot stand beside each other")
+            found.problem(keys["bearer_file"], f"{path}: bearer_file and basic are mutually exclusive")
         bearer = text(found, f"{path}.bearer_file", keys["bearer_file"]) if "bearer_file" in keys else ""
         sources[name] = SourceSpec(
             name=name,
@@ -222,7 +224,7 @@ def _part(
         return {}
     node = keys[name]
     if not node.mapping:
-        found.problem(node, f"{about}.{name}: {described(node)}, a mapping is needed")
+        found.problem(node, f"{about}.{name}: {described(node)}, expected a mapping")
         return {}
     parts = found.keys(node, known)
     if all_needed:
@@ -235,11 +237,11 @@ def _part(
 def url_problem(url: str) -> str | None:
     """Return why this is not a valid Prometheus URL, without echoing any secret, or None."""
     if "@" in url.split("//", 1)[-1].split("/", 1)[0]:
-        return "a password in an address ends up in logs: give basic or bearer_file"
+        return "a password in a URL would appear in logs: use basic or bearer_file"
     if "?" in url or "#" in url:
-        return "an address here has no query: /api/v1/query is added to it"
+        return "the URL must have no query string: /api/v1/query is appended to it"
     if not _URL.fullmatch(url):
-        return f"{url!r} is no address such as http://127.0.0.1:9090"
+        return f"{url!r} is not a URL such as http://127.0.0.1:9090"
     return None
 
 
@@ -273,9 +275,9 @@ def _definition(own: Findings, name: str, node: Node, sources: Mapping[str, Sour
     vary = _vary(own, path, keys.get("series_vary"), source)
     scope = choices.get("scope") or SignalScope.SERVICE.value
     if not own.problems and choices["aggregation"] == Aggregation.PER_REPLICA.value and source != PUSHED and not by:
-        own.problem(node, f"{path}: per_replica needs by, the label that says whose replicas a series is about")
+        own.problem(node, f"{path}: per_replica needs by, the label that identifies the service of a series")
     if not own.problems and not by and source != PUSHED and len(services) != 1:
-        own.problem(node, f"{path}: without by it answers for exactly one service: services: [{{name}}]")
+        own.problem(node, f"{path}: without by it applies to exactly one service: services: [{{name}}]")
     if own.problems or unit is None:
         return None
     return Definition(
@@ -300,7 +302,7 @@ def _vary(own: Findings, about: str, node: Node | None, source: str) -> bool:
     if node is None:
         return False
     if not isinstance(node.value, bool):
-        own.problem(node, f"{about}.series_vary: {described(node)}, true or false is needed")
+        own.problem(node, f"{about}.series_vary: {described(node)}, expected true or false")
         return False
     if source == PUSHED:
         own.problem(node, f"{about}.series_vary: pushed samples have no series")
@@ -329,7 +331,7 @@ def _asking(
     named = text(own, f"{about}.source", keys["source"]) if "source" in keys else None
     source = named or next(iter(sources), "")
     if "source" in keys and named is not None and source != PUSHED and source not in sources:
-        own.problem(keys["source"], f"{about}.source: {source!r} is none of {', '.join([*sources, PUSHED])}")
+        own.problem(keys["source"], f"{about}.source: {source!r} is not one of {', '.join([*sources, PUSHED])}")
         return source, "", "", ""
     if source == PUSHED:
         for field in ("query", "by", "age_of"):
@@ -345,14 +347,14 @@ def _asking(
         own.problem(keys["query"], f"{about}.query: {len(query.encode())} bytes, the limit is {QUERY_BYTES_MAX}")
     by = text(own, f"{about}.by", keys["by"], longest=128) if "by" in keys else ""
     if by and not _LABEL.fullmatch(by):
-        own.problem(keys["by"], f"{about}.by: {quoted(keys['by'])} is no label")
+        own.problem(keys["by"], f"{about}.by: {quoted(keys['by'])} is not a valid label")
     age_of = text(own, f"{about}.age_of", keys["age_of"], longest=QUERY_BYTES_MAX) if "age_of" in keys else ""
     if age_of and not _SELECTOR.fullmatch(age_of):
         own.problem(keys["age_of"], f'{about}.age_of: a bare selector such as jobs_waiting or up{{job="x"}} is needed')
     if query and not age_of and not _SCRAPED.fullmatch(query):
         reason = (
-            "age_of is missing: the query is no bare selector of a scraped metric (a ':' is for recording rules), "
-            "so its answer says nothing about the scrape's time"
+            "age_of is missing: the query is not a bare selector of a scraped metric (a ':' is for recording rules), "
+            "so its result does not show the scrape time"
         )
         own.problem(keys["query"], f"{about}: {reason}")
     _no_credentials(own, about, keys)
@@ -384,7 +386,7 @@ def _attestation(found: Findings, node: Node | None) -> dict[str, tuple[Attestat
 
 def _key(found: Findings, about: str, node: Node) -> AttestationKey | None:
     if not node.mapping:
-        found.problem(node, f"{about}: {described(node)}, a mapping is needed")
+        found.problem(node, f"{about}: {described(node)}, expected a mapping")
         return None
     keys = found.keys(node, ("id", "hmac_file", "ed25519"))
     if "id" not in keys or ("hmac_file" in keys) == ("ed25519" in keys):

@@ -65,7 +65,7 @@ def read_caps(found: Findings, node: Node | None) -> SignalCaps:
     if node is None or node.value is None:
         return GLOBAL_CAPS
     if not node.mapping:
-        found.problem(node, f"caps: {described(node)}, a mapping such as {{page_size: 200}} is needed")
+        found.problem(node, f"caps: {described(node)}, expected a mapping such as {{page_size: 200}}")
         return GLOBAL_CAPS
     read: dict[str, float | None] = {}
     for name, value in found.keys(node, SignalCaps.__struct_fields__).items():
@@ -154,7 +154,7 @@ def credential_problem(text: str) -> str | None:
     """Return an error, without quoting the text, if it may contain a credential."""
     if _CREDENTIALS.search(text) is None:
         return None
-    return "it looks as if it held a credential, and its text is kept: give bearer_file or basic to the source"
+    return "it appears to contain a credential, and query text is stored: give bearer_file or basic to the source"
 
 
 def query_problem(query: SignalQuery, caps: SignalCaps = GLOBAL_CAPS) -> tuple[SignalFault, str] | None:
@@ -178,17 +178,17 @@ def query_problem(query: SignalQuery, caps: SignalCaps = GLOBAL_CAPS) -> tuple[S
 
 def _malformed(query: SignalQuery) -> str | None:
     if not query.text or len(query.text.encode("utf-8", "replace")) > TEXT_BYTES_MAX:
-        return f"text is 1 to {TEXT_BYTES_MAX:,} bytes"
+        return f"text must be 1 to {TEXT_BYTES_MAX:,} bytes"
     if not (math.isfinite(query.timeout_s) and query.timeout_s > 0):
-        return "timeout_s is above 0"
+        return "timeout_s must be above 0"
     if not 0 <= query.window_start <= query.window_end:
-        return "window_end lies before window_start, or before 1970"
+        return "window_end is before window_start, or before 1970"
     if query.page_size < 1 or query.max_items < 1:
-        return "page_size and max_items are at least 1"
+        return "page_size and max_items must be at least 1"
     if len(query.snapshot) > SNAPSHOT_MAX or not query.snapshot.isprintable():
-        return f"snapshot is at most {SNAPSHOT_MAX} printable characters"
+        return f"snapshot must be at most {SNAPSHOT_MAX} printable characters"
     if len(query.services) > _NAMES_MAX or len(query.sources) > _NAMES_MAX:
-        return f"services and sources are at most {_NAMES_MAX:,} names: leave them out for all"
+        return f"services and sources must be at most {_NAMES_MAX:,} names: omit them to select all"
     for name in (*query.services, *filter(None, (query.tenant, query.scale_unit))):
         if problem := name_problem(name):
             return problem
@@ -218,14 +218,14 @@ def position_of(cursor: str, query_digest: str) -> Position:
         valid, position = False, None
     if not valid or position is None:
         raise Refused(
-            "this is no cursor, or it was changed on the way",
+            "the cursor is invalid or corrupted",
             code=SignalFault.MALFORMED_CURSOR.value,
-            hint="pass on what the page before said, or begin without a cursor",
+            hint="pass the cursor of the previous page, or start without one",
         )
     if position.query_digest != query_digest:
         raise Refused(
             "the cursor belongs to another query",
             code=SignalFault.QUERY_DIGEST.value,
-            hint="ask the same as for the page before, or begin without a cursor",
+            hint="repeat the query of the previous page, or start without a cursor",
         )
     return position

@@ -70,13 +70,13 @@ def check(
     it only once. Without a `definition`, only the sample's own metadata is checked.
     """
     if reading is None:
-        return _none(pair, SampleFault.MISSING, "the provider did not answer for it")
+        return _none(pair, SampleFault.MISSING, "the provider returned no sample for it")
     if isinstance(reading, NoSample):
         return reading
     if (problem := _no_sample(reading)) is not None:  # a faulty provider affects only this pair
         return _none(pair, SampleFault.MISMATCH, problem)
     if reading.service != pair.service or reading.signal != pair.signal:
-        message = f"the answer is about {reading.signal} of {reading.service}"
+        message = f"the sample is for {reading.signal} of {reading.service}"
         return _none(pair, SampleFault.MISMATCH, message, reading, now)
     value = reading.value
     if not math.isfinite(value):
@@ -104,19 +104,19 @@ def check(
 def _no_sample(reading: object) -> str | None:
     """Type-check a provider's result at run time. Return the error or None."""
     if not isinstance(reading, Sample):
-        return f"the provider answered with {type(reading).__name__}, which is no sample"
+        return f"the provider returned {type(reading).__name__}, which is not a sample"
     value, at, series = reading.value, reading.observed_at, reading.series
     if isinstance(value, bool) or not isinstance(value, int | float):
-        return f"its value is {type(value).__name__}, which is no number"
+        return f"its value is {type(value).__name__}, which is not a number"
     if isinstance(value, int) and abs(value) > 2**63:
-        return "its value is no number that a measurement can have"
+        return "its value is not a representable number"
     if type(at) is not int or not 0 <= at < 2**62:
-        return "its observed_at is no time in microseconds since 1970"
+        return "its observed_at is not a time in microseconds since 1970"
     confidence: object = reading.confidence
     if isinstance(confidence, bool) or not isinstance(confidence, int | float) or not 0 <= confidence <= 1:
-        return "its confidence is no number from 0 to 1"
+        return "its confidence is not a number from 0 to 1"
     if type(series) is not int:
-        return "its series is no whole number"
+        return "its series is not a whole number"
     return None
 
 
@@ -124,7 +124,7 @@ def _mismatch(sample: Sample, definition: Definition) -> str | None:
     for name in ("aggregation", "unit", "scope"):
         declared, actual = getattr(definition, name), getattr(sample, name)
         if declared != actual:
-            return f"its {name} is {actual}, declared is {declared} ({definition.file}:{definition.line})"
+            return f"its {name} is {actual}, expected {declared} ({definition.file}:{definition.line})"
     return None
 
 

@@ -35,7 +35,7 @@ class SignalCheck(Record):
         if self.max is not None and value > self.max:
             return f"{self.signal} is {value:g}, at most {self.max:g} is allowed"
         if self.min is not None and value < self.min:
-            return f"{self.signal} is {value:g}, at least {self.min:g} is needed"
+            return f"{self.signal} is {value:g}, expected at least {self.min:g}"
         return ""
 
 
@@ -55,7 +55,7 @@ def read_watch(findings: Findings, node: Node) -> WatchBlock | None:
     """Parse the block, or record findings and return None."""
     before = len(findings.problems)
     if not node.mapping:
-        findings.problem(node, f"watch: {described(node)}, a block such as {{window_s: 300}} is needed")
+        findings.problem(node, f"watch: {described(node)}, expected a block such as {{window_s: 300}}")
         return None
     keys = findings.keys(node, _KEYS)
     ranges = {"window_s": (1.0, WINDOW_MAX_S), "poll_s": (1.0, POLL_MAX_S), "grace_s": (0.0, GRACE_MAX_S)}
@@ -74,7 +74,7 @@ def read_watch(findings: Findings, node: Node) -> WatchBlock | None:
 
 def _checks(findings: Findings, node: Node) -> tuple[SignalCheck, ...]:
     if not node.is_list:
-        findings.problem(node, f"watch checks: {described(node)}, a list of {{signal, max}} is needed")
+        findings.problem(node, f"watch checks: {described(node)}, expected a list of {{signal, max}}")
         return ()
     if len(node.items()) > CHECKS_MAX:
         findings.problem(node, f"watch checks: {len(node.items())} of them, the limit is {CHECKS_MAX}")
@@ -97,7 +97,7 @@ def _check(findings: Findings, node: Node) -> SignalCheck | None:
     if "signal" not in keys:
         findings.problem(node, "watch checks: a check without a signal")
     elif signal is not None and not _SIGNAL.fullmatch(signal):
-        findings.problem(keys["signal"], f"watch checks signal: {quoted(keys['signal'])} is no name of a signal")
+        findings.problem(keys["signal"], f"watch checks signal: {quoted(keys['signal'])} is not a valid signal name")
         signal = None
     bounds = {
         name: number(findings, f"watch checks {name}", keys[name], -BOUND_MAX, BOUND_MAX)
@@ -110,6 +110,6 @@ def _check(findings: Findings, node: Node) -> SignalCheck | None:
         return None
     maximum, least = bounds.get("max"), bounds.get("min")
     if maximum is not None and least is not None and least > maximum:
-        findings.problem(keys["min"], f"watch checks min: {least:g} lies above max {maximum:g}")
+        findings.problem(keys["min"], f"watch checks min: {least:g} is above max {maximum:g}")
         return None
     return SignalCheck(signal=signal, max=maximum, min=least)

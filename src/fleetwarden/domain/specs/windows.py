@@ -211,7 +211,7 @@ def _zone(node: Node, findings: Findings) -> tuple[str, tzinfo]:
             pass  # reported below, with a suggestion
     hint = close(name[:64], zoneinfo.available_timezones()) if isinstance(name, str) else ""
     findings.problem(
-        node, f"{_NAME}.zone: {quoted(node)} is no time zone{hint or ' (IANA names look like Europe/Berlin)'}"
+        node, f"{_NAME}.zone: {quoted(node)} is not a valid time zone{hint or ' (IANA names look like Europe/Berlin)'}"
     )
     return "UTC", UTC
 
@@ -219,7 +219,7 @@ def _zone(node: Node, findings: Findings) -> tuple[str, tzinfo]:
 def _days(node: Node, findings: Findings) -> frozenset[int]:
     name = f"{_NAME}.days"
     if not node.is_list or not node.items():
-        reason = "an empty list is never open" if node.is_list else f"{quoted(node)} is no list"
+        reason = "an empty list is never open" if node.is_list else f"{quoted(node)} is not a list"
         findings.problem(node, f"{name}: {reason}: write days such as [mon, tue]")
         return frozenset()
     days: set[int] = set()
@@ -227,7 +227,7 @@ def _days(node: Node, findings: Findings) -> frozenset[int]:
         if item.value not in DAYS:
             guess = str(item.value)[:3].lower()
             hint = f" (did you mean {guess}?)" if guess in DAYS else ""
-            findings.problem(item, f"{name}: {quoted(item)} is none of {', '.join(DAYS)}{hint}")
+            findings.problem(item, f"{name}: {quoted(item)} is not one of {', '.join(DAYS)}{hint}")
         elif (day := DAYS.index(item.value)) in days:
             findings.problem(item, f"{name}: {item.value} appears twice")
         else:
@@ -238,7 +238,7 @@ def _days(node: Node, findings: Findings) -> frozenset[int]:
 def _dates(node: Node, findings: Findings) -> frozenset[date]:
     name = f"{_NAME}.except"
     if not node.is_list:
-        findings.problem(node, f'{name}: {quoted(node)} is no list of dates such as ["2027-12-24"]')
+        findings.problem(node, f'{name}: {quoted(node)} is not a list of dates such as ["2027-12-24"]')
         return frozenset()
     if len(node.items()) > MAX_EXCEPTIONS:
         findings.problem(node, f"{name}: {len(node.items())} dates, the limit is {MAX_EXCEPTIONS}")
@@ -247,7 +247,7 @@ def _dates(node: Node, findings: Findings) -> frozenset[date]:
     for item in node.items():
         day = _date(item.value)
         if day is None:
-            findings.problem(item, f'{name}: {quoted(item)} is no date such as "2027-12-24"')
+            findings.problem(item, f'{name}: {quoted(item)} is not a date such as "2027-12-24"')
         else:
             dates.add(day)
     return frozenset(dates)

@@ -68,7 +68,7 @@ def _inlined(schema: Any, parts: dict[str, Any]) -> Any:
 def parsed_json(body: bytes) -> JsonValue:
     """Parse JSON strictly. Raises Malformed."""
     if not body.strip():
-        raise Malformed("the body is empty, a JSON object is needed")
+        raise Malformed("the body is empty, expected a JSON object")
     try:
         value = json.loads(body.decode("utf-8-sig"), object_pairs_hook=_object, parse_constant=_no_number)
     except UnicodeDecodeError as error:
@@ -81,7 +81,7 @@ def parsed_json(body: bytes) -> JsonValue:
     except RecursionError as error:
         raise Malformed(f"the body is nested deeper than {DEPTH_MAX} levels") from error
     except ValueError as error:  # a whole number of thousands of digits
-        raise Malformed("the body holds a number that is too large") from error
+        raise Malformed("the body contains a number that is too large") from error
     _refuse_unkeepable(value)
     return value
 
@@ -89,12 +89,12 @@ def parsed_json(body: bytes) -> JsonValue:
 def _object(pairs: list[tuple[str, JsonValue]]) -> dict[str, JsonValue]:
     found = dict(pairs)
     if len(found) < len(pairs):
-        raise Malformed("a field stands twice in one object")
+        raise Malformed("a field appears twice in one object")
     return found
 
 
 def _no_number(word: str) -> NoReturn:
-    raise Malformed(f"{word} is no JSON number")
+    raise Malformed(f"{word} is not a JSON number")
 
 
 def _refuse_unkeepable(value: JsonValue) -> None:
@@ -117,16 +117,16 @@ def _problem_of_scalar(one: JsonValue) -> str | None:
     if isinstance(one, str):
         return problem_of_text(one)
     if isinstance(one, float) and not math.isfinite(one):
-        return "the body holds a number that is too large"
+        return "the body contains a number that is too large"
     if isinstance(one, int) and abs(one) > WHOLE_MAX:
-        return "the body holds a whole number beyond 64 bits"
+        return "the body contains an integer beyond 64 bits"
     return None
 
 
 def validated(model: type[B], value: JsonValue) -> B:
     """`value` as the model.  Raises Malformed naming each field that is wrong."""
     if not isinstance(value, dict):
-        raise Malformed("the body is no JSON object")
+        raise Malformed("the body is not a JSON object")
     try:
         return model.model_validate(value)
     except ValidationError as error:
@@ -158,7 +158,7 @@ async def form_of(request: Request) -> dict[str, str]:
         raise Malformed("the form cannot be read") from error
     found = dict(pairs)
     if len(found) < len(pairs):
-        raise Malformed("a field stands twice in the form")
+        raise Malformed("a field appears twice in the form")
     for value in found.values():
         if problem := problem_of_text(value):
             raise Malformed(problem)
@@ -180,7 +180,7 @@ async def body_of(request: Request, limit: int) -> bytes:
         async with asyncio.timeout(limits.body_timeout_s):
             return await _collected(request, limit, refusal)
     except ClientDisconnect as error:
-        raise Malformed("the caller went away before the body was there") from error
+        raise Malformed("the client disconnected before sending the body") from error
     except TimeoutError as error:
         raise BodyTimeout(f"the body did not arrive within {limits.body_timeout_s:.0f} s") from error
 

@@ -132,7 +132,7 @@ def answer_to_error(request: Request, error: Exception) -> Response:
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
         log.warning("request failed", method=request.method, route=request.url.path, code=error.code, why=str(error))
     if status == HTTPStatus.INTERNAL_SERVER_ERROR:
-        return problem(status, "internal", "the plane failed; its log says why")
+        return problem(status, "internal", "internal error; see the plane's log")
     findings = error.problems if isinstance(error, Misconfigured) else ()
     return problem(status, error.code, error.message, hint=error.hint, findings=findings)
 
@@ -144,7 +144,7 @@ def answer_to_http_exception(request: Request, error: Exception) -> Response:
         return problem(404, "no_such_address", "there is nothing at this address")
     if error.status_code == HTTPStatus.METHOD_NOT_ALLOWED:
         allowed = ", ".join(_methods_at(request))
-        message = "this address does not take that method"
+        message = "this address does not allow that method"
         return problem(405, "method_not_allowed", message, hint=f"it takes {allowed}", headers={"Allow": allowed})
     code = HTTPStatus(error.status_code).name.lower()
     return problem(error.status_code, code, str(error.detail), headers=error.headers)
@@ -171,4 +171,4 @@ def answer_to_invalid_parameter(_: Request, error: Exception) -> Response:
 def answer_to_unexpected(method: str, path: str, error: Exception) -> Response:
     """Log an unexpected exception and return a generic 500."""
     log.error("request broke", method=method, route=path, exc_info=error)
-    return problem(500, "internal", "the plane failed; its log says why")
+    return problem(500, "internal", "internal error; see the plane's log")

@@ -65,7 +65,7 @@ class EventDesk:
     def sender(self, name: str) -> Iterator[None]:
         """Hold one of the sender's concurrency slots. Raises Retryable (`busy`) at the limit."""
         if self._sending[name] >= SENDING_MAX:
-            raise Retryable(f"{SENDING_MAX} requests of this sender are in work", code="busy", hint="send it again")
+            raise Retryable(f"{SENDING_MAX} requests of this sender are in progress", code="busy", hint="send it again")
         self._sending[name] += 1
         try:
             yield

@@ -73,7 +73,7 @@ def problem_of_text(text: str) -> str | None:
     for character in text:
         code = ord(character)
         if 0xD800 <= code <= 0xDFFF:
-            return "a text holds half a surrogate pair, which is no character"
+            return "a string contains an unpaired surrogate"
         if (code < 0x20 or 0x7F <= code <= 0x9F) and character not in _ALLOWED_CONTROLS:
-            return f"a text holds the control character U+{code:04X}"
+            return f"a string contains the control character U+{code:04X}"
     return None

@@ -65,7 +65,7 @@ def _known(request: Request, allowed: Sequence[str]) -> dict[str, str]:
             hint = f"did you mean {close[0]!r}?" if close else f"known here: {', '.join(allowed) or 'none'}"
             raise Malformed(f"unknown query parameter {shown!r}", [Problem(shown, 0, "unknown")], hint=hint)
         if name in found:
-            raise Malformed(f"query parameter {shown!r} stands twice", [Problem(shown, 0, "stands twice")])
+            raise Malformed(f"query parameter {shown!r} appears twice", [Problem(shown, 0, "appears twice")])
         found[name] = value
     return found
 
@@ -92,7 +92,7 @@ def page_from(request: Request, filters: Sequence[str], states: Sequence[str]) -
     read = {name: readers[name](value) for name, value in given.items()}
     state, status = read.get("state"), read.get("status")
     if state and status and state != status:
-        raise _bad("status", "says something else than 'state'", "give one of them")
+        raise _bad("status", "conflicts with 'state'", "give one of them")
     return Page(
         target=read.get("target"),
         kind=read.get("kind"),
@@ -105,7 +105,7 @@ def page_from(request: Request, filters: Sequence[str], states: Sequence[str]) -
 
 def _text(name: str, value: str) -> str:
     if not value or len(value) > TEXT_MAX or problem_of_text(value):
-        raise _bad(name, "is no name", f"1 to {TEXT_MAX} characters")
+        raise _bad(name, "is not a valid name", f"1 to {TEXT_MAX} characters")
     return value
 
 
@@ -113,7 +113,9 @@ def _state(name: str, value: str, states: Sequence[str]) -> str:
     if value not in states:
         close = get_close_matches(value, states, n=1)
         raise _bad(
-            name, "is no state of these", f"did you mean {close[0]!r}?" if close else f"one of {', '.join(states)}"
+            name,
+            "is not a valid state for this list",
+            f"did you mean {close[0]!r}?" if close else f"one of {', '.join(states)}",
         )
     return value
 
@@ -121,11 +123,11 @@ def _state(name: str, value: str, states: Sequence[str]) -> str:
 def _time(value: str) -> Micros:
     hint = "RFC 3339 with a zone, such as 2027-01-31T12:00:00Z (a '+' is written %2B)"
     if not TIME.fullmatch(value):
-        raise _bad("since", "is no time", hint)
+        raise _bad("since", "is not a valid time", hint)
     try:
         return instant(datetime.fromisoformat(value.upper()))
     except (ValueError, OverflowError) as error:
-        raise _bad("since", "is no time", hint) from error
+        raise _bad("since", "is not a valid time", hint) from error
 
 
 def _number(value: str) -> int | None:
@@ -142,7 +144,7 @@ def _limit(value: str) -> int:
 def _cursor(value: str) -> int:
     number = _number(value)
     if number is None:
-        raise _bad("cursor", "is no cursor", "pass on what 'next' of the page before said")
+        raise _bad("cursor", "is not a valid cursor", "pass the 'next' value of the previous page")
     return number
 
 
@@ -158,7 +160,7 @@ def history_from(request: Request) -> tuple[Micros | None, int, str]:
     since = _time(given["since"]) if "since" in given else None
     cursor = given.get("cursor", "")
     if "cursor" in given and not HISTORY_CURSOR.fullmatch(cursor):
-        raise _bad("cursor", "is no cursor", "pass on what 'next' of the page before said")
+        raise _bad("cursor", "is not a valid cursor", "pass the 'next' value of the previous page")
     return since, _limit(given["limit"]) if "limit" in given else 50, cursor
 
 
@@ -166,7 +168,7 @@ def reason_from(request: Request) -> str:
     """Parse the optional `reason` parameter. Raises Malformed."""
     given = _known(request, ("reason",)).get("reason", "")
     if len(given) > REASON_MAX or problem_of_text(given):
-        raise _bad("reason", "is no text", f"at most {REASON_MAX} characters")
+        raise _bad("reason", "is not valid text", f"at most {REASON_MAX} characters")
     return given
 
 
@@ -179,7 +181,7 @@ def hint_from(request: Request) -> str:
 def hint_parameter() -> dict[str, Any]:
     """Return the OpenAPI parameters for `hint_from`."""
     text = {"type": "string", "pattern": NAME_PATTERN}
-    description = "What the sender is called, where its content does not tell."
+    description = "Name of the sender, if the payload does not identify it."
     return {
         "parameters": [{"name": "source", "in": "query", "required": False, "schema": text, "description": description}]
     }
@@ -205,15 +207,15 @@ def query_parameters(filters: Sequence[str], states: Sequence[str]) -> dict[str,
     text = {"type": "string", "minLength": 1, "maxLength": TEXT_MAX, "pattern": TEXT_PATTERN}
     state = {"type": "string", "enum": list(states)}
     schemas: dict[str, tuple[dict[str, Any], str]] = {
-        "target": (text, "Only of this target."),
-        "kind": (text, "Only of this kind."),
-        "state": (state, "Only in this state."),
+        "target": (text, "Filter by target."),
+        "kind": (text, "Filter by kind."),
+        "state": (state, "Filter by state."),
         "status": (state, "The same as `state`."),
         "since": ({"type": "string", "format": "date-time"}, "Only at or after this time (RFC 3339 with a zone)."),
-        "limit": ({"type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": 50}, "Items of one page."),
+        "limit": ({"type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": 50}, "Page size."),
         "cursor": (
             {"type": "integer", "minimum": 0, "maximum": 10**CURSOR_DIGITS_MAX - 1},
-            "`next` of the page before.",
+            "`next` of the previous page.",
         ),
     }
     wanted = (*filters, "since", "limit", "cursor")
@@ -243,7 +245,7 @@ def signal_page_from(request: Request) -> tuple[int | None, str]:
     if limit is not None and (not LIMIT.fullmatch(limit) or int(limit) > SAMPLES_MAX):
         raise _bad_signal_query("limit", "is out of range", f"a whole number from 1 to {SAMPLES_MAX}")
     if cursor is not None and not CURSOR.fullmatch(cursor):
-        raise _bad_signal_query("cursor", "is no cursor", "pass on what 'next' of the page before said")
+        raise _bad_signal_query("cursor", "is not a valid cursor", "pass the 'next' value of the previous page")
     return None if limit is None else int(limit), cursor or ""
 
 
@@ -257,13 +259,13 @@ def signal_page_parameters() -> dict[str, Any]:
     cursor = {"type": "string", "pattern": f"^{CURSOR.pattern}$"}
     return {
         "parameters": [
-            {"name": "limit", "in": "query", "required": False, "schema": limit, "description": "Items of one page."},
+            {"name": "limit", "in": "query", "required": False, "schema": limit, "description": "Page size."},
             {
                 "name": "cursor",
                 "in": "query",
                 "required": False,
                 "schema": cursor,
-                "description": "`next` of the page before.",
+                "description": "`next` of the previous page.",
             },
         ]
     }

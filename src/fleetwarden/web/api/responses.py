@@ -18,7 +18,7 @@ def _plain(value: Any) -> Any:
     """Encoder hook for generic mappings."""
     if isinstance(value, Mapping):
         return dict(value)
-    raise TypeError(f"{type(value).__name__} is no JSON value")
+    raise TypeError(f"{type(value).__name__} is not a JSON value")
 
 
 _ENCODER = msgspec.json.Encoder(enc_hook=_plain)

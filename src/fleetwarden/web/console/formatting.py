@@ -184,12 +184,12 @@ def _needs(approval: Item) -> str:
 def approval_facts(approval: Item, now: str) -> list[str]:
     """Describe an approval's requester, expiry and quorum."""
     facts = [
-        f"asked by {approval['requested_by']} {ago(approval['at'], now)}",
+        f"requested by {approval['requested_by']} {ago(approval['at'], now)}",
         f"expires {clock_time(approval['expires_at'], now)}",
         _needs(approval),
     ]
     if approval["votes"]:
-        facts.append("answered so far: " + ", ".join(f"{vote['by']} {vote['decision']}" for vote in approval["votes"]))
+        facts.append("votes so far: " + ", ".join(f"{vote['by']} {vote['decision']}" for vote in approval["votes"]))
     return facts
 
 

@@ -148,7 +148,7 @@ async def set_freeze(request: Request) -> Response:
 def _set_freeze(request: Request, caller: Caller, form: dict[str, str]) -> str:
     administration, reason = plane_of(request).administration, form.get("reason", "")
     if len(reason) > REASON_MAX:
-        raise Malformed(f"a reason is text of at most {REASON_MAX} characters")
+        raise Malformed(f"a reason must be text of at most {REASON_MAX} characters")
     scope, value = form.get("scope") or "all", form.get("value", "").strip()
     if form.get("on") == "yes":
         in_flight = administration.freeze(caller, reason=reason, for_s=None, scope=scope, value=value)["in_flight"]

@@ -54,8 +54,8 @@ class Taken(BaseModel):
 ANY_BODY: Final[dict[str, Any]] = {
     "requestBody": {
         "required": True,
-        "description": "What Alertmanager, Uptime Kuma, Grafana or Portainer sends, or any JSON object; also a form "
-        "whose field data is that.",
+        "description": "A webhook payload from Alertmanager, Uptime Kuma, Grafana or Portainer, or any JSON object; "
+        "also accepted in the form field `data`.",
         "content": {"application/json": {"schema": {"type": "object"}}},
     },
     "security": [{"token": []}, {}],

@@ -69,7 +69,7 @@ class FreezeOrder(ClosedBody):
         given = [(name, value) for name in SCOPED if (value := getattr(self, name)) is not None]
         if len(given) > 1:
             problems = [Problem(name, 0, "only one of group, kind and service") for name, _ in given]
-            raise Malformed("a freeze is of one thing; several freezes may stand at once", problems)
+            raise Malformed("a freeze has one scope; create a separate freeze for each", problems)
         return given[0] if given else ("", "")
 
 

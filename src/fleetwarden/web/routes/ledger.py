@@ -23,7 +23,8 @@ __all__ = ["router"]
 
 router = APIRouter(tags=["ledger"])
 _CursorQuery = Annotated[
-    str | None, Query(json_schema_extra={"pattern": CURSOR}, description="`next` of the page before; none: begin.")
+    str | None,
+    Query(json_schema_extra={"pattern": CURSOR}, description="`next` of the previous page; omit for the first page."),
 ]
 
 

@@ -52,7 +52,7 @@ class OverrideOrder(ClosedBody):
         places: list[dict[str, Any] | str] = [flat] if flat else []
         places += [form for form in (self.rule, self.rule_json) if form is not None]
         if len(places) > 1:
-            raise Malformed("the rule stands in two places", hint="send it under rule, under rule_json, or flat")
+            raise Malformed("the rule is given in two places", hint="send it under rule, under rule_json, or flat")
         if not places:
             return {}
         [rule] = places
@@ -60,7 +60,7 @@ class OverrideOrder(ClosedBody):
             return rule
         read = parsed_json(rule.encode())
         if not isinstance(read, dict):
-            raise Malformed("rule_json holds no JSON object")
+            raise Malformed("rule_json is not a JSON object")
         return read
 
 
@@ -104,5 +104,5 @@ def delete_override(caller: AnyCaller, plane: Plane, id: Name) -> Response:  # n
 def _override_id(given: str) -> str:
     """Validate an override id. Raises Malformed."""
     if name_problem(given):
-        raise Malformed("that is no id of an override", hint="1 to 63 letters, digits, '.', '_' or '-'")
+        raise Malformed("invalid override id", hint="1 to 63 letters, digits, '.', '_' or '-'")
     return given

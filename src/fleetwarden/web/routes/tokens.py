@@ -104,12 +104,12 @@ def revoke_token(caller: AnyCaller, plane: Plane, name: Name) -> Response:
 def _printable(given: str) -> str:
     """Validate an existing token's name leniently, as it may not come from this API. Raises Malformed."""
     if len(given) > 63 or not given.isprintable():
-        raise Malformed("that is no name of a token", hint="GET /api/fleet/tokens lists them")
+        raise Malformed("invalid token name", hint="GET /api/fleet/tokens lists them")
     return given
 
 
 def _token_name(given: str) -> str:
     """Check that a new token's name is usable in a URL. Raises Malformed."""
     if name_problem(given):
-        raise Malformed("that is no name of a token", hint="1 to 63 letters, digits, '.', '_' or '-'")
+        raise Malformed("invalid token name", hint="1 to 63 letters, digits, '.', '_' or '-'")
     return given

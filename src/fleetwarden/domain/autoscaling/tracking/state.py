@@ -62,7 +62,7 @@ class SeriesWatch:
             self.usual[pair], self._fell_at[pair] = series, 0
             return ""
         left = seconds(SETTLE_US - lasted)
-        return f"it is made of {series} series where there were {usual}: it counts for shrinking again in {left:.0f} s"
+        return f"it has {series} series instead of {usual}: scaling down resumes in {left:.0f} s"
 
     def fewer_replicas(self, pairs: slice, before: int, after: int, now: Micros) -> None:
         """Record a scale-down, which temporarily explains a proportional drop in series."""
