@@ -30,7 +30,7 @@ from fleetwarden.web.transport.proxy import BehindProxy
 __all__ = ["Beyond", "bind", "serve", "url_of"]
 
 BACKLOG = 256
-CONCURRENT_MAX = 512  # connections; past it 503
+CONCURRENT_MAX = 512  # requests in progress; past it 503
 KEEP_ALIVE_S = 5
 DRAIN_S = 10
 SIGNALS = (signal.SIGINT, signal.SIGTERM)

@@ -274,3 +274,27 @@ def test_a_connection_without_a_complete_request_is_closed(served, monkeypatch, 
             assert connection.recv(65536).endswith(b"\r\n\r\n")
         connection.sendall(sent)
         assert connection.recv(1) == b""
+
+
+@pytest.fixture
+def four_slots(monkeypatch):
+    monkeypatch.setattr(server, "CONCURRENT_MAX", 4)
+    monkeypatch.setattr(protocol, "CONNECTIONS_MAX", 16)
+    monkeypatch.setattr(protocol, "HEAD_TIMEOUT_S", 600.0)
+
+
+@pytest.mark.parametrize(
+    "sent", [b"", b"POST /livez HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 9\r\n\r\nx"]
+)
+def test_stalled_clients_lock_nobody_out_and_the_oldest_is_closed_at_the_limit(four_slots, served, sent):
+    host, port = served.url.removeprefix("http://").split(":")
+    with contextlib.ExitStack() as stack:
+        stalled = []
+        for _ in range(20):
+            stalled.append(stack.enter_context(socket.create_connection((host, int(port)), timeout=60)))
+            stalled[-1].sendall(sent)
+            with served.client() as client:
+                assert client.get("/livez").status_code == 200
+        with contextlib.suppress(ConnectionResetError):
+            while stalled[0].recv(65536):  # times out unless the server closes it
+                pass

@@ -19,6 +19,7 @@ __all__ = ["HEAD_BYTES_MAX", "Joined", "Wire"]
 
 HEAD_BYTES_MAX: Final = 64 * 1024
 HEAD_TIMEOUT_S: Final = 10.0  # a connection without a request in progress is closed after this long
+CONNECTIONS_MAX: Final = 2048
 AROUND_A_HEADER: Final = 4  # bytes: a colon, a blank and the end of the line
 HOST: Final = b"host"
 
@@ -72,11 +73,12 @@ class Wire(HttpToolsProtocol):
         self._head_bytes = 0
         self._kept_bytes = 0  # received since the last parser callback
         self._head_timer: asyncio.TimerHandle | None = None
+        self.waiting_since = 0.0
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # as uvicorn has it
         super().connection_made(Joined(transport, self.loop))  # type: ignore[arg-type]  # it answers for all the rest
-        self._make_room()
         self._await_head()
+        self._make_room()
 
     def connection_lost(self, exc: Exception | None) -> None:
         if self._head_timer is not None:
@@ -88,25 +90,33 @@ class Wire(HttpToolsProtocol):
         super().on_response_complete()
 
     def _await_head(self) -> None:
-        """uvicorn's keep-alive timer starts only after a response and ends at any byte, so idle clients could hold
-        every connection slot."""
+        """uvicorn's keep-alive timer starts only after a response and ends at any byte, so it would never close
+        a silent or trickling client."""
         if self._head_timer is not None:
             self._head_timer.cancel()
+        self.waiting_since = self.loop.time()
         self._head_timer = self.loop.call_later(HEAD_TIMEOUT_S, self._close_if_idle)
 
+    @property
+    def waits_for_client(self) -> bool:
+        """Whether it has no request in progress, or one whose body is incomplete."""
+        return getattr(self.cycle, "response_complete", True) or self.cycle.more_body
+
+    def _waiting(self) -> list[Wire]:
+        return [other for other in self.connections if isinstance(other, Wire) and other.waits_for_client]
+
     def _make_room(self) -> None:
-        """At the connection limit, close the longest idle one: clients that reconnect must not lock others out."""
-        if self.limit_concurrency is None or len(self.connections) < self.limit_concurrency:
-            return
-        idle = {
-            other: other._head_timer.when()  # noqa: SLF001
-            for other in self.connections
-            if isinstance(other, Wire) and other._head_timer and getattr(other.cycle, "response_complete", True)  # noqa: SLF001
-        }
-        if idle:
-            oldest = min(idle, key=idle.__getitem__)
-            self.connections.discard(oldest)
-            oldest.transport.close()
+        """Protect the plane's file descriptors: close the connections that have waited longest for their client."""
+        if len(self.connections) > CONNECTIONS_MAX:
+            for other in sorted(self._waiting(), key=lambda other: other.waiting_since)[: CONNECTIONS_MAX // 8]:
+                self.connections.discard(other)
+                other.transport.abort()
+
+    def _apply_limit(self) -> None:
+        """uvicorn counts every connection against its limit, so idle clients could lock all others out."""
+        limit, count = self.config.limit_concurrency, len(self.connections)
+        full = limit is not None and count >= limit and count - len(self._waiting()) >= limit
+        self.limit_concurrency = limit if full else None
 
     def _close_if_idle(self) -> None:
         if getattr(self.cycle, "response_complete", True):  # there is no cycle before the first request
@@ -135,6 +145,7 @@ class Wire(HttpToolsProtocol):
         self._kept_bytes = 0
         if self.parser.get_http_version() == "1.1" and sum(name == HOST for name, _ in self.headers) != 1:
             raise _Unbounded
+        self._apply_limit()
         super().on_headers_complete()
 
     def on_body(self, body: bytes) -> None:
