@@ -19,7 +19,9 @@ def test_a_restart_does_not_bring_in_a_version_whose_deploy_is_forbidden(world):
     eventually(lambda: world.ask("/decisions?kind=deploy_service")["items"])
     os.kill(world.pids("web")[0], signal.SIGKILL)
     eventually(lambda: world.ask("/decisions?kind=restart_service")["items"])
-    assert "the rules of deploy_service apply" in " ".join(world.run("explain", "web").out.split())
+    explanation = " ".join(world.run("explain", "web").out.split())
+    assert "the rules of deploy_service apply" in explanation
+    assert "gives deploy_service on web another tier" in explanation
     assert world.ask("/services/web/explain")["verdict"] == "deny"
     assert world.pids("web") == []
     world.write("fleet.yml", REGISTRY.replace("N", "1"))

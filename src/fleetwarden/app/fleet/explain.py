@@ -202,7 +202,7 @@ def _would_change(ruling: Ruling, item: serializers.Item, name: str, kind: str) 
                 "or the FREEZE file is removed)"
             )
         ],
-        "tier": [f"a rule in the policy gives {kind} on {name} another tier"],
+        "tier": [f"a rule in the policy gives {ruling.numbers.get(IMPLIED_KIND, kind)} on {name} another tier"],
         "rate": [f"the time is after {_next_slot(ruling)}"],
         "window": [f"the maintenance window is open (next at {_number(ruling, 'window', 'opens_at')})"],
         "storm": ["the storm ends (by itself after 5 calm minutes, or: fleetwarden storm clear --reason …)"],
