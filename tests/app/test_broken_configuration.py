@@ -63,16 +63,57 @@ def test_a_file_that_is_missing_at_a_restart_stays_in_force(site, name):
     assert any(name in warning for warning in site.plane.fleet.warnings())
 
 
+OPTIONAL_FILES = {
+    "playbooks.yml": (
+        "playbooks: [{name: hands-off, on: [alertmanager], steps: [{notify: {text: down}}]}]",
+        lambda plane: [entry.name for entry in plane.remedies.playbooks.entries()],
+    ),
+    "signals.yml": (
+        "signals: {cpu: {source: pushed, kind: queue, aggregation: fleet_total, unit: items}}",
+        lambda plane: plane.autoscaling.sources.declared("web", "cpu"),
+    ),
+    "events.yml": ("sources: {am: {kind: alertmanager}}", lambda plane: plane.remedies.events.file.current().sources),
+}
+
+
+@pytest.mark.parametrize(
+    ("name", "missing"), [*((name, False) for name in OPTIONAL_FILES), ("playbooks.yml", True), ("signals.yml", True)]
+)
+def test_an_optional_file_survives_a_typo_or_a_short_absence_and_a_restart(site, name, missing):
+    text, in_force = OPTIONAL_FILES[name]
+    site.write(name, f"version: 1\n{text}")
+    site.restart()
+    before = in_force(site.plane)
+    assert before
+    site.stop()
+    (site.folder / name).unlink() if missing else site.write(name, "version: [")
+    site.restart()
+    assert (in_force(site.plane), site.notifications(name)) == (before, ["error"])
+
+
+def test_an_optional_file_that_was_removed_for_good_does_not_come_back(site, monkeypatch):
+    text, in_force = OPTIONAL_FILES["playbooks.yml"]
+    site.write("playbooks.yml", f"version: 1\n{text}")
+    site.restart()
+    monkeypatch.setattr(site.plane.remedies.playbooks.file, "grace_s", 0)
+    (site.folder / "playbooks.yml").unlink()
+    site.run()
+    site.restart()
+    assert (in_force(site.plane), site.notifications("playbooks.yml")) == ([], [])
+
+
 @pytest.mark.req("AUT-25")
-@pytest.mark.parametrize("restart", [False, True])
-def test_the_count_of_a_removed_block_is_held_for_one_cooldown(site, restart):
-    site.declare(SCALING % ", cooldown_s: 30")
+@pytest.mark.parametrize(("restart", "cooldown"), [(False, 90), (True, 90), (False, 0)])
+def test_the_count_of_a_removed_block_is_held_for_one_cooldown_or_a_minute(site, restart, cooldown):
+    block = SCALING % f", cooldown_s: {cooldown}"
+    site.declare(block)
     site.signals.set("web", "q", 50)
     site.restart()
-    for fields in ("", SCALING % ", cooldown_s: 30", ""):
+    for fields in ("", block, ""):
         site.declare(fields)
         assert (site.restart() if restart else site.run()) == 5
-    assert (site.run(30), site.calls()) == (2, ["start", "scale", "scale"])
+    assert site.run(max(cooldown, 60) - 20) == 5
+    assert (site.run(20), site.calls()) == (2, ["start", "scale", "scale"])
 
 
 @pytest.mark.req("AUT-25")

@@ -325,7 +325,12 @@ class Plane:
     def _subscriptions(self) -> list[Subscription]:
         """Return all periodic passes of the plane."""
         settings, shared = self.settings, self.neighbours  # one plane executes for the fleet, or one for each host
-        monitor = ConfigurationMonitor(self.store, self.configuration, str(settings.fleet_registry_path.absolute()))
+        parts = self.remedies
+        files = (self.autoscaling.sources.file, parts.playbooks.file, parts.events.file, parts.telling.file)
+        monitor = ConfigurationMonitor(
+            self.store, self.configuration, str(settings.fleet_registry_path.absolute()), files
+        )
+        monitor.resume()
         every = [
             Subscription(
                 name=EXECUTOR, interval_s=1.0, run=self._execute, shard="0" if shared is None else shared.host

@@ -5,15 +5,18 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Generic, TypeVar
 
 import structlog
 
+from fleetwarden.adapters.files import yaml_tree
 from fleetwarden.adapters.files.documents import Document, YamlPath, read_document
 from fleetwarden.adapters.files.folder import MISSING_GRACE_S
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.events.parser import EventsDocument, read_events_file
+from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.notifications.parser import NotifyDocument, read_notify_file
 from fleetwarden.domain.playbooks.model import PlaybookEntry
 from fleetwarden.domain.playbooks.parser import read_playbooks_file
@@ -41,6 +44,7 @@ class ReloadingFile(Generic[T]):
     """`empty` applies if the file is invalid from the start; `missing` (default: the same) if it does not exist."""
 
     grace_s = 0.0  # how long the content of a file that has disappeared stays in force
+    secret = False  # it may hold credentials, so its text is never stored
 
     def __init__(
         self,
@@ -52,6 +56,8 @@ class ReloadingFile(Generic[T]):
         log_problems: bool = True,
     ) -> None:
         self.folder = path.parent
+        self.name = path.name
+        self.text: str | None = None  # of the content in force
         self.exists = False
         self.unreadable = True  # every reading so far was rejected
         self.problems: tuple[Problem, ...] = ()
@@ -82,6 +88,8 @@ class ReloadingFile(Generic[T]):
             document = read_document(path, path.name)
             self._missing_since = None if document.exists else self._missing_since or time.monotonic()
             if self._from_file and self._missing_since and time.monotonic() - self._missing_since < self.grace_s:
+                self._fingerprint = None
+                self.problems = (Problem(path.name, 0, f"is missing: it applies for up to {self.grace_s:g} s more"),)
                 return False
             if document.fingerprint == self._fingerprint:
                 return False
@@ -96,7 +104,18 @@ class ReloadingFile(Generic[T]):
                 return False
             changed = fresh != self._current
             self.problems, self._current, self._from_file, self.unreadable = (), fresh, document.exists, False
+            self.text = None if self.secret or document.data is None else yaml_tree.decode(document.data, path.name)
             return changed
+
+    def resume_from(self, text: str) -> None:
+        """Load an invalid or missing file as an edit of this stored text, so that a restart acts like a reload."""
+        if self._from_file:
+            return
+        stored = Document(self.folder / self.name, self.name, digest(text.encode()), text.encode())
+        with self._lock, suppress(Misconfigured):  # another release may have stored it
+            self._current = self._parse(stored)
+            self.text, self._from_file, self.unreadable, self._fingerprint = text, True, False, None
+        self.refresh()
 
 
 class EventsFile(ReloadingFile[EventsDocument]):
@@ -119,6 +138,9 @@ class PlaybooksFile(ReloadingFile[tuple[PlaybookEntry, ...]]):
 
 class NotifyFile(ReloadingFile[NotifyDocument]):
     """A `NotifySource`.  While notify.yml is `unreadable`, notifications wait, so that a typo loses none."""
+
+    grace_s = MISSING_GRACE_S
+    secret = True
 
     def __init__(self, folder: Path, *, log_problems: bool = True) -> None:
         def parse(file: Document) -> NotifyDocument:

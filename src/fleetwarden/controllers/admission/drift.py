@@ -45,6 +45,7 @@ __all__ = ["REMOVED_BLOCK", "DriftDetector", "drift_reason", "expire_overrides",
 log = structlog.get_logger(__name__)
 ACTOR = "reconciler"
 REMOVED_BLOCK = "its removed scaling block"
+REMOVED_HOLD_MIN_S = 60.0  # a block that is missing for a moment stops no replica, however short its cooldown
 
 
 class _Finding(Record):
@@ -147,10 +148,10 @@ class DriftDetector:
         for service, block in removed:
             tx.after_commit(partial(self._removals.__setitem__, service.name, block))
             observed, native = seen[service.name], block.controller_mode == NATIVE
-            cooldown = int(block.cooldown_s(up=observed.total < service.replicas) * SECOND)
+            cooldown = int(max(block.cooldown_s(up=observed.total < service.replicas), REMOVED_HOLD_MIN_S) * SECOND)
             if observed.presence is not Presence.STARTED or service.count_as_found:
                 continue
-            if native and (observed.total == service.replicas or not cooldown):
+            if native and observed.total == service.replicas:
                 continue
             overridden = any(
                 override.replicas is not None for override in tx.service_overrides.standing([service.name])

@@ -13,7 +13,14 @@ from fleetwarden.ports.configuration import Configuration, SourceText
 from fleetwarden.ports.ledger import KeptText
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["ConfigSnapshots", "last_good_policy", "last_good_registry", "remember_policy", "remember_registry"]
+__all__ = [
+    "ConfigSnapshots",
+    "file_fact",
+    "last_good_policy",
+    "last_good_registry",
+    "remember_policy",
+    "remember_registry",
+]
 
 LAST_GOOD_POLICY = "last_good_policy"
 
@@ -57,17 +64,18 @@ def remember_registry(tx: Tx, configuration: Configuration, path: str) -> None:
     """Store the registry in force and its override layer.  Several folders may share a store, hence the `path`."""
     if texts := [text for text in configuration.texts if text.kind == "registry"]:
         digests = [tx.texts.keep(kind=text.kind, name=text.name, body=text.body) for text in texts]
-        tx.facts.put(_registry_fact(path), digests)
+        tx.facts.put(file_fact("registry", path), digests)
 
 
 def last_good_registry(tx: Tx, path: str) -> list[str]:
     """The stored registry and, if there was one, its override layer."""
-    texts = map(tx.texts.get, tx.facts.get(_registry_fact(path)) or ())
+    texts = map(tx.texts.get, tx.facts.get(file_fact("registry", path)) or ())
     return [text.body for text in texts if text is not None]
 
 
-def _registry_fact(path: str) -> str:
-    return f"last_good_registry:{hashlib.sha256(path.encode(errors='replace')).hexdigest()[:16]}"
+def file_fact(name: str, path: str) -> str:
+    """The key under which the last good version of a file is stored, for the folder whose registry is at `path`."""
+    return f"last_good_{name}:{hashlib.sha256(path.encode(errors='replace')).hexdigest()[:16]}"
 
 
 def _write(tx: Tx, one: SourceText) -> None:
