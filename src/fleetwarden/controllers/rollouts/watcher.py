@@ -14,6 +14,7 @@ import msgspec
 import structlog
 
 from fleetwarden.controllers.observation.collector import ObservationCollector
+from fleetwarden.controllers.rollouts.baselines import SignalBaselines
 from fleetwarden.controllers.runtime.worker import Step, retry_later
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.watch_finish import PENDING, FollowUpResult, end_watch, notify_watch
@@ -88,10 +89,12 @@ class DeployWatches:
         self._holder = holder
         self._lease_us = int(lease_s * SECOND)
         self._terms = terms or WatchDefaults()
+        self._baselines = SignalBaselines()
+        self._sample_at: Micros = 0
 
     def run(self, fence: LeaseFence) -> int:
         """Do every step that is due; returns how many.  With nothing due it only reads.  Raises StoreUnavailable."""
-        done = 0
+        done = now = 0
         for _ in range(ROUNDS_MAX):
             due, now = self._store.read(lambda tx: (tx.work.next_due([WORK_KIND]), tx.now()))
             if due is None or due > now:
@@ -108,7 +111,17 @@ class DeployWatches:
             done += len(items)
             if len(items) < BATCH_MAX:
                 break
+        if now >= self._sample_at:
+            self._sample(now)
         return done
+
+    def _sample(self, now: Micros) -> None:
+        """Read the checked signals of all services, since a deploy may begin at any time."""
+        fleet = self._configuration.current().last_good_fleet
+        blocks = [(service, service.watch) for service in fleet.services.values() if service.watch is not None]
+        polls = [block.poll_s for _, block in blocks if block.checks and block.poll_s is not None]
+        self._sample_at = now + int(min([self._terms.poll_s, *polls]) * SECOND)
+        self._baselines.record(self._values([service for service, _ in blocks], now))
 
     def _batch(self, items: Sequence[WorkItem], fence: LeaseFence) -> None:
         if not items:
@@ -150,7 +163,7 @@ class DeployWatches:
         def run(tx: Tx) -> list[tuple[WorkItem, DeployWatch]]:
             tx.leases.check(fence)
             fresh = tx.watches.these(sorted(known))
-            batch = _Batch(tx, fleet, seen, values, self._terms)
+            batch = _Batch(tx, fleet, seen, values, self._terms, self._baselines)
             return batch.run(items, fresh)
 
         return self._store.transact("watch_steps", run)
@@ -218,7 +231,13 @@ class _Batch:
     """One transaction's steps."""
 
     def __init__(
-        self, tx: Tx, fleet: Fleet, seen: Mapping[str, ObservedService], values: Values, terms: WatchDefaults
+        self,
+        tx: Tx,
+        fleet: Fleet,
+        seen: Mapping[str, ObservedService],
+        values: Values,
+        terms: WatchDefaults,
+        baselines: SignalBaselines,
     ) -> None:
         self._tx = tx
         self._now = tx.now()
@@ -226,6 +245,7 @@ class _Batch:
         self._seen = seen
         self._values = values
         self._terms = terms
+        self._baselines = baselines
         self._next: dict[Micros, dict[int, int]] = defaultdict(dict)
         self._same: dict[tuple[bool, bool], list[int]] = defaultdict(list)
 
@@ -253,15 +273,18 @@ class _Batch:
         now = self._now
         adopted = watch if watch.poll else self._adopted(watch, service)
         first = adopted is not watch
+        checks = service.watch.checks if service is not None and service.watch is not None else ()
+        if first and checks and watch.kind in versions.ROLLOUTS and watch.action_seq is not None:
+            self._baselines.pin(watch, self._tx.outbox.get(watch.action_seq).request.evidence.observed_at or 0)
         if first and now < adopted.deadline:
             self._tx.watches.change(adopted)
             self._later(item, adopted)
             return None
-        checks = service.watch.checks if service is not None and service.watch is not None else ()
         probe = probe_observation(adopted, self._seen.get(watch.service), now)
         if not adopted.version and probe.version and SEVERAL not in probe.version:
             adopted = _of_version(adopted, service, probe.version)
-        probe, judged = checked(adopted, probe, checks, self._values.get(watch.service, {}))
+        values = self._values.get(watch.service, {})
+        probe, judged = checked(adopted, probe, checks, values, self._baselines.of(adopted))
         if probe.sight is Sight.DOWN and self._being_replaced(watch.service):
             probe = Probe(at=now, sight=Sight.AWAY, detail="the next action is stopping its replicas")
         last = adopted.probes[-1] if adopted.probes else None

@@ -34,6 +34,7 @@ __all__ = [
 
 PROBES_MAX = 40  # changes that are kept: the first few and the newest
 FIRST_KEPT = 8
+WORSE_FACTOR = 1.5  # allows for noise, and for errors between the last sample and the deploy
 
 
 class WatchStatus(StrEnum):
@@ -249,12 +250,17 @@ def _because(instances: Sequence[ObservedInstance]) -> str:
 
 
 def checked(
-    watch: DeployWatch, probe: Probe, checks: Sequence[SignalCheck], readings: Mapping[str, Reading]
+    watch: DeployWatch,
+    probe: Probe,
+    checks: Sequence[SignalCheck],
+    readings: Mapping[str, Reading],
+    before: Mapping[str, Sequence[float]] = {},
 ) -> tuple[Probe, tuple[str, ...]]:
     """Apply signal checks to the probe. Also return the signals that have had a value so far.
 
-    A violated bound counts as down. A signal with no sample since the action is skipped. After a rollback, an averaged
-    signal still includes the previous version's errors, so it is checked only once it has been within bounds.
+    A violated bound counts as down. A signal with no sample since the action is skipped. An averaged signal still
+    includes the previous version's errors. So after a rollback it is checked only once it has been within bounds, and
+    after a deploy once it has been within bounds or is clearly worse than `before`, the values before the deploy.
     """
     judged, violation = list(watch.judged), ""
     rolled_back = watch.changes_version and watch.on_fail is OnFail.ESCALATE and watch.action_seq is not None
@@ -263,7 +269,8 @@ def checked(
         if not isinstance(reading, Sample) or reading.observed_at <= watch.settled:
             continue
         if check.signal not in judged:
-            if rolled_back and check.problem(reading.value):
+            inherited = min(map(check.excess, before.get(check.signal, ())), default=0.0)
+            if (excess := check.excess(reading.value)) and (rolled_back or excess <= WORSE_FACTOR * inherited):
                 continue
             judged.append(check.signal)
         violation = violation or check.problem(reading.value)

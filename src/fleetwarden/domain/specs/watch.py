@@ -38,6 +38,10 @@ class SignalCheck(Record):
             return f"{self.signal} is {value:g}, expected at least {self.min:g}"
         return ""
 
+    def excess(self, value: float) -> float:
+        """How far the value lies outside the bounds; 0 within them."""
+        return max(0.0, 0.0 if self.max is None else value - self.max, 0.0 if self.min is None else self.min - value)
+
 
 class WatchBlock(Record):
     """Durations in seconds, or None for the default.
