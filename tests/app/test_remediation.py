@@ -77,6 +77,39 @@ def test_rollbacks_go_before_repairs(site, replicas):
     assert site.calls()[3:] == ["deploy"] * 3 + ["rollback"] * 3
 
 
+@pytest.mark.req("DWH-9")
+@pytest.mark.parametrize(
+    ("before", "after", "version"),
+    [(0.5, (0.5, 0.3, 0), "b"), (0.5, (0.5, 0.5, 0.5), "b"), (0.2, (0.2, 0.5, 0.5), "a"), (0.5, (0, 0.1, 0), "a")],
+    ids=["recovers", "unchanged", "worse", "relapses"],
+)
+def test_a_deploy_is_not_blamed_for_errors_that_were_there_before(site, before, after, version):
+    watch = ", watch: {window_s: 30, poll_s: 2, grace_s: 2, checks: [{signal: errors, max: 0.01}]}"
+    site.signals.set("web", "errors", 0)
+    site.declare(f", version: a{watch}")
+    site.restart()
+    site.run(30)
+    site.signals.set("web", "errors", before)
+    site.run(14)
+    site.declare(f", version: b{watch}")
+    for value in after:
+        site.signals.set("web", "errors", value)
+        site.run()
+    site.run()
+    assert site.substrate.versions("web") == {0: version, 1: version}
+
+
+def test_dependants_that_are_declared_stopped_stop_first(site):
+    registry = "version: 1\nservices: [{name: a, desired: %s}, {name: web, desired: %s, depends_on: [a]}]"
+    site.write("fleet.yml", registry % ("running", "running"))
+    site.restart()
+    site.write("policy.yml", rule("stop", "approval_required"))
+    site.write("fleet.yml", registry % ("stopped", "stopped"))
+    assert (site.run(), len(site.substrate.instances("a"))) == (1, 1)
+    site.plane.desk.grant(site.pending()[0].seq, by="operator", reason="")
+    assert (site.run(), site.substrate.instances("a")) == (0, {})
+
+
 def test_one_grant_starts_each_of_six_services(site):
     site.write("policy.yml", "version: 1")
     site.declare(names="abcdef")

@@ -30,6 +30,8 @@ __all__ = ["Explainer", "unblocked_by"]
 
 def unblocked_by(held: Deferral, service: Service) -> list[str]:
     """Describe the conditions that would unblock a deferred action, with a time or command where possible."""
+    if held.code == "waits_for" and held.kind == Kind.STOP:
+        return ["the services that depend on it have stopped"]
     if held.code == "waits_for":
         return [f"what it depends on is ready (fleetwarden explain {name})" for name in service.depends_on]
     conditions = [] if held.until is None else [f"the time is after {rfc3339(held.until)}"]

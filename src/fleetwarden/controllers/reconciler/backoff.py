@@ -14,7 +14,7 @@ from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS
 from fleetwarden.domain.reconciliation.backoff import PAUSE_FIRST_S, SPAN, Streak, held_reason, next_try_at, streak_of
-from fleetwarden.domain.reconciliation.dependencies import holds_up, repairs
+from fleetwarden.domain.reconciliation.dependencies import dependants_to_stop, holds_up, repairs
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.stores import Page, Store, Tx
@@ -58,8 +58,13 @@ class ProposalFilter:
         known = self._store.read(lambda tx: self._read(tx, requests))
         kept: list[ActionRequest] = []
         deferrals: dict[str, Deferral] = {}
+        stops = any(request.kind == Kind.STOP for request in requests)
+        dependants = dependants_to_stop(fleet, seen) if stops else {}
         for request in requests:
             deferral = self._why(request, fleet, seen, known)
+            if request.kind == Kind.STOP and request.target in dependants:
+                reason = f"{dependants[request.target]} depends on it and stops first"
+                deferral = Deferral(code="waits_for", reason=reason, kind=request.kind)
             if deferral is None:
                 kept.append(request)
             else:

@@ -1,8 +1,8 @@
 """Service dependencies (`depends_on:`): parsing, cycle detection and ordering of actions.
 
 Only direct dependencies count. Starts, restarts, deploys and scale-ups wait for a dependency that is down, not yet up
-or under repair; stops and scale-downs never wait. An unobserved dependency does not block, so a failed observer does
-not stall other substrates. Cycles and unknown names are rejected at load time.
+or under repair. A stop waits for dependants that are also to be stopped. An unobserved service does not block, so a
+failed observer does not stall other substrates. Cycles and unknown names are rejected at load time.
 """
 
 from __future__ import annotations
@@ -10,11 +10,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
-from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, described, text
 
-__all__ = ["DEPENDENCIES_MAX", "holds_up", "read_depends_on", "refuse_cycles", "refuse_unknown", "repairs"]
+__all__ = [
+    "DEPENDENCIES_MAX",
+    "dependants_to_stop",
+    "holds_up",
+    "read_depends_on",
+    "refuse_cycles",
+    "refuse_unknown",
+    "repairs",
+]
 
 DEPENDENCIES_MAX = 64
 _HELD = frozenset({Kind.START, Kind.RESTART, Kind.DEPLOY})
@@ -161,6 +169,17 @@ def holds_up(
         if (reason := _not_there(fleet.get(name), seen.get(name), repaired.get(name))) is not None:
             return f"it depends on {name}, {reason}"
     return None
+
+
+def dependants_to_stop(fleet: Mapping[str, Service], seen: Mapping[str, ObservedService]) -> dict[str, str]:
+    """By dependency: a dependant that is declared stopped and still runs, and so has to stop first."""
+    return {
+        name: service.name
+        for service in fleet.values()
+        if service.desired is DesiredState.STOPPED and service.mode is Mode.LIVE and not service.held
+        for name in service.depends_on
+        if service.name in seen and seen[service.name].existing > 0
+    }
 
 
 def _not_there(service: Service | None, observed: ObservedService | None, record: OutboxRecord | None) -> str | None:
