@@ -1,8 +1,9 @@
-"""Console pages and `policy replay`, on a small fleet and on one 100 times as large."""
+"""Console pages and `policy replay`, on a small fleet and on one 100 times as large. Pages are timed in CPU time."""
 
 import os
 import subprocess
 import sys
+from time import process_time
 from types import SimpleNamespace
 
 import pytest
@@ -36,16 +37,19 @@ def site(request, tmp_path_factory):
         drafts = [draft(name, f"{name}-{turn}") for name in names]
         site.plane.store.transact("fill", lambda tx, drafts=drafts: tx.decisions.append_many(drafts))
     token = site.plane.administration.create_token(local_admin(), name="a", roles=("admin",), person="", for_s=None)
-    site.browser = Browser(SimpleNamespace(app=create_app(site.plane)))
+    site.browser = Browser(SimpleNamespace(app=create_app(site.plane, on_shutdown=lambda: None)))
     site.browser.sign_in(token["secret"])
     yield site
     site.stop()
 
 
-@pytest.mark.parametrize("path", ["", "services/s7", "activity?topic=decisions"])
+@pytest.mark.benchmark(timer=process_time)
+@pytest.mark.parametrize(
+    "path", ["", "?q=s7", "services/s7", "approvals", "activity?topic=decisions", "activity?topic=decisions&target=s7"]
+)
 def test_page(benchmark, site, path):
     benchmark.group = f"console /{path}"
-    assert "/services/s" in benchmark.pedantic(site.browser.page, (path,), rounds=20, warmup_rounds=2)
+    assert 'id="live"' in benchmark.pedantic(site.browser.page, (path,), rounds=30, warmup_rounds=2)
 
 
 def test_replay(benchmark, site, capsys):
