@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any, Literal, Protocol
+from typing import Any, Literal, Protocol, cast
 from urllib.parse import quote
 
 from mcp.server import MCPServer
@@ -12,6 +12,7 @@ from mcp.server.mcpserver.exceptions import ToolError
 from mcp.types import ToolAnnotations
 
 import fleetwarden
+from fleetwarden.app.responses import core
 from fleetwarden.domain.errors import FleetError
 
 __all__ = ["create_server"]
@@ -52,11 +53,12 @@ class _Tools:
 
     def fleet_status(self, name_contains: str = "") -> Json:
         """Fleet health, freezes, warnings and up to 100 services, unhealthy ones first."""
-        status = self._get("status")
+        status = cast("core.Status", self._get("status"))
         services = [service for service in status["services"] if name_contains in service["name"]]
         services.sort(key=lambda service: service["status"] == "up")
         fields = ("name", "status", "ready", "desired", "reason")
-        return status | {"services": [{key: each[key] for key in fields} for each in services[:SERVICES_MAX]]}
+        rows = [{key: value for key, value in service.items() if key in fields} for service in services[:SERVICES_MAX]]
+        return {**status, "services": rows}
 
     def explain_service(self, service: str) -> Json:
         """Why a service was or was not restarted or scaled: evidence, signals, rule and budgets."""

@@ -6,7 +6,7 @@ list.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from fleetwarden.app import serializers
@@ -34,7 +34,7 @@ class Topic:
         self,
         prefix: str,
         rows: Callable[[Tx, Page], Sequence[Any]],
-        show: Callable[[Any], serializers.Item],
+        show: Callable[[Any], Mapping[str, Any]],
         one: Callable[[Tx, int], Any],
     ) -> None:
         self.prefix = prefix
@@ -132,7 +132,7 @@ class Lists:
         kind = TOPICS[topic]
         seq = parse_id(kind.prefix, name)
         record = self._store.read(lambda tx: kind.one(tx, seq))
-        item = kind.show(record)
+        item = dict(kind.show(record))
         if topic == "decisions":
             item["rule_text"] = self._store.read(lambda tx: rule_text(tx, record))
         if topic == "executions":
@@ -155,7 +155,7 @@ class Tail:
         self._last, rows = self._store.read(self._read)
         return rows
 
-    def items(self) -> list[serializers.Item]:
+    def items(self) -> list[Any]:
         return [self._topic.show(row) for row in self.rows()]
 
     def _read(self, tx: Tx) -> tuple[int, list[Any]]:

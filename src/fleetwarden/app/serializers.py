@@ -6,8 +6,9 @@ would change what a person does.
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import TypeAlias, cast
 
+from fleetwarden.app.responses import core
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, OutboxRecord, Vote
 from fleetwarden.domain.fleet import ObservedInstance
 from fleetwarden.domain.health import FleetHealthEvidence
@@ -36,14 +37,14 @@ __all__ = [
 Item: TypeAlias = dict[str, JsonValue]
 
 
-def decision(one: ActionDecision) -> Item:
+def decision(one: ActionDecision) -> core.Decision:
     return {
         "id": one.id,
         "at": rfc3339(one.at),
         "kind": one.request.kind,
         "target": one.request.target,
         "params": dict(one.request.params),
-        "verdict": one.verdict.value,
+        "verdict": one.verdict,
         "code": one.code,
         "rule": one.rule,
         "rule_source": one.rule_source,
@@ -69,7 +70,7 @@ def decision(one: ActionDecision) -> Item:
     }
 
 
-def approval(one: ActionApproval) -> Item:
+def approval(one: ActionApproval) -> core.Approval:
     return {
         "id": one.job_id,
         "job_id": one.job_id,
@@ -78,7 +79,7 @@ def approval(one: ActionApproval) -> Item:
         "kind": one.request.kind,
         "target": one.request.target,
         "params": dict(one.request.params),
-        "status": one.status.value,
+        "status": one.status,
         "digest": one.digest,
         "decision_id": show_id("D", one.decision_seq),
         "reason": one.reason,
@@ -98,17 +99,17 @@ def approval(one: ActionApproval) -> Item:
     }
 
 
-def _vote(one: Vote) -> Item:
+def _vote(one: Vote) -> core.Vote:
     return {
         "by": one.by,
-        "decision": one.decision,
+        "decision": cast("core.VoteDecision", one.decision),
         "reason": one.reason,
         "at": rfc3339(one.at),
         "teams": list(one.teams),
     }
 
 
-def execution(one: ActionExecution) -> Item:
+def execution(one: ActionExecution) -> core.Execution:
     return {
         "id": one.id,
         "action_id": one.id,
@@ -117,7 +118,7 @@ def execution(one: ActionExecution) -> Item:
         "kind": one.kind,
         "target": one.target,
         "source": one.source,
-        "state": one.state.value,
+        "state": one.state,
         "ok": one.ok,
         "dry_run": one.dry_run,
         "code": one.code or None,
@@ -128,7 +129,7 @@ def execution(one: ActionExecution) -> Item:
     }
 
 
-def record(one: OutboxRecord) -> Item:
+def record(one: OutboxRecord) -> core.Action:
     """An action: its outbox record."""
     return {
         "id": one.id,
@@ -137,7 +138,7 @@ def record(one: OutboxRecord) -> Item:
         "kind": one.request.kind,
         "target": one.request.target,
         "params": dict(one.request.params),
-        "state": one.state.value,
+        "state": one.state,
         "key": one.key,
         "digest": one.request_digest,
         "decision_id": show_id("D", one.decision_seq),
@@ -158,14 +159,14 @@ def record(one: OutboxRecord) -> Item:
     }
 
 
-def work(one: WorkItem) -> Item:
+def work(one: WorkItem) -> core.Work:
     return {
         "id": show_id("W", one.seq),
         "at": rfc3339(one.created_at),
         "kind": one.kind,
         "target": one.target,
         "params": dict(one.payload),
-        "state": one.state.value,
+        "state": one.state,
         "attempts": one.attempts,
         "attempts_max": one.max_attempts,
         "not_before": rfc3339(one.not_before),
@@ -177,11 +178,11 @@ def work(one: WorkItem) -> Item:
     }
 
 
-def freeze(one: Freeze) -> Item:
+def freeze(one: Freeze) -> core.Freeze:
     return {
         "id": show_id("F", one.seq),
         "at": rfc3339(one.at),
-        "scope": one.scope,
+        "scope": cast("core.FreezeScope", one.scope),
         "value": one.value,
         "owner": one.owner,
         "reason": one.reason,
@@ -191,7 +192,7 @@ def freeze(one: Freeze) -> Item:
     }
 
 
-def freeze_file(path: str) -> Item:
+def freeze_file(path: str) -> core.Freeze:
     """Serialise a FREEZE file as a freeze with an unknown start time."""
     return {
         "id": "file",
@@ -206,7 +207,7 @@ def freeze_file(path: str) -> Item:
     }
 
 
-def override(one: StoredOverride) -> Item:
+def override(one: StoredOverride) -> core.Override:
     return {
         "id": one.id,
         "at": rfc3339(one.at),
@@ -218,7 +219,7 @@ def override(one: StoredOverride) -> Item:
     }
 
 
-def token(one: StoredToken) -> Item:
+def token(one: StoredToken) -> core.Token:
     return {
         "id": one.name,
         "at": rfc3339(one.created_at),
@@ -236,7 +237,7 @@ def report(one: StoredReport) -> Item:
     return {"id": show_id("R", one.seq), "at": rfc3339(one.at), "kind": one.kind, **body}
 
 
-def journal(one: JournalEntry) -> Item:
+def journal(one: JournalEntry) -> core.Journal:
     return {
         "id": show_id("N", one.seq),
         "at": rfc3339(one.at),
@@ -249,29 +250,29 @@ def journal(one: JournalEntry) -> Item:
     }
 
 
-def instance(one: ObservedInstance) -> Item:
+def instance(one: ObservedInstance) -> core.Instance:
     return {
         "id": one.id,
         "pid": one.pid,
         "port": one.port,
-        "status": one.status.value,
+        "status": one.status,
         "version": one.version,
         "started_at": rfc3339(one.started_at),
         "detail": one.detail,
     }
 
 
-def health(one: FleetHealthEvidence) -> Item:
+def health(one: FleetHealthEvidence) -> core.Health:
     return {
-        "schema_version": one.schema_version,
-        "status": one.status.value,
+        "schema_version": "fleet.health.v1",
+        "status": one.status,
         "ready": one.ready,
         "convergence_ready": one.convergence_ready,
         "autoscaling_ready": one.autoscaling_ready,
         "generated_at": rfc3339(one.generated_at),
         "dependencies": {
             name: {
-                "status": dependency.status.value,
+                "status": dependency.status,
                 "checked_at": rfc3339(dependency.checked_at),
                 "last_success_at": rfc3339(dependency.last_success_at),
                 "freshness_seconds": dependency.freshness_seconds,

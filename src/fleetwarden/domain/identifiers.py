@@ -10,7 +10,7 @@ import hashlib
 import re
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, overload
 
 import msgspec
 
@@ -81,6 +81,10 @@ def moment(at: Micros) -> datetime:
     return EPOCH + timedelta(microseconds=at)
 
 
+@overload
+def rfc3339(at: Micros) -> str: ...
+@overload
+def rfc3339(at: Micros | None) -> str | None: ...
 def rfc3339(at: Micros | None) -> str | None:
     """`2027-01-31T12:00:00.000000Z`, or None for None."""
     if at is None:

@@ -10,9 +10,10 @@ from typing import Any
 
 from fastapi import FastAPI
 from fastapi.openapi.utils import get_openapi
+from pydantic import TypeAdapter
 
+from fleetwarden.app.responses import core
 from fleetwarden.web.api.errors import MEDIA_TYPE
-from fleetwarden.web.schemas import core
 
 __all__ = ["document"]
 
@@ -39,7 +40,10 @@ def document(app: FastAPI) -> dict[str, Any]:
     components = spec.setdefault("components", {}).setdefault("schemas", {})
     for unsent in ("HTTPValidationError", "ValidationError"):
         components.pop(unsent, None)
-    problem = core.ProblemDetails.model_json_schema(ref_template="#/components/schemas/{model}")
+    for name, schema in components.items():
+        if name.startswith("PageOf_"):  # client generators name their classes by title
+            schema["title"] = f"PageOf[{name.split('_')[1]}]"
+    problem = TypeAdapter(core.ProblemDetails).json_schema(ref_template="#/components/schemas/{model}")
     components.update(problem.pop("$defs", {}))
     components[SCHEMA] = problem
     for path in spec["paths"].values():

@@ -20,6 +20,7 @@ from fleetwarden.app.auth.identity import (
     secret_digest,
 )
 from fleetwarden.app.auth.rotation import live_admins, overlapping, rotate
+from fleetwarden.app.responses import core
 from fleetwarden.controllers.execution.recovery import Recovery
 from fleetwarden.domain.errors import Conflict, Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet
@@ -47,13 +48,13 @@ class Administration(FreezeOperations):
         super().__init__(store, freeze_file, fleet)
         self._recovery = recovery
 
-    def unknown(self, caller: Caller) -> dict[str, JsonValue]:
+    def unknown(self, caller: Caller) -> core.PageOf[core.Action]:
         """Actions whose outcome is unknown."""
         require(caller, Role.VIEWER)
         rows = self._store.read(lambda tx: tx.outbox.in_state(OutboxState.RECOVERY_PENDING))
         return {"items": [serializers.record(record) for record in reversed(rows)], "next": None}
 
-    def settle(self, caller: Caller, action: str, *, outcome: str, reason: str) -> serializers.Item:
+    def settle(self, caller: Caller, action: str, *, outcome: str, reason: str) -> core.Action:
         """Settle an unknown outcome manually. Raises NotFound, Conflict or Refused (before the horizon)."""
         require_somewhere(caller, Role.OPERATOR)
         if outcome not in ("succeeded", "failed"):
@@ -65,9 +66,7 @@ class Administration(FreezeOperations):
         record = self._recovery.settle_by_person(seq, succeeded=outcome == "succeeded", reason=reason, by=caller.person)
         return serializers.record(record)
 
-    def put_override(
-        self, caller: Caller, name: str, rule: Mapping[str, JsonValue], *, active: bool
-    ) -> serializers.Item:
+    def put_override(self, caller: Caller, name: str, rule: Mapping[str, JsonValue], *, active: bool) -> core.Override:
         """Store a policy rule that applies from the next decision. Raises Misconfigured if it is invalid."""
         require(caller, Role.ADMIN)
         try:
@@ -82,7 +81,7 @@ class Administration(FreezeOperations):
                 hint="write it as a rule of the policy file",
             ) from error
 
-        def run(tx: Tx) -> serializers.Item:
+        def run(tx: Tx) -> core.Override:
             tx.lock_admission(exclusive=True)
             stored = tx.overrides.put(name, rule, active=active, by=caller.person)
             tx.journal.write(
@@ -114,7 +113,7 @@ class Administration(FreezeOperations):
 
         self._store.transact("delete_override", run)
 
-    def overrides(self, caller: Caller) -> list[serializers.Item]:
+    def overrides(self, caller: Caller) -> list[core.Override]:
         require(caller, Role.VIEWER)
         return [serializers.override(override) for override in self._store.read(lambda tx: tx.overrides.all())]
 
@@ -127,7 +126,7 @@ class Administration(FreezeOperations):
         person: str,
         for_s: float | None,
         teams: tuple[str, ...] = (),
-    ) -> dict[str, JsonValue]:
+    ) -> core.TokenWithSecret:
         """Create a token. Its secret is returned once and never stored."""
         require(caller, Role.ADMIN)
         wanted, members = read_roles(roles), read_teams(teams)
@@ -137,7 +136,7 @@ class Administration(FreezeOperations):
             raise Misconfigured(f"a token for {for_s} s is out of range", hint="1 second to 10 years")
         secret = new_secret()
 
-        def run(tx: Tx) -> serializers.Item:
+        def run(tx: Tx) -> core.Token:
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
             _refuse_other_spelling(tx, person or name)
             created = tx.tokens.add(
@@ -164,11 +163,11 @@ class Administration(FreezeOperations):
         """A new secret for a token, see `rotation.rotate`."""
         return rotate(self._store, caller, name, overlap_s=overlap_s, for_s=for_s)
 
-    def revoke_token(self, caller: Caller, name: str) -> serializers.Item:
+    def revoke_token(self, caller: Caller, name: str) -> core.Token:
         """Revoke a token and any overlapping secret. Raises NotFound, or Conflict for the last live admin token."""
         require(caller, Role.ADMIN)
 
-        def run(tx: Tx) -> serializers.Item:
+        def run(tx: Tx) -> core.Token:
             tokens = tx.tokens.all()
             names = [name, *overlapping(tokens, name, tx.now())]
             admins = {token.name for token in live_admins(tokens, tx.now())}
@@ -186,7 +185,7 @@ class Administration(FreezeOperations):
 
         return self._store.transact("revoke_token", run)
 
-    def tokens(self, caller: Caller) -> dict[str, JsonValue]:
+    def tokens(self, caller: Caller) -> core.PageOf[core.Token]:
         require(caller, Role.ADMIN)
         rows = self._store.read(lambda tx: tx.tokens.all())
         return {"items": [serializers.token(token) for token in reversed(rows)], "next": None}

@@ -5,11 +5,14 @@ The voter is always the token's owner, never a name in the request. A vote witho
 
 from __future__ import annotations
 
+from typing import cast
+
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
+from fleetwarden.app.responses import core
 from fleetwarden.controllers.approvals import ApprovalService, VoteResult
 from fleetwarden.domain.errors import Conflict, Misconfigured
-from fleetwarden.domain.identifiers import JsonValue, parse_id
+from fleetwarden.domain.identifiers import parse_id
 
 __all__ = ["ApprovalOperations", "NotExecuted"]
 
@@ -26,7 +29,7 @@ class ApprovalOperations:
     def __init__(self, desk: ApprovalService) -> None:
         self._desk = desk
 
-    def answer(self, caller: Caller, job_id: str, *, decision: object, reason: object) -> dict[str, JsonValue]:
+    def answer(self, caller: Caller, job_id: str, *, decision: object, reason: object) -> core.Answered:
         """Grant (`approved`) or reject (`denied`).
 
         Raises Forbidden, Misconfigured (no or another decision), NotFound, Conflict (already decided, expired,
@@ -42,11 +45,11 @@ class ApprovalOperations:
         if decision == "denied":
             rejected = self._desk.reject(seq, by=caller.person, reason=reason_text, teams=caller.teams)
             return {
-                "outcome": VoteResult.REJECTED.value,
+                "outcome": "rejected",
                 "message": f"{rejected.id} is rejected",
                 **serializers.approval(rejected),
             }
         result, approval, message = self._desk.grant(seq, by=caller.person, reason=reason_text, teams=caller.teams)
         if result is VoteResult.VOIDED:
             raise NotExecuted(f"{approval.id} is not executed: {message}")
-        return {"outcome": result.value, "message": message, **serializers.approval(approval)}
+        return {"outcome": cast("core.VoteOutcome", result.value), "message": message, **serializers.approval(approval)}

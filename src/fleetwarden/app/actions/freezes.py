@@ -12,10 +12,11 @@ from difflib import get_close_matches
 
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.responses import core
 from fleetwarden.domain.actions import KNOWN_KINDS, OutboxRecord
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.fleet import Fleet
-from fleetwarden.domain.identifiers import SECOND, JsonValue, show_id
+from fleetwarden.domain.identifiers import SECOND, show_id
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.policy.external import kind_problem
@@ -40,7 +41,7 @@ class FreezeOperations:
         self._freeze_file = freeze_file
         self._fleet = fleet or (lambda: Fleet(error="nothing was declared to this process"))
 
-    def freeze_status(self, caller: Caller) -> dict[str, JsonValue]:
+    def freeze_status(self, caller: Caller) -> core.FreezeStatus:
         """`{frozen, freezes, freeze_file, in_flight}`."""
         require(caller, Role.VIEWER)
         file = self._freeze_file()
@@ -48,7 +49,7 @@ class FreezeOperations:
 
     def freeze(
         self, caller: Caller, *, reason: str, for_s: float | None, scope: str = "all", value: str = ""
-    ) -> dict[str, JsonValue]:
+    ) -> core.FreezeStatus:
         """Freeze a scope. No further action is fenced there after this returns; `in_flight` lists running ones.
 
         Raises Forbidden, Misconfigured (`for_s` not in 1 s to 366 d, unknown scope or kind) or NotFound (group,
@@ -62,7 +63,7 @@ class FreezeOperations:
         self._refuse_unknown(scope, value)
         file = self._freeze_file()
 
-        def run(tx: Tx) -> dict[str, JsonValue]:
+        def run(tx: Tx) -> core.FreezeStatus:
             tx.lock_admission(exclusive=True)
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
             freeze = tx.freezes.add(owner=caller.person, reason=reason, until=until, scope=scope, value=value)
@@ -79,7 +80,7 @@ class FreezeOperations:
 
         return self._store.transact("freeze_on", run)
 
-    def thaw(self, caller: Caller, *, reason: str, scope: str = "", value: str = "") -> dict[str, JsonValue]:
+    def thaw(self, caller: Caller, *, reason: str, scope: str = "", value: str = "") -> core.FreezeStatus:
         """Lift the freezes of exactly this scope. `all` is the fleet-wide freeze, and "" lifts every freeze.
 
         The result lists remaining freezes and any FREEZE file, which must be removed by hand. Raises Forbidden, or
@@ -88,7 +89,7 @@ class FreezeOperations:
         self._require(caller, scope or "all", value)
         file = self._freeze_file()
 
-        def run(tx: Tx) -> dict[str, JsonValue]:
+        def run(tx: Tx) -> core.FreezeStatus:
             tx.lock_admission(exclusive=True)
             restore_freezes = {
                 epoch.freeze_seq for epoch in tx.epochs.holding()
@@ -155,7 +156,7 @@ def _groups(fleet: Fleet) -> frozenset[str]:
     return frozenset({*fleet.groups, *(service.group for service in fleet.services.values() if service.group)})
 
 
-def _frozen(tx: Tx, file: str, scope: str, value: str) -> dict[str, JsonValue]:
+def _frozen(tx: Tx, file: str, scope: str, value: str) -> core.FreezeStatus:
     """Return the freeze status and the scope's in-flight actions.
 
     An action with an unknown outcome counts as in flight until its horizon, or indefinitely if it has none.

@@ -9,6 +9,7 @@ import msgspec
 
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.responses.autoscaling import Intent
 from fleetwarden.domain.contract.lifecycle import (
     ExecutionPhase,
     IntentOperation,
@@ -48,23 +49,23 @@ _OUTCOMES = {
 _FAILURES = {"not_called": "not_called", "exception": "exception", "timed_out": "timed_out", "conflict": "conflict"}
 
 
-def intent_view(row: IntentRow) -> serializers.Item:
+def intent_view(row: IntentRow) -> Intent:
     """Serialise one revision."""
     intent = row.intent
     return {
         "id": row.id,
         "at": rfc3339(intent.created_at),
         "target": intent.service,
-        "kind": intent.operation.value,
+        "kind": intent.operation,
         "service": intent.service,
         "unit": intent.unit,
         "revision": intent.revision,
         "expected_revision": intent.expected_revision,
-        "state": row.state.value,
+        "state": row.state,
         "controller_mode": intent.controller_mode,
         "desired": intent.desired_replicas,
         "observed": intent.observed_replicas,
-        "operation": intent.operation.value,
+        "operation": intent.operation,
         "intent_id": intent.intent_id,
         "decision_id": intent.decision_id or None,
         "approval_id": None if row.approval_seq is None else show_id("A", row.approval_seq),

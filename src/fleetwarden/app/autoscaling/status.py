@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 
-from fleetwarden.app import serializers
 from fleetwarden.app.autoscaling.intents import intent_view
+from fleetwarden.app.responses import core
+from fleetwarden.app.responses.autoscaling import Evaluation
 from fleetwarden.controllers.autoscaler.report import ServiceEvaluation
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.tracking.columns import Reason
@@ -56,7 +57,7 @@ class ScalingViews:
         self._problems = problems
         self._stays = stays
 
-    def of(self, name: str, stored: Mapping[str, AutoscaleRow]) -> serializers.Item | None:
+    def of(self, name: str, stored: Mapping[str, AutoscaleRow]) -> Evaluation | None:
         """Return the service's latest evaluation, or None."""
         live, row = self._live(name), stored.get(name)
         if live is not None and (row is None or row.at <= live.at):
@@ -64,11 +65,10 @@ class ScalingViews:
         return None if row is None else _row_view(row)
 
     def add(
-        self, item: serializers.Item, service: Service, stored: Mapping[str, AutoscaleRow], intent: IntentRow | None
+        self, item: core.Service, service: Service, stored: Mapping[str, AutoscaleRow], intent: IntentRow | None
     ) -> None:
         """Add the autoscaling fields to a service view."""
         item["intent"] = None if intent is None else intent_view(intent)
-        item["scaling"] = None
         block = service.scaling
         if block is None:
             return
@@ -124,7 +124,7 @@ class ScalingViews:
         return [*warnings, f"pushed samples of {more} more sources had none either"] if more else warnings
 
 
-def _asked(item: serializers.Item) -> str:
+def _asked(item: core.Service) -> str:
     """Describe the replica count that is pending approval, or return ""."""
     waiting, intent = item["approval"], item["intent"]
     if waiting is None or intent is None or waiting["status"] != "pending":
@@ -134,7 +134,7 @@ def _asked(item: serializers.Item) -> str:
     return f"waiting for approval {waiting['short_id']}: {intent['observed']} → {intent['desired']} replicas"
 
 
-def evaluation_view(one: ServiceEvaluation) -> serializers.Item:
+def evaluation_view(one: ServiceEvaluation) -> Evaluation:
     """Serialise a live evaluation."""
     return {
         "at": rfc3339(one.at),
@@ -154,7 +154,7 @@ def evaluation_view(one: ServiceEvaluation) -> serializers.Item:
     }
 
 
-def _row_view(row: AutoscaleRow) -> serializers.Item:
+def _row_view(row: AutoscaleRow) -> Evaluation:
     numbers: Mapping[str, JsonValue] = row.numbers
     return {
         "at": rfc3339(row.at),

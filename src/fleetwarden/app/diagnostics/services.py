@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller
 from fleetwarden.app.diagnostics.checks import Finding
 from fleetwarden.app.fleet.status import FleetViews
+from fleetwarden.app.responses import core
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.tracking.columns import Reason
 from fleetwarden.domain.errors import StoreUnavailable
@@ -40,7 +40,7 @@ def examine_services(fleet: FleetViews, caller: Caller) -> list[Finding]:
     return found
 
 
-def _of_service(item: serializers.Item) -> Iterator[Finding]:
+def _of_service(item: core.Service) -> Iterator[Finding]:
     name, scaling = item["name"], item["scaling"]
     if item["status"] in (ServiceStatus.DOWN, ServiceStatus.DEGRADED):
         yield _warning("service", f"{name} is {item['status']}: {item['reason']}", f"fleetwarden explain {name}")

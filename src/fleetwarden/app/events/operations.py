@@ -14,8 +14,8 @@ import structlog
 
 from fleetwarden.adapters.ingress.parser import UnreadableEvents, read_events
 from fleetwarden.adapters.ingress.signatures import signature_problem
-from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, Unauthenticated, require
+from fleetwarden.app.responses.events import Event
 from fleetwarden.controllers.events.queue import IngestQueue, Ticket
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.events.model import FleetEvent, StoredEvent
@@ -155,7 +155,7 @@ def taken_view(receipts: Sequence[Receipt], skipped: Sequence[str] = ()) -> dict
     }
 
 
-def event_view(one: StoredEvent) -> serializers.Item:
+def event_view(one: StoredEvent) -> Event:
     """Serialise an event."""
     event = one.event
     return {
@@ -165,10 +165,10 @@ def event_view(one: StoredEvent) -> serializers.Item:
         "target": event.service,
         "source": event.source,
         "origin": event.origin or None,
-        "severity": event.severity.value,
+        "severity": event.severity,
         "status": event.status,
-        "state": event.phase.value,
-        "class": event.class_.value,
+        "state": event.phase,
+        "class": event.class_,
         "subject": event.subject,
         "service": event.service,
         "fingerprint": event.fingerprint,

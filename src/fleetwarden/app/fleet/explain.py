@@ -10,6 +10,7 @@ from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.fleet.status import FleetViews
 from fleetwarden.app.ledger.rule_texts import rule_text
+from fleetwarden.app.responses import core
 from fleetwarden.controllers.admission.evaluation import evaluate_policy
 from fleetwarden.controllers.reconciler.backoff import Deferral, ProposalFilter
 from fleetwarden.controllers.reconciler.controller import request_for
@@ -51,7 +52,7 @@ class Explainer:
         self._configuration = configuration
         self._fleet = fleet
 
-    def explain(self, caller: Caller, name: str) -> dict[str, JsonValue]:
+    def explain(self, caller: Caller, name: str) -> core.Explanation:
         """Explain a service's status. Raises NotFound."""
         require(caller, Role.VIEWER)
         item = self._fleet.service(caller, name)
@@ -64,13 +65,18 @@ class Explainer:
         file = self._configuration.freeze_file()
         ruling, last, standing_decision = self._store.read(lambda tx: self._ask(tx, service, seen, need, file))
         off = [] if self._fleet.facts.reconciler_on else ["the reconciler is on (FLEET_RECONCILER=1)"]
-        explanation: dict[str, JsonValue] = {
+        explanation: core.Explanation = {
             "service": name,
             "at": item["at"],
             "status": item["status"],
             "desired": item["desired"],
             "observed": item["observed"],
             "instances": item["instances"],
+            "verdict": "nothing",
+            "reason": item["reason"],
+            "proposed": None,
+            "limits": [],
+            "would_change_if": [],
             "evidence": _evidence(seen, last),
             "decision": self._told(last),
             "signals": _signals(item),
@@ -87,10 +93,7 @@ class Explainer:
         if deferral is not None:
             return {
                 **explanation,
-                "verdict": "nothing",
                 "reason": deferral.reason,
-                "proposed": None,
-                "limits": [],
                 "would_change_if": unblocked_by(deferral, service),
             }
         # An unready plane has stopped observing, so its last observation is stale.
@@ -102,9 +105,7 @@ class Explainer:
                 reason = f"{need.reason}; the reconciler is off, so it is looked at and nothing more"
             return {
                 **explanation,
-                "verdict": "nothing",
                 "reason": reason,
-                "proposed": None,
                 "limits": _scaling_limits(service) if scaled else [],
                 "would_change_if": _scaling_would_change(item, service) if scaled else [],
             }
@@ -184,7 +185,7 @@ def _evidence(seen: ObservedService | None, last: ActionDecision | None) -> list
 
 
 def _decision(one: ActionDecision) -> serializers.Item:
-    full = serializers.decision(one)
+    full = dict(serializers.decision(one))
     kept = ("id", "at", "kind", "params", "verdict", "code", "rule", "numbers", "reason", "approval_id", "action_id")
     return {**{key: full[key] for key in kept}, "source": one.rule_source, "policy_digest": one.policy_digest}
 
@@ -193,7 +194,7 @@ def _limits(ruling: Ruling) -> list[JsonValue]:
     return [{"limit": name, "numbers": value} for name, value in ruling.numbers.items() if name != IMPLIED_KIND]
 
 
-def _would_change(ruling: Ruling, item: serializers.Item, name: str, kind: str) -> list[str]:
+def _would_change(ruling: Ruling, item: core.Service, name: str, kind: str) -> list[str]:
     """Describe what would lift a refusal, with a command or time."""
     if ruling.verdict in (Verdict.ALLOW, Verdict.ALLOW_NOTIFY):
         return []
@@ -216,7 +217,7 @@ def _would_change(ruling: Ruling, item: serializers.Item, name: str, kind: str) 
     return conditions
 
 
-def _a_grant(item: serializers.Item, kind: str) -> str:
+def _a_grant(item: core.Service, kind: str) -> str:
     """Describe the required approval. Include a pasteable command only if the pending one is of this kind."""
     waiting = item["approval"]
     if waiting is None or waiting["kind"] != kind:
@@ -224,8 +225,8 @@ def _a_grant(item: serializers.Item, kind: str) -> str:
     return f"a person grants it (fleetwarden approvals grant {waiting['short_id']})"
 
 
-def _signals(item: serializers.Item) -> list[JsonValue]:
-    return [] if item["scaling"] is None else list(item["scaling"]["signals"])
+def _signals(item: core.Service) -> list[JsonValue]:
+    return [] if (scaling := item["scaling"]) is None else list(scaling["signals"])
 
 
 def _scaling_limits(service: Service) -> list[JsonValue]:
@@ -272,10 +273,11 @@ def _rates(rules: Rules) -> JsonValue:
     return limits[0] if len(limits) == 1 else f"{rules.select.value.lower()} of {', '.join(limits)}"
 
 
-def _scaling_would_change(item: serializers.Item, service: Service) -> list[str]:
+def _scaling_would_change(item: core.Service, service: Service) -> list[str]:
     """Describe what would let the replica count change, with a time or command."""
     scaling, block = item["scaling"], service.scaling
     assert block is not None
+    assert scaling is not None
     code = scaling["code"]
     if code == "skip_cooldown" and scaling["until"]:
         return [f"the time is after {scaling['until']}"]

@@ -6,9 +6,11 @@ lock, with a journal entry that records who and why. A request that could have n
 
 from __future__ import annotations
 
-from fleetwarden.app import serializers
+from typing import cast
+
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.plugins.substrates import check_count
+from fleetwarden.app.responses import overrides as responses
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.desired import resolve_drift
 from fleetwarden.controllers.state.handovers import with_handovers
@@ -28,35 +30,35 @@ REASON_MAX = 500  # shown wherever the override is
 RECONCILER = "fleet_reconciler"
 
 
-def override_view(one: Override) -> serializers.Item:
+def override_view(one: Override) -> responses.ServiceOverride:
     return {
         "id": one.id,
         "at": rfc3339(one.at),
         "target": one.service,
         "replicas": one.replicas,
-        "state": None if one.state is None else one.state.value,
+        "state": None if one.state is None else one.state,
         "reason": one.reason,
         "by": one.by,
         "until": rfc3339(one.until),
         "ended_at": rfc3339(one.ended_at),
         "ended_by": one.ended_by or None,
-        "ended_how": one.ended_how or None,
+        "ended_how": cast("responses.EndedHow | None", one.ended_how or None),
     }
 
 
-def change_view(one: ForeignChange) -> serializers.Item:
+def change_view(one: ForeignChange) -> responses.ForeignChange:
     return {
         "id": one.id,
         "at": rfc3339(one.at),
         "target": one.service,
-        "kind": one.field.value,
-        "field": one.field.value,
+        "kind": one.field,
+        "field": one.field,
         "before": one.before,
         "after": one.after,
         "writer": one.writer or None,
         "hold_until": rfc3339(one.hold_until),
         "pauses": one.pauses,
-        "state": one.status.value,
+        "state": one.status,
         "ended_at": rfc3339(one.ended_at),
         "ended_by": one.ended_by or None,
         "note": one.note,
@@ -80,7 +82,7 @@ class OverrideOperations:
         state: str | None,
         for_s: float | None,
         reason: str,
-    ) -> serializers.Item:
+    ) -> responses.ServiceOverride:
         """Override a service's count or state, replacing any earlier override.
 
         It lasts for `for_s` seconds (1 s to 366 d) or until cleared. Raises Forbidden, NotFound, Misconfigured (empty,
@@ -91,7 +93,7 @@ class OverrideOperations:
         wanted = _checked(service, replicas, state, for_s, reason)
         check_count(service, replicas, self._configuration.current().fleet)
 
-        def run(tx: Tx) -> serializers.Item:
+        def run(tx: Tx) -> responses.ServiceOverride:
             tx.lock_admission(exclusive=True)
             self._refuse_over_quota(tx, service, replicas)
             until = None if for_s is None else tx.now() + int(for_s * SECOND)
@@ -127,12 +129,12 @@ class OverrideOperations:
                 hint="request fewer, or raise its unit.max_units (by default scaling.max) in the registry",
             )
 
-    def clear_override(self, caller: Caller, name: str, *, reason: str) -> serializers.Item:
+    def clear_override(self, caller: Caller, name: str, *, reason: str) -> responses.ServiceOverride:
         """Clear a service's override, restoring its declared state. Raises Forbidden or NotFound."""
         self._require(caller, name)
         _refuse_long(reason)
 
-        def run(tx: Tx) -> serializers.Item:
+        def run(tx: Tx) -> responses.ServiceOverride:
             tx.lock_admission(exclusive=True)
             known = [override for override in tx.service_overrides.standing() if override.service == name]
             if not known:
@@ -147,23 +149,23 @@ class OverrideOperations:
 
         return self._store.transact("clear_service_override", run)
 
-    def adopt(self, caller: Caller, name: str, *, reason: str) -> dict[str, JsonValue]:
+    def adopt(self, caller: Caller, name: str, *, reason: str) -> responses.ForeignAnswer:
         """Adopt drift as desired state, until `reassert` or an override of the same field.
 
         Raises Forbidden, or NotFound if the service has no held drift.
         """
         return self._answer(caller, name, ForeignState.ADOPTED, reason)
 
-    def reassert(self, caller: Caller, name: str, *, reason: str) -> dict[str, JsonValue]:
+    def reassert(self, caller: Caller, name: str, *, reason: str) -> responses.ForeignAnswer:
         """Discard held and adopted drift, so that it is reverted. Raises like `adopt`."""
         return self._answer(caller, name, ForeignState.REASSERTED, reason)
 
-    def _answer(self, caller: Caller, name: str, to: ForeignState, reason: str) -> dict[str, JsonValue]:
+    def _answer(self, caller: Caller, name: str, to: ForeignState, reason: str) -> responses.ForeignAnswer:
         self._require(caller, name)
         _refuse_long(reason)
         ends = (ForeignState.HELD,) if to is ForeignState.ADOPTED else (ForeignState.HELD, ForeignState.ADOPTED)
 
-        def run(tx: Tx) -> dict[str, JsonValue]:
+        def run(tx: Tx) -> responses.ForeignAnswer:
             tx.lock_admission(exclusive=True)
             active = [change for change in tx.foreign.standing() if change.service == name]
             chosen = [change for change in active if change.status in ends]
@@ -188,7 +190,7 @@ class OverrideOperations:
             summary = f"{caller.person} {verb} what was changed in {name}, {description}{suffix}"
             detail: dict[str, JsonValue] = {
                 "changes": [change.id for change in moved],
-                "status": to.value,
+                "status": to,
                 "reason": reason,
             }
             self._note(tx, "foreign_change", caller, name, summary, detail)
@@ -253,7 +255,7 @@ def _refuse_long(reason: str) -> None:
         raise Misconfigured(f"a reason of {len(reason)} characters is too long", hint=f"at most {REASON_MAX}")
 
 
-def notes(service: Service, override: serializers.Item | None) -> list[str]:
+def notes(service: Service, override: responses.ServiceOverride | None) -> list[str]:
     """Describe how a service's desired state differs from the files, one sentence each, with times in UTC."""
     messages = []
     if override is not None:

@@ -5,16 +5,15 @@ Its records are never committed, so no ids are shown.
 
 from __future__ import annotations
 
-from typing import Any
-
 from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.responses import overrides as responses
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult
 from fleetwarden.controllers.reconciler.controller import Plan, Reconciler
-from fleetwarden.domain.identifiers import JsonValue, rfc3339
+from fleetwarden.domain.identifiers import rfc3339
 
 __all__ = ["PlanOperations"]
 
-_WOULD = {
+_WOULD: dict[AdmissionResult, responses.Would] = {
     AdmissionResult.PREPARED: "act",
     AdmissionResult.ALLOWED: "act",
     AdmissionResult.QUEUED: "ask",
@@ -34,7 +33,7 @@ class PlanOperations:
         self._reconciler = reconciler
         self._on = on
 
-    def plan(self, caller: Caller) -> dict[str, JsonValue]:
+    def plan(self, caller: Caller) -> responses.Plan:
         """Return `{"at", "reconciler", "note", "steps", "grants", "at_rest"}`.
 
         Each step is `{service, would: act|ask|wait|deny|later|hold, kind, params, reason, why, dry_run}`. `why` is the
@@ -44,7 +43,7 @@ class PlanOperations:
         plan = self._reconciler.plan()
         proposed = {admission.request.target for admission in plan.answers}
         deferred = {name: status for name, status in plan.standings.items() if status.kind and name not in proposed}
-        steps: list[JsonValue] = [_step(admission) for admission in plan.answers]
+        steps = [_step(admission) for admission in plan.answers]
         steps += [
             {
                 "service": name,
@@ -81,7 +80,7 @@ class PlanOperations:
         return "" if self._on else "the reconciler is off: this shows what a pass would do"
 
 
-def _step(one: Admission) -> dict[str, Any]:
+def _step(one: Admission) -> responses.Step:
     request = one.request
     return {
         "service": request.target,

@@ -12,6 +12,8 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.autoscaling.status import ScalingViews
 from fleetwarden.app.fleet import overrides as fleet_overrides
 from fleetwarden.app.fleet.circuit_breaker import storm_warnings
+from fleetwarden.app.responses import core
+from fleetwarden.app.responses.overrides import ForeignChange
 from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
 from fleetwarden.controllers.observation.circuit_breaker import known_storms
 from fleetwarden.controllers.observation.collector import ObservationCollector
@@ -78,7 +80,7 @@ class _Rows:
         self.overrides = {
             override.service: fleet_overrides.override_view(override) for override in tx.service_overrides.standing()
         }
-        self.foreign: dict[str, list[serializers.Item]] = {}
+        self.foreign: dict[str, list[ForeignChange]] = {}
         for change in tx.foreign.standing():
             self.foreign.setdefault(change.service, []).append(fleet_overrides.change_view(change))
         self.scaling = tx.autoscale_rows.all()
@@ -125,15 +127,16 @@ class FleetViews:
         self._supervision = supervision
         self._reconciler = reconciler
         self._ticks = ticks
+        self._searchable: tuple[object, Mapping[str, str]] = None, {}
         self.facts = facts
 
-    def services(self, caller: Caller) -> dict[str, JsonValue]:
+    def services(self, caller: Caller) -> core.Services:
         """All services, by name."""
         require(caller, Role.VIEWER)
         services, rows = self._rows()
         return {"items": [self._service(service, rows) for service in services.values()], "next": None}
 
-    def service(self, caller: Caller, name: str) -> serializers.Item:
+    def service(self, caller: Caller, name: str) -> core.Service:
         """One service.  Raises NotFound."""
         require(caller, Role.VIEWER)
         services, rows = self._rows([name])
@@ -155,31 +158,31 @@ class FleetViews:
 
         return self._store.read(read)
 
-    def _service(self, service: Service, rows: _Rows) -> serializers.Item:
+    def _service(self, service: Service, rows: _Rows) -> core.Service:
         seen = self.seen(service.name, rows.now)
         decision, execution = rows.decisions.get(service.name), rows.executions.get(service.name)
         reconcile_status = self._standing(service, seen)
         opened, approvals = rows.open.get(service.name), rows.waiting.get(service.name, [])
         waiting = _foremost(approvals, reconcile_status)
         status = ServiceStatus.UNKNOWN if seen is None else seen.status
-        item: serializers.Item = {
+        item: core.Service = {
             "id": service.name,
             "name": service.name,
             "group": service.group or None,
             "owner": service.owner or None,
             "substrate": service.substrate or None,
             "host": service.host or None,
-            "mode": service.mode.value,
+            "mode": service.mode,
             "acts": service.mode is Mode.LIVE and service.substrate in self.facts.acting,
             "controller_mode": service.controller_mode if service.scaling or service.delegated_to else "static",
             "desired": {
-                "state": service.desired.value,
+                "state": service.desired,
                 "replicas": seen.total if service.count_as_found and seen is not None else service.replicas,
                 "version": service.version or None,
                 "source": service.source,
             },
             "observed": _observed(seen),
-            "status": status.value,
+            "status": status,
             "ready": 0 if seen is None else seen.ready,
             "instances": [] if seen is None else [serializers.instance(instance) for instance in seen.instances],
             "last_decision": None if decision is None else serializers.decision(decision),
@@ -197,6 +200,8 @@ class FleetViews:
             "foreign": rows.foreign.get(service.name, []),
             "notes": fleet_overrides.notes(service, rows.overrides.get(service.name)),
             "freeze": _freezes_of(service, rows) or None,
+            "scaling": None,
+            "intent": None,
             "at": rfc3339(rows.now),
         }
         if waiting is not None and (waiting.request.kind, waiting.status) == (Kind.ROLLBACK, ApprovalState.PENDING):
@@ -237,14 +242,14 @@ class FleetViews:
         bound = int(self.facts.evidence_age_s * SECOND)
         return None if last is None or now - last.observed_at > bound else last
 
-    def status(self, caller: Caller) -> dict[str, JsonValue]:
+    def status(self, caller: Caller) -> core.Status:
         """The first line of `status`, its warnings, and all services."""
         require(caller, Role.VIEWER)
         return self._status(None)
 
     def overview(
         self, caller: Caller, *, search: str = "", state: str = "", offset: int = 0, limit: int = 50
-    ) -> serializers.Item:
+    ) -> core.Overview:
         """`status` with one page of services, problems first.  `matching` counts those that pass the filters."""
         require(caller, Role.VIEWER)
         services = self._configuration.current().last_good_fleet.services
@@ -262,14 +267,28 @@ class FleetViews:
                 by_state[seen.status].append(name)
         names = [name for key, members in by_state.items() if state in ("", key) for name in sorted(members)]
         if words := search.casefold().split():
-            names = [name for name in names if _matches(services[name], words)]
-        return self._status(names[offset : offset + limit]) | {
+            texts = self._search_texts(services)
+            for word in words:
+                names = [name for name in names if word in texts[name]]
+        return {
+            **self._status(names[offset : offset + limit]),
             "services_total": len(services),
             "services_by_status": {key: len(members) for key, members in by_state.items()},
             "matching": len(names),
         }
 
-    def _status(self, names: Sequence[str] | None) -> dict[str, JsonValue]:
+    def _search_texts(self, services: Mapping[str, Service]) -> Mapping[str, str]:
+        """The searchable text of each service, cached until the registry changes."""
+        cached, texts = self._searchable
+        if cached is not services:
+            texts = {
+                name: f"{name} {service.group} {service.owner} {service.substrate} {service.version}".casefold()
+                for name, service in services.items()
+            }
+            self._searchable = services, texts
+        return texts
+
+    def _status(self, names: Sequence[str] | None) -> core.Status:
         services, rows = self._rows(names)
         items = [self._service(service, rows) for service in services.values()]
         health = self._supervision.evidence()
@@ -290,7 +309,7 @@ class FleetViews:
             "freeze_file": rows.freeze_file or None,
             "approvals_waiting": rows.pending,
             "outcome_unknown": sum(1 for record in rows.open.values() if record.state is OutboxState.RECOVERY_PENDING),
-            "health": health.status.value,
+            "health": health.status,
             "policy": self._policy(),
             "warnings": [*storm_warnings(rows.storms), *self.warnings(health)],
             "controllers": {name: self._tick(state) for name, state in self._ticks.items()},
@@ -316,7 +335,7 @@ class FleetViews:
             return None
         return round(self._clock.monotonic() - state.last_ended, 3)
 
-    def _policy(self) -> dict[str, JsonValue]:
+    def _policy(self) -> core.PolicyInShort:
         policy = self._configuration.current().policy
         return {
             "source": policy.source,
@@ -383,7 +402,7 @@ class FleetViews:
         ]
         return warnings
 
-    def health(self) -> tuple[dict[str, JsonValue], bool]:
+    def health(self) -> tuple[core.Health, bool]:
         """Return the fleet.health.v1 envelope and whether it is healthy. Needs no particular role."""
         evidence = self._supervision.evidence()
         return serializers.health(evidence), evidence.convergence_ready
@@ -391,11 +410,6 @@ class FleetViews:
     def ready(self) -> bool:
         """Whether this plane serves (readiness probe)."""
         return self._supervision.evidence().ready
-
-
-def _matches(service: Service, words: Sequence[str]) -> bool:
-    text = f"{service.name} {service.group} {service.owner} {service.substrate} {service.version}".casefold()
-    return all(word in text for word in words)
 
 
 def _counts(decision: ActionDecision | None, execution: ActionExecution | None) -> list[JsonValue] | None:
@@ -434,7 +448,7 @@ def _also_waiting(service: Service, others: Sequence[ActionApproval]) -> list[st
     return notes
 
 
-def _freezes_of(service: Service, rows: _Rows) -> list[serializers.Item]:
+def _freezes_of(service: Service, rows: _Rows) -> list[core.Freeze]:
     """Return the freezes that block any action on the service."""
     views = [
         serializers.freeze(freeze)
@@ -444,12 +458,12 @@ def _freezes_of(service: Service, rows: _Rows) -> list[serializers.Item]:
     return [*views, serializers.freeze_file(rows.freeze_file)] if rows.freeze_file else views
 
 
-def _observed(seen: ObservedService | None) -> serializers.Item | None:
+def _observed(seen: ObservedService | None) -> core.Observed | None:
     if seen is None:
         return None
     return {
-        "status": seen.status.value,
-        "presence": seen.presence.value,
+        "status": seen.status,
+        "presence": seen.presence,
         "ready": seen.ready,
         "existing": seen.existing,
         "total": seen.total,

@@ -6,7 +6,7 @@ cursor tracks each source separately. Needs only a store.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import msgspec
@@ -14,6 +14,7 @@ import msgspec
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.ledger.rule_texts import rule_texts
+from fleetwarden.app.responses import overrides as responses
 from fleetwarden.domain.actions import Source
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue, Micros, parse_id
@@ -30,22 +31,22 @@ class _Source(NamedTuple):
     letter: str
     rows: Callable[[Tx, Page], Sequence[Any]]
     at: Callable[[Any], Micros]
-    show: Callable[[Any], serializers.Item]
+    show: Callable[[Any], responses.Entry]
 
 
-def _decision(one: Any) -> serializers.Item:
+def _decision(one: Any) -> responses.Entry:
     shown = serializers.decision(one)
     summary = f"{shown['kind']}: {one.verdict.value}, {one.reason}"
     return _entry("decision", shown, summary, one.request.requested_by)
 
 
-def _execution(one: Any) -> serializers.Item:
+def _execution(one: Any) -> responses.Entry:
     shown = serializers.execution(one)
     summary = f"{one.kind}: {one.state.value}" + (f", {one.detail}" if one.detail else "")
     return _entry("execution", shown, summary, one.source)
 
 
-def _approval(one: Any) -> serializers.Item:
+def _approval(one: Any) -> responses.Entry:
     shown = serializers.approval(one)
     summary = f"{shown['kind']} waits for approval: {one.reason}"
     if shown["ended_at"] is not None:
@@ -53,13 +54,13 @@ def _approval(one: Any) -> serializers.Item:
     return _entry("approval", shown, summary, one.request.requested_by)
 
 
-def _journal(one: JournalEntry) -> serializers.Item:
+def _journal(one: JournalEntry) -> responses.Entry:
     return _entry(one.topic, serializers.journal(one), one.summary, one.actor)
 
 
-def _entry(what: str, shown: serializers.Item, said: str, actor: str) -> serializers.Item:
+def _entry(what: str, shown: Mapping[str, Any], summary: str, actor: str) -> responses.Entry:
     """One line of the timeline, with the record itself behind it."""
-    return {"id": shown["id"], "at": shown["at"], "what": what, "actor": actor, "summary": said, "record": shown}
+    return {"id": shown["id"], "at": shown["at"], "what": what, "actor": actor, "summary": summary, "record": {**shown}}
 
 
 _SOURCES = (
@@ -76,7 +77,7 @@ class History:
 
     def of(
         self, caller: Caller, service: str, *, since: Micros | None = None, limit: int = 50, cursor: str = ""
-    ) -> dict[str, JsonValue]:
+    ) -> responses.History:
         """`{"service", "items", "next"}`; each item `{id, at, what, actor, summary, record}`.
 
         A service of which nothing is known has an empty history: it may have left the registry long ago.  Raises

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from fleetwarden.adapters.files.reloading import NOTIFY, NotifyFile
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.config.check import notify_warnings
+from fleetwarden.app.responses.notifications import Sent
 from fleetwarden.domain.errors import FleetError, NotFound
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.notifications.grouping import Delivery
@@ -76,7 +77,7 @@ class NotificationOperations:
         return {"target": target, "delivered": True, "error": None}
 
 
-def message_view(one: Delivery) -> dict[str, JsonValue]:
+def message_view(one: Delivery) -> Sent:
     """Serialise a message for lists."""
     return {
         "id": one.id,

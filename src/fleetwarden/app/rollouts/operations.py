@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fleetwarden.app import serializers
 from fleetwarden.app.actions.freezes import REASON_MAX
 from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.responses import rollouts as responses
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.fleet import Fleet
@@ -20,7 +20,7 @@ from fleetwarden.ports.stores import Store, Tx
 __all__ = ["QuarantineOperations", "quarantine_view", "watch_view"]
 
 
-def watch_view(one: DeployWatch) -> serializers.Item:
+def watch_view(one: DeployWatch) -> responses.Watch:
     """Serialise a watch. Probes are oldest first, with runs of equal results merged."""
     return {
         "id": one.id,
@@ -30,13 +30,13 @@ def watch_view(one: DeployWatch) -> serializers.Item:
         "service": one.service,
         "action_id": None if one.action_seq is None else show_id("X", one.action_seq),
         "source": one.source,
-        "status": one.status.value,
-        "state": one.status.value,
+        "status": one.status,
+        "state": one.status,
         "version": one.version or None,
         "from_version": one.from_version or None,
         "from_replicas": one.from_replicas,
         "replica": one.replica or None,
-        "on_fail": one.on_fail.value,
+        "on_fail": one.on_fail,
         "deadline": rfc3339(one.deadline),
         "grace_until": rfc3339(one.grace_until),
         "poll_s": seconds(one.poll) if one.poll else None,
@@ -63,7 +63,7 @@ def _probe(one: Probe) -> JsonValue:
     }
 
 
-def quarantine_view(one: Quarantine) -> serializers.Item:
+def quarantine_view(one: Quarantine) -> responses.Quarantine:
     """Serialise a quarantine."""
     return {
         "id": one.id,

@@ -5,7 +5,7 @@ Voting needs a running plane, which observes the service again before executing.
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
 
@@ -14,6 +14,9 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.identifiers import parse_id, show_id
+
+if TYPE_CHECKING:
+    from fleetwarden.app.responses import core
 
 __all__ = ["approvals"]
 
@@ -72,7 +75,7 @@ def show(call: Call, name: IdArgument) -> None:
     from fleetwarden.cli.render.approvals import show_approval
 
     with call.authority() as authority:
-        item = authority.show("approvals", name)
+        item = cast("core.Approval", authority.show("approvals", name))
         now = authority.now()
     if call.as_json:
         call.show_json(item)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import signal
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import suppress
 from threading import Event, Thread
 from types import FrameType
@@ -24,6 +24,7 @@ from fleetwarden.presentation.labels import counted
 
 if TYPE_CHECKING:
     from fleetwarden.app.bootstrap import Plane
+    from fleetwarden.app.responses import core
     from fleetwarden.app.settings import Settings
 
 __all__ = ["PortOption", "run_plane", "up"]
@@ -138,7 +139,7 @@ def _run(call: Call, settings: Settings, ending: _Ending) -> None:
 def _still_running(plane: Plane) -> int:
     """Services last observed running that this plane could stop."""
     services = _status(plane)["services"]
-    return sum(1 for one in services if one["acts"] and (one.get("observed") or {}).get("existing"))
+    return sum(1 for service in services if service["acts"] and service["observed"] and service["observed"]["existing"])
 
 
 def _wait(call: Call, plane: Plane, ending: _Ending, serving: _Serving) -> None:
@@ -241,7 +242,7 @@ def _token(call: Call, plane: Plane, settings: Settings) -> str:
     return f"token in {where}"
 
 
-def _greet(call: Call, plane: Plane, body: Mapping[str, Any], console: str, wanted: Event) -> None:
+def _greet(call: Call, plane: Plane, body: core.Status, console: str, wanted: Event) -> None:
     """Print the banner, service states, console address and suggested commands.
 
     `body` is the status from just before startup.
@@ -258,13 +259,13 @@ def _greet(call: Call, plane: Plane, body: Mapping[str, Any], console: str, want
     call.screen.flush()
 
 
-def _status(plane: Plane) -> Mapping[str, Any]:
+def _status(plane: Plane) -> core.Status:
     from fleetwarden.app.auth.identity import local_admin
 
     return plane.fleet.status(local_admin())
 
 
-def _lines(call: Call, plane: Plane, body: Mapping[str, Any], wanted: Event) -> list[Mapping[str, Any]]:
+def _lines(call: Call, plane: Plane, body: core.Status, wanted: Event) -> list[core.Service]:
     """Print each service once it settles, or its current state after a timeout."""
     from fleetwarden.cli.render.up import LINES_MAX, settled, show_outcome
 

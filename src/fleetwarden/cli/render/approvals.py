@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.presentation.labels import counted, status_word
 from fleetwarden.presentation.times import ago, localised, shown
+
+if TYPE_CHECKING:
+    from fleetwarden.app.responses import core
 
 __all__ = ["changes", "show_approval", "show_approvals"]
 
 Item = Mapping[str, Any]
 
 
-def show_approvals(screen: Screen, items: Sequence[Item], now: Any, *, every_state: bool) -> None:
+def show_approvals(screen: Screen, items: Sequence[core.Approval], now: Any, *, every_state: bool) -> None:
     """Print two lines per approval: a summary and its details."""
     if not items:
         screen.line("no approvals" if every_state else "nothing waits for approval")
@@ -26,7 +29,7 @@ def show_approvals(screen: Screen, items: Sequence[Item], now: Any, *, every_sta
         screen.line(" " * (width + 2) + _because(approval, now), indent=width + 2)
 
 
-def _head(one: Item, now: Any) -> list[str]:
+def _head(one: core.Approval, now: Any) -> list[str]:
     parts = [str(one["kind"]), str(one["target"])]
     requester = f"requested by {one['requested_by']} {ago(one['at'], now)}"
     parts.append(requester + (" (dry run)" if one.get("dry_run") else ""))
@@ -38,9 +41,9 @@ def _head(one: Item, now: Any) -> list[str]:
     return parts
 
 
-def _needs(one: Item) -> str:
-    needed = one.get("needed") or {}
-    count, teams = int(needed.get("count", 1)), needed.get("teams") or []
+def _needs(one: core.Approval) -> str:
+    needed = one["needed"]
+    count, teams = needed["count"], needed["teams"]
     if needed.get("nobody"):
         return "nobody can grant it: the policy names no team"
     given = sum(1 for vote in one.get("votes") or () if vote["decision"] == "approved")
@@ -48,7 +51,7 @@ def _needs(one: Item) -> str:
     return text + (f", has {given}" if given else "")
 
 
-def _because(one: Item, now: Any) -> str:
+def _because(one: core.Approval, now: Any) -> str:
     parts = [f"because: {localised(str(one['reason']), now)}"]
     if one.get("request_reason"):
         parts.append(f"need: {localised(str(one['request_reason']), now)}")
@@ -58,7 +61,7 @@ def _because(one: Item, now: Any) -> str:
     return " · ".join(parts)
 
 
-def changes(one: Item) -> str:
+def changes(one: core.Approval) -> str:
     """Describe the action's effect, with pids and ports as of the request."""
     kind, params, evidence = one["kind"], one.get("params") or {}, one.get("evidence") or {}
     instances = [instance for instance in evidence.get("instances") or () if isinstance(instance, Mapping)]
@@ -99,7 +102,7 @@ def _places(instances: Sequence[Item]) -> str:
     return text
 
 
-def show_approval(screen: Screen, one: Item, now: Any, *, grant: str, reject: str) -> None:
+def show_approval(screen: Screen, one: core.Approval, now: Any, *, grant: str, reject: str) -> None:
     """Print an approval, its votes and, if it is pending, the commands to approve or reject it."""
     show_approvals(screen, [one], now, every_state=True)
     rows = [

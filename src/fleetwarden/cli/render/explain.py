@@ -6,11 +6,15 @@ Every id shown is accepted by a command.  A signal without a value shows the rea
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.presentation.labels import amount, asked_for, counted, done_words, state_of, status_word, verdict_word
 from fleetwarden.presentation.times import ago, localised, parsed, shown
+
+if TYPE_CHECKING:
+    from fleetwarden.app.responses import core
+    from fleetwarden.app.responses.autoscaling import Evaluation
 
 __all__ = ["limit_rows", "show_explanation", "show_scaling"]
 
@@ -18,7 +22,7 @@ Item = Mapping[str, Any]
 _WITHOUT_A_COUNT = frozenset({"skip_metrics", "skip_unobserved", "skip_unknown", "skip_down", "not_asked"})
 
 
-def show_scaling(screen: Screen, body: Item, now: Any) -> None:
+def show_scaling(screen: Screen, body: core.Explanation, now: Any) -> None:
     """Print the autoscaling section, if the service is autoscaled."""
     scaling, intent = body.get("scaling"), body.get("intent")
     if scaling:
@@ -37,7 +41,7 @@ def show_scaling(screen: Screen, body: Item, now: Any) -> None:
         screen.line(line + (f": {note}" if note else ""), indent=2)
 
 
-def _outcome(told: Item) -> str:
+def _outcome(told: Evaluation) -> str:
     """Describe the recommendation. A missing sample is never shown as a count."""
     limits = told.get("limits") or {}
     bounds = f"; at least {limits['min']}, at most {limits['max']}" if limits else ""
@@ -47,7 +51,7 @@ def _outcome(told: Item) -> str:
     return f"{counted(int(told['raw']), 'replica')} would carry it, {there}"
 
 
-def _in_a_row(told: Item) -> str:
+def _in_a_row(told: Evaluation) -> str:
     samples, needed = int(told["samples"]), int(told["needed"])
     if samples >= needed:
         return f"enough samples in a row say {told['streak']} ({counted(needed, 'sample')} needed)"
@@ -70,7 +74,7 @@ _PASSED = {"freeze": "not frozen", "storm": "no storm of failures", "window": "n
 _TIMES_MAX = 5  # budget uses shown, newest first, to fit one line
 
 
-def show_explanation(screen: Screen, body: Item, words: Words) -> None:
+def show_explanation(screen: Screen, body: core.Explanation, words: Words) -> None:
     """Print an explanation. `words` rewrites the "fleetwarden …" commands in a message so that they can be pasted."""
     now = parsed(body.get("at"))
     _situation(screen, body, now)
@@ -89,7 +93,7 @@ def show_explanation(screen: Screen, body: Item, words: Words) -> None:
     _follow(screen, body, words, now)
 
 
-def _situation(screen: Screen, body: Item, now: Any) -> None:
+def _situation(screen: Screen, body: core.Explanation, now: Any) -> None:
     name, observed, desired = body["service"], body.get("observed"), body["desired"]
     if not observed:
         screen.line(f"{name}: no observation, so its state is unknown and no action is taken", indent=2)
@@ -109,8 +113,8 @@ def _situation(screen: Screen, body: Item, now: Any) -> None:
     screen.line(f"Wanted: {desired['state']}, {count}{version} ({desired['source']}).{existing}", indent=2)
 
 
-def _proposal(screen: Screen, body: Item, now: Any) -> None:
-    proposed, decision, ruling = body["proposed"], body.get("decision"), body.get("now") or {}
+def _proposal(screen: Screen, body: core.Explanation, now: Any) -> None:
+    proposed, decision, ruling = body["proposed"] or {}, body.get("decision"), body.get("now") or {}
     action = asked_for({**proposed, "target": body["service"]})
     verdict = verdict_word(body.get("verdict"))
     reason = proposed.get("reason")
@@ -127,9 +131,9 @@ def _proposal(screen: Screen, body: Item, now: Any) -> None:
         _evidence(screen, body, now)
 
 
-def _past(screen: Screen, body: Item, now: Any) -> None:
+def _past(screen: Screen, body: core.Explanation, now: Any) -> None:
     """The last decision, where nothing is proposed now."""
-    decision = body["decision"]
+    decision = body["decision"] or {}
     action = asked_for({**decision, "target": body["service"]})
     screen.line(f"Last decision {_stamp(decision, now)}, {action}: {verdict_word(decision['verdict'])}.", indent=2)
     _rule(screen, decision.get("source"), decision.get("rule"))
@@ -152,7 +156,7 @@ def _rule(screen: Screen, where: object, rule: object) -> None:
         screen.line(f"  {'rule':<9} {text}", indent=12)
 
 
-def _evidence(screen: Screen, body: Item, now: Any) -> None:
+def _evidence(screen: Screen, body: core.Explanation, now: Any) -> None:
     for entry in body.get("evidence") or ():
         if not str(entry.get("what", "")).startswith("evidence of"):
             continue
@@ -212,14 +216,14 @@ def _place(block: Item) -> str:
     return f"  ({block['source']})" if block.get("source") else ""
 
 
-def _conditions(screen: Screen, body: Item, words: Words, now: Any) -> None:
+def _conditions(screen: Screen, body: core.Explanation, words: Words, now: Any) -> None:
     conditions = [words(localised(str(condition), now)) for condition in body.get("would_change_if") or ()]
     if conditions:
         when = "It would be allowed if" if body.get("proposed") else "It would change if"
         screen.line(f"{when}: {'; or '.join(conditions)}.", indent=2)
 
 
-def _follow(screen: Screen, body: Item, words: Words, now: Any) -> None:
+def _follow(screen: Screen, body: core.Explanation, words: Words, now: Any) -> None:
     """Suggest follow-up commands."""
     waiting, opened, done = body.get("approval"), body.get("open_action"), body.get("last_action")
     if waiting:

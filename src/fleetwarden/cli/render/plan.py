@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.presentation.labels import TONES, asked_for, counted
 from fleetwarden.presentation.times import localised, parsed, shown
 
+if TYPE_CHECKING:
+    from fleetwarden.app.responses import overrides
+
 __all__ = ["override_words", "show_history", "show_overrides", "show_plan"]
 
-Item = Mapping[str, Any]
 _WOULD = {
     "act": "would be done",
     "ask": "would require approval",
@@ -22,15 +24,15 @@ _WOULD = {
 }
 
 
-def override_words(item: Item, now: Any) -> str:
+def override_words(item: overrides.ServiceOverride, now: Any) -> str:
     """Describe an override's values, target, expiry and reason."""
     parts = [str(item["state"])] if item.get("state") else []
-    parts += [counted(int(item["replicas"]), "replica")] if item.get("replicas") is not None else []
+    parts += [] if item["replicas"] is None else [counted(item["replicas"], "replica")]
     until = f"until {shown(item['until'], now)}" if item.get("until") else "until it is cleared"
     return f"{item['target']}: {' with '.join(parts)}, {until}, by {item['by']}: {item['reason']}"
 
 
-def show_overrides(screen: Screen, items: Sequence[Item], now: Any) -> None:
+def show_overrides(screen: Screen, items: Sequence[overrides.ServiceOverride], now: Any) -> None:
     """A page of overrides."""
     if not items:
         screen.line("no active overrides")
@@ -42,7 +44,7 @@ def show_overrides(screen: Screen, items: Sequence[Item], now: Any) -> None:
     screen.table(("ID", "SINCE", "CHANGE", "STATE"), rows, tones=TONES)
 
 
-def _standing(item: Item, now: Any) -> str:
+def _standing(item: overrides.ServiceOverride, now: Any) -> str:
     if item.get("ended_how"):
         actor = f" by {item['ended_by']}" if item["ended_how"] != "expired" else ""
         return f"{item['ended_how']}{actor} {shown(item['ended_at'], now)}"
@@ -50,7 +52,7 @@ def _standing(item: Item, now: Any) -> str:
     return "expired" if until is not None and now is not None and until <= now else "in force"
 
 
-def show_plan(screen: Screen, body: Item) -> None:
+def show_plan(screen: Screen, body: overrides.Plan) -> None:
     """Print the plan for the next pass."""
     now = parsed(body.get("at"))
     if body.get("note"):
@@ -72,11 +74,11 @@ def show_plan(screen: Screen, body: Item) -> None:
     at_rest = body.get("at_rest") or {}
     if not rows and not body.get("grants"):
         screen.line("Nothing would be done now.")
-    for name, grant in at_rest.items():
-        screen.line(f"{name}: {localised(str(grant['reason']), now)}", indent=2)
+    for name, status in at_rest.items():
+        screen.line(f"{name}: {localised(str(status['reason']), now)}", indent=2)
 
 
-def show_history(screen: Screen, body: Item, now: Any) -> None:
+def show_history(screen: Screen, body: overrides.History, now: Any) -> None:
     """One service's timeline."""
     items = body.get("items") or []
     if not items:

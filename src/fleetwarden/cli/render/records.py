@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from fleetwarden.cli.render.captures import show_captured
 from fleetwarden.cli.render.events import show_log
@@ -11,10 +11,13 @@ from fleetwarden.cli.terminal import Screen
 from fleetwarden.presentation.labels import TONES, asked_for, done_words, status_word, work_kind
 from fleetwarden.presentation.times import ago, localised, parsed, shown
 
+if TYPE_CHECKING:
+    from fleetwarden.app.responses import autoscaling, core, events, notifications, overrides, rollouts
+
 __all__ = ["LAYOUTS", "Layout", "show_list", "show_record"]
 
 Item = Mapping[str, Any]
-Row = Callable[[Item, Any], Sequence[object]]
+Row = Callable[[Any, Any], Sequence[object]]
 _STATE_KEYS = frozenset({"state", "status", "verdict"})
 _ITEM_MAX = 160  # longer list items are expanded over several lines
 
@@ -27,7 +30,7 @@ class Layout(NamedTuple):
     empty: str
 
 
-def _decision(item: Item, now: Any) -> Sequence[object]:
+def _decision(item: core.Decision, now: Any) -> Sequence[object]:
     reason = localised(str(item.get("reason") or ""), now)
     return (
         item["id"],
@@ -40,19 +43,19 @@ def _decision(item: Item, now: Any) -> Sequence[object]:
     )
 
 
-def _execution(item: Item, now: Any) -> Sequence[object]:
+def _execution(item: core.Execution, now: Any) -> Sequence[object]:
     state = "done" if item.get("ok") and not item.get("dry_run") else status_word(item["state"])
     subject = f"{item['target']}: {done_words(item)}"
     return item["id"], shown(item["at"], now), subject, state, item["decision_id"], localised(str(item["detail"]), now)
 
 
-def _action(item: Item, now: Any) -> Sequence[object]:
+def _action(item: core.Action, now: Any) -> Sequence[object]:
     detail = item.get("note") or item.get("detail") or ""
     state = status_word(item["state"])
     return item["id"], shown(item["at"], now), asked_for(item), state, item["decision_id"], localised(str(detail), now)
 
 
-def _work(item: Item, now: Any) -> Sequence[object]:
+def _work(item: core.Work, now: Any) -> Sequence[object]:
     detail = item.get("error") or (item.get("result") or {}).get("detail") or ""
     if item["state"] == "ready":
         detail = f"next {ago(item['not_before'], now)}" + (f": {detail}" if detail else "")
@@ -61,12 +64,12 @@ def _work(item: Item, now: Any) -> Sequence[object]:
     return item["id"], shown(item["at"], now), subject, status_word(item["state"]), tries, localised(str(detail), now)
 
 
-def _message(item: Item, now: Any) -> Sequence[object]:
-    lines = item.get("lines") or [{"summary": ""}]
-    detail = f"{lines[0]['summary']}" + (f" (and {item['notices'] - 1} more)" if item["notices"] > 1 else "")
+def _message(item: notifications.Sent, now: Any) -> Sequence[object]:
+    summary = item["lines"][0]["summary"] if item["lines"] else ""
+    detail = summary + (f" (and {item['notices'] - 1} more)" if item["notices"] > 1 else "")
     if item.get("error"):
         detail = f"{item['error']}: {detail}"
-    state = item["state"]
+    state = str(item["state"])
     if state == "waiting" and item["attempts"]:
         state = f"failed, next {ago(item['next_at'], now)}"
     return item["id"], shown(item["at"], now), item["target"], state, item["attempts"], localised(detail, now)
@@ -83,19 +86,19 @@ def _report(item: Item, now: Any) -> Sequence[object]:
     return item["id"], shown(item["at"], now), item["kind"], status_word(item.get("status", "")), detail or "–"
 
 
-def _journal(item: Item, now: Any) -> Sequence[object]:
+def _journal(item: core.Journal, now: Any) -> Sequence[object]:
     summary = localised(str(item["summary"]), now)
     return item["id"], shown(item["at"], now), item["severity"], item["kind"], item.get("actor") or "–", summary
 
 
-def _foreign_change(item: Item, now: Any) -> Sequence[object]:
+def _foreign_change(item: overrides.ForeignChange, now: Any) -> Sequence[object]:
     change = f"{item['target']}: {item['field']} {item['before']} → {item['after']}"
     until = f" until {shown(item['hold_until'], now)}" if item["state"] == "held" and item.get("hold_until") else ""
     detail = localised(str(item.get("note") or ""), now)
     return item["id"], shown(item["at"], now), change, f"{item['state']}{until}", item.get("writer") or "–", detail
 
 
-def _intent(item: Item, now: Any) -> Sequence[object]:
+def _intent(item: autoscaling.Intent, now: Any) -> Sequence[object]:
     change = f"{item['service']} {item['observed']} → {item['desired']}"
     actor = "a person" if item["operation"] == "override" else item["decision_id"]
     detail = localised(str(item.get("note") or ""), now)
@@ -104,14 +107,14 @@ def _intent(item: Item, now: Any) -> Sequence[object]:
     return item["id"], shown(item["at"], now), f"{change} (revision {item['revision']})", state, actor, detail
 
 
-def _event(item: Item, now: Any) -> Sequence[object]:
+def _event(item: events.Event, now: Any) -> Sequence[object]:
     subject = item.get("service") or f"{item['subject']} (no service)"
     detail = f"{item['status']}, {item['class']}" if item["class"] != "none" else item["status"]
     then = item.get("remediation_status") or "–"
     return item["id"], shown(item["at"], now), item["severity"], subject, detail, item["source"], then, item["summary"]
 
 
-def _watch(item: Item, now: Any) -> Sequence[object]:
+def _watch(item: rollouts.Watch, now: Any) -> Sequence[object]:
     version = f" {item['version']}" if item.get("version") else ""
     after = f"{item['action_id']} ({item['kind']})" if item.get("action_id") else str(item["kind"])
     detail = item.get("follow_up") or item.get("reason") or f"until {shown(item['deadline'], now)}"
@@ -120,7 +123,7 @@ def _watch(item: Item, now: Any) -> Sequence[object]:
     return item["id"], shown(item["at"], now), subject, after, item["status"], checks, localised(str(detail), now)
 
 
-def _quarantine(item: Item, now: Any) -> Sequence[object]:
+def _quarantine(item: rollouts.Quarantine, now: Any) -> Sequence[object]:
     until = "stands" if item["stands"] else f"cleared by {item['cleared_by']}: {item['note']}"
     subject = f"{item['service']} {item['version']}"
     return item["id"], shown(item["at"], now), subject, until, item["watch_id"], localised(str(item["reason"]), now)

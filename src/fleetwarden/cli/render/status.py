@@ -5,8 +5,7 @@ Everything actionable is shown. A dry run or unknown outcome is never presented 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.presentation.labels import (
@@ -21,15 +20,17 @@ from fleetwarden.presentation.labels import (
 )
 from fleetwarden.presentation.times import ago, localised, parsed, shown, spelled
 
+if TYPE_CHECKING:
+    from fleetwarden.app.responses import core
+
 __all__ = ["first_line", "last_action", "pid_of", "show_one", "show_status", "why"]
 
-Item = Mapping[str, Any]
 HEAD = ("SERVICE", "STATE", "READY", "VERSION", "WRITER", "LAST ACTION", "REASON")
 _STATES = ("up", "degraded", "down", "unknown", "stopped")
 _ASKED = ("queued", "waiting")  # the needed action is pending approval
 
 
-def show_status(screen: Screen, body: Item) -> None:
+def show_status(screen: Screen, body: core.Status) -> None:
     """Print the fleet's status."""
     now = parsed(body.get("at"))
     screen.line(first_line(body), indent=2)
@@ -45,7 +46,7 @@ def show_status(screen: Screen, body: Item) -> None:
         screen.line(f"! {localised(str(warning), now)}", indent=2, tone="warn")
 
 
-def first_line(body: Item) -> str:
+def first_line(body: core.Status) -> str:
     """Summarise enabled controllers, freezes, dry-run mode and pending approvals."""
     counts = state_counts(body)
     parts = [counted(int(body.get("services_total", 0)), "service")]
@@ -69,7 +70,7 @@ def first_line(body: Item) -> str:
     return " · ".join(parts)
 
 
-def _frozen(body: Item) -> str:
+def _frozen(body: core.Status) -> str:
     """Summarise freezes, distinguishing a fleet-wide freeze from scoped ones."""
     freezes = body.get("freezes") or ()
     if body.get("freeze_file") or any(freeze.get("scope") == "all" for freeze in freezes):
@@ -78,23 +79,21 @@ def _frozen(body: Item) -> str:
     return f"FROZEN in part: {', '.join(parts)}" if parts else "nothing frozen"
 
 
-def _row(item: Item, now: Any) -> list[str]:
-    observed = item.get("observed") or {}
-    total = observed.get("total")
+def _row(item: core.Service, now: Any) -> list[str]:
+    observed = item["observed"]
     wanted = item["desired"]["replicas"] if item["desired"]["state"] == "running" else 0
-    known = bool(observed)
     return [
         str(item["name"]),
         state_of(item),
-        f"{item['ready']}/{wanted if total is None else max(int(total), int(wanted))}" if known else "–",
-        str(observed.get("version") or item["desired"].get("version") or "–"),
+        f"{item['ready']}/{max(observed['total'], wanted)}" if observed else "–",
+        (observed["version"] if observed else None) or item["desired"]["version"] or "–",
         str(item["controller_mode"]) + ("" if item.get("acts") else " (dry run)" if item["mode"] != "observe" else ""),
         last_action(item, now),
         why(item, now),
     ]
 
 
-def last_action(item: Item, now: Any) -> str:
+def last_action(item: core.Service, now: Any) -> str:
     """Describe the service's open or last action, with its time."""
     opened = item.get("open_action")
     if opened:
@@ -105,13 +104,13 @@ def last_action(item: Item, now: Any) -> str:
     done = item.get("last_action")
     if not done:
         return "–"
-    decision = item.get("last_decision") or {}
-    params = (decision.get("params") or {}) if decision.get("action_id") == done["id"] else {}
+    decision = item.get("last_decision")
+    params = decision["params"] if decision and decision["action_id"] == done["id"] else {}
     counts = "→".join(map(str, item.get("last_counts") or ()))
     return f"{done_words(done, replica=params.get('replica'), counts=counts)} {ago(done['at'], now)}"
 
 
-def why(item: Item, now: Any) -> str:
+def why(item: core.Service, now: Any) -> str:
     """Explain why no action is being taken on the service."""
     reason = localised(str(item.get("reason") or ""), now)
     waiting = item.get("approval")
@@ -122,7 +121,7 @@ def why(item: Item, now: Any) -> str:
     return reason
 
 
-def _warnings(body: Item) -> list[str]:
+def _warnings(body: core.Status) -> list[str]:
     warnings = [str(warning) for warning in body.get("warnings") or ()]
     warnings += [str(note) for service in body.get("services") or () for note in service.get("notes") or ()]
     return warnings + [
@@ -130,7 +129,7 @@ def _warnings(body: Item) -> list[str]:
     ]
 
 
-def show_one(screen: Screen, item: Item) -> None:
+def show_one(screen: Screen, item: core.Service) -> None:
     """One service with its instances."""
     now = parsed(item.get("at"))
     screen.table(HEAD, [_row(item, now)], tones=TONES)
@@ -155,7 +154,7 @@ def show_one(screen: Screen, item: Item) -> None:
         screen.line(f"! {item['scaling_warning']}", indent=2, tone="warn")
 
 
-def pid_of(item: Item, instance: int) -> int | None:
+def pid_of(item: core.Service, instance: int) -> int | None:
     """The process id of an instance that lives, or None."""
     for candidate in item.get("instances") or ():
         if str(candidate["id"]) == str(instance):

@@ -9,12 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.presentation.labels import act, acting_on, counted, status_word
 from fleetwarden.presentation.times import localised, parsed
+
+if TYPE_CHECKING:
+    from fleetwarden.app.responses import core
 
 __all__ = [
     "LINES_MAX",
@@ -34,7 +37,7 @@ _STORES = {"sqlite": "SQLite", "postgresql": "PostgreSQL"}
 _WILL_NOT_MOVE = frozenset({"host_silent", "denied", "repeated", "refused", "observe_only", "count_not_ours"})
 
 
-def show_banner(screen: Screen, body: Item) -> None:
+def show_banner(screen: Screen, body: core.Status) -> None:
     """The first line: version, store, what may act, which policy."""
     acting = acting_on(body) or "nothing (dry run)"
     policy = body["policy"]
@@ -61,7 +64,7 @@ def _place(source: object, folder: object) -> str:
     return from_here(file) if file.is_file() else str(source)
 
 
-def settled(item: Item) -> bool:
+def settled(item: core.Service) -> bool:
     """Whether the service has reached its declared state or is blocked."""
     if item["mode"] == "observe" or item.get("approval"):
         return True
@@ -72,11 +75,11 @@ def settled(item: Item) -> bool:
         return False
     if desired["state"] == "stopped":
         return bool(observed["existing"] == 0)
-    last = item.get("last_action") or {}
-    return bool(item["ready"] >= desired["replicas"] or last.get("dry_run"))
+    last = item.get("last_action")
+    return bool(item["ready"] >= desired["replicas"] or (last and last["dry_run"]))
 
 
-def outcome_of(item: Item, command: Command, *, began: object = None) -> tuple[str, str, str, str]:
+def outcome_of(item: core.Service, command: Command, *, began: object = None) -> tuple[str, str, str, str]:
     """Return a service's mark, readiness, version, and its last action or blocker.
 
     `began` is this plane's start time in API format; only later actions are attributed to it.
@@ -85,7 +88,7 @@ def outcome_of(item: Item, command: Command, *, began: object = None) -> tuple[s
     now = parsed(item.get("at"))
     stopped = desired["state"] == "stopped"
     wanted = 0 if stopped else int(desired["replicas"])
-    version = str((observed or {}).get("version") or desired.get("version") or "")
+    version = (observed["version"] if observed else None) or desired["version"] or ""
     ready = f"{item['ready']} of {wanted} ready" if observed else "not observed"
     waiting = item.get("approval")
     if observed and item["ready"] >= wanted and not (stopped and observed["existing"]):
@@ -93,26 +96,25 @@ def outcome_of(item: Item, command: Command, *, began: object = None) -> tuple[s
     if waiting and waiting["status"] == "pending":
         grant = command(f"approvals grant {waiting['short_id']}")
         return "?", ready, version, f"{act(waiting['kind'])} waits for approval {waiting['short_id']}:  {grant}"
-    last = item.get("last_action") or {}
-    if last.get("dry_run"):
+    if (last := item.get("last_action")) and last["dry_run"]:
         return "–", ready, version, f"would {act(last['kind'])} (dry run)"
     mark = "✗" if item["reason_code"] in ("denied", "repeated", "refused") else "…"
     return mark, ready, version, localised(str(item["reason"]), now)
 
 
-def _how(item: Item, now: Any, began: Any) -> str:
+def _how(item: core.Service, now: Any, began: Any) -> str:
     """Describe this plane's action on the service, if any, and the rule that allowed it."""
-    decision, done = item.get("last_decision") or {}, item.get("last_action") or {}
-    at = parsed(done.get("at"))
+    decision, done = item.get("last_decision"), item.get("last_action")
+    at = parsed(done["at"]) if done else None
     ours = at is not None and (began is None or at >= began)
-    if ours and done.get("ok") and decision.get("action_id") == done.get("id"):
+    if ours and done and decision and done["ok"] and decision["action_id"] == done["id"]:
         verb = {"start_service": "started", "restart_service": "restarted", "scale_service": "scaled"}
         description = verb.get(str(done["kind"]), str(item["reason"]))
         return f"{description} by {decision['rule_source']}: {decision['rule']}"
     return localised(str(item["reason"]), now)
 
 
-def show_outcome(screen: Screen, item: Item, command: Command, *, width: int, began: object = None) -> None:
+def show_outcome(screen: Screen, item: core.Service, command: Command, *, width: int, began: object = None) -> None:
     """One line a service; `width` is that of the longest name."""
     mark, ready, version, detail = outcome_of(item, command, began=began)
     tone = {"✓": "good", "✗": "bad", "?": "warn", "…": "warn"}.get(mark, "quiet")
@@ -125,7 +127,7 @@ def show_console(screen: Screen, told: str) -> None:
     screen.line(f"Console  {told}", indent=9)
 
 
-def show_tries(screen: Screen, services: Sequence[Item], command: Command) -> None:
+def show_tries(screen: Screen, services: Sequence[core.Service], command: Command) -> None:
     """Suggest five commands suited to the fleet's current state."""
     tries = _tries(services, command)
     width = max(len(line) for line, _ in tries)
@@ -134,7 +136,7 @@ def show_tries(screen: Screen, services: Sequence[Item], command: Command) -> No
         screen.continued(f"{label:<5} {typed:<{width}}  ", description, indent=8 + width)
 
 
-def _tries(services: Sequence[Item], command: Command) -> list[tuple[str, str]]:
+def _tries(services: Sequence[core.Service], command: Command) -> list[tuple[str, str]]:
     by_size = sorted(services, key=lambda service: -len(service.get("instances") or ()))
     running = [
         (service["name"], replica["id"])
@@ -143,10 +145,9 @@ def _tries(services: Sequence[Item], command: Command) -> list[tuple[str, str]]:
         for replica in service.get("instances") or ()
         if replica.get("pid") and str(replica["id"]).isdigit()
     ]
-    waiting = [service for service in services if (service.get("approval") or {}).get("status") == "pending"]
+    approvals = (service.get("approval") for service in services)
     tries: list[tuple[str, str]] = []
-    if waiting:
-        first = waiting[0]["approval"]
+    if first := next((approval for approval in approvals if approval and approval["status"] == "pending"), None):
         tries.append((command("approvals list"), "pending approvals, and what they would change"))
         grant = command(f"approvals grant {first['short_id']}")
         tries.append((grant, f"let it {act(first['kind'])} {first['target']}"))
@@ -155,7 +156,7 @@ def _tries(services: Sequence[Item], command: Command) -> list[tuple[str, str]]:
         tries.append((f"kill -9 $({command(f'status {name} --pid {instance}')})", "and watch what happens"))
         tries.append((command(f"explain {name}"), "why it was, or was not, started again"))
     elif services:
-        first_of = (waiting or services)[0]["name"]
+        first_of = first["target"] if first else services[0]["name"]
         tries.append((command(f"explain {first_of}"), "why it was, or was not, acted upon"))
     tries += [
         (command('freeze on --reason "lunch"'), "block all actions until: freeze off"),

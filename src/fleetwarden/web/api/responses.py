@@ -1,6 +1,6 @@
 """JSON responses, encoded directly from what `app` returns.
 
-The models in `schemas` are only documentation, so they never drop or convert a field.
+They are not validated against their types at run time, so no field is dropped or converted.
 """
 
 from __future__ import annotations

@@ -9,6 +9,7 @@ from typing import Any
 
 from markupsafe import Markup
 
+from fleetwarden.app.responses import core
 from fleetwarden.presentation import times
 from fleetwarden.presentation.labels import (
     acting_on,
@@ -80,7 +81,7 @@ def ago(at: str, now: str) -> str:
     return times.ago(at, times.parsed(now))
 
 
-def status_facts(status: Item) -> list[str]:
+def status_facts(status: core.Status) -> list[str]:
     """The first line of `status`, fact by fact: what is on, off, frozen and dry run."""
     facts = [counted(status["services_total"], "service", "services")]
     facts += [f"{number} {state}" for state, number in state_counts(status).items()]
@@ -100,19 +101,19 @@ def status_facts(status: Item) -> list[str]:
     return facts
 
 
-def _frozen(status: Item) -> str:
+def _frozen(status: core.Status) -> str:
     if status["freeze_file"] or any(freeze["scope"] == "all" for freeze in status["freezes"]):
         return "FROZEN: nothing acts"
     parts = [f"{freeze['scope']} {freeze['value']}" for freeze in status["freezes"]]
     return f"FROZEN in part: {', '.join(parts)}" if parts else "nothing frozen"
 
 
-def freeze_in_words(freeze: Item, now: str) -> str:
+def freeze_in_words(freeze: core.Freeze, now: str) -> str:
     """Describe a freeze's scope, owner, reason and expiry."""
     until = f"until {clock_time(freeze['until'], now)}" if freeze["until"] else "until somebody lifts it"
     reason = f": {freeze['reason']}" if freeze["reason"] else ""
     scope = f"{freeze['scope']} {freeze['value']} " if freeze["value"] else ""
-    return f"{scope}frozen by {freeze['owner']} {ago(freeze['at'], now)}, {until}{reason}"
+    return f"{scope}frozen by {freeze['owner']} {ago(freeze['at'] or now, now)}, {until}{reason}"
 
 
 def load_in_words(signal: Item) -> str:
@@ -124,7 +125,7 @@ def load_in_words(signal: Item) -> str:
     return f"{signal['signal']} {amount(signal['value'])} {signal.get('unit') or ''}{suffix}, {target}"
 
 
-def service_state(service: Item) -> str:
+def service_state(service: core.Service) -> str:
     """Format the observed status, adding the desired state if that is not running."""
     wanted = service["desired"]["state"]
     if wanted == "stopped":
@@ -132,13 +133,13 @@ def service_state(service: Item) -> str:
     return str(service["status"])
 
 
-def ready(service: Item) -> str:
+def ready(service: core.Service) -> str:
     """Format ready and desired replicas as `2/3`, or `?/3` if unobserved."""
     wanted = service["desired"]["replicas"] if service["desired"]["state"] == "running" else 0
     return f"{service['ready'] if service['observed'] else '?'}/{wanted}"
 
 
-def outcome_in_words(action: Item) -> str:
+def outcome_in_words(action: core.Action) -> str:
     """Format an action's state: `done`, `failed`, `outcome unknown`, `running`, …"""
     return _OUTCOMES[action["state"]]
 
@@ -152,7 +153,7 @@ def seen_in_words(evidence: Item) -> str:
     return f"{evidence['status']}{counts}{detail}"
 
 
-def last_action(service: Item) -> str:
+def last_action(service: core.Service) -> str:
     """The action that is open, else the last one that ended."""
     opened, ended, now = service["open_action"], service["last_action"], service["at"]
     if opened is not None:
@@ -172,7 +173,7 @@ def localised(text: str, now: str) -> str:
     return times.localised(text, times.parsed(now))
 
 
-def _needs(approval: Item) -> str:
+def _needs(approval: core.Approval) -> str:
     needed = approval["needed"]
     if needed["nobody"]:
         return "nobody can grant it: the policy names no team"
@@ -181,7 +182,7 @@ def _needs(approval: Item) -> str:
     return f"needs {counted(needed['count'], 'approver', 'approvers')}{teams}" + (f", has {given}" if given else "")
 
 
-def approval_facts(approval: Item, now: str) -> list[str]:
+def approval_facts(approval: core.Approval, now: str) -> list[str]:
     """Describe an approval's requester, expiry and quorum."""
     facts = [
         f"requested by {approval['requested_by']} {ago(approval['at'], now)}",

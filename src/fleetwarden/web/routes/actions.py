@@ -9,6 +9,7 @@ from pydantic import Field
 from starlette.responses import Response
 
 from fleetwarden.app.actions.idempotency import KEY_MAX
+from fleetwarden.app.responses.core import Proposed
 from fleetwarden.domain.actions import ACTUATED_KINDS
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.policy.validation import OWN_KIND, PLAIN_TARGET
@@ -17,7 +18,6 @@ from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.fields import TEXT_PATTERN, RequiredReason
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-from fleetwarden.web.schemas.core import Proposed
 
 __all__ = ["router"]
 

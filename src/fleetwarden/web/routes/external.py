@@ -13,6 +13,7 @@ from starlette.responses import Response
 
 from fleetwarden.app.actions.external import DETAIL_MAX
 from fleetwarden.app.actions.rollout_gates import Hook, token_of
+from fleetwarden.app.responses import core
 from fleetwarden.domain.policy.external import ExternalState
 from fleetwarden.domain.policy.validation import OWN_KIND, PLAIN_TARGET
 from fleetwarden.web.api.auth import AnyCaller, Plane, caller_by
@@ -20,7 +21,6 @@ from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.fields import TEXT_PATTERN, id_pattern
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-from fleetwarden.web.schemas import core
 
 __all__ = ["gates", "router"]
 

@@ -9,6 +9,7 @@ from fastapi import APIRouter, Depends
 from pydantic import ConfigDict, Field
 from starlette.responses import Response
 
+from fleetwarden.app.responses import core
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.policy.validation import OWN_KIND
@@ -18,7 +19,6 @@ from fleetwarden.web.api.errors import Malformed
 from fleetwarden.web.api.fields import TEXT_PATTERN, ActionId, Reason, RequiredReason
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-from fleetwarden.web.schemas import core
 
 __all__ = ["router"]
 

@@ -11,10 +11,10 @@ from fastapi import APIRouter, Depends, Path, Query, Request
 from starlette.responses import Response
 
 from fleetwarden.app.ledger.export import CURSOR
+from fleetwarden.app.responses import core
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.queries import known_query, no_query
 from fleetwarden.web.api.responses import answer
-from fleetwarden.web.schemas import core
 
 DIGEST = "^sha256:[0-9a-f]{64}$"
 _Digest = Annotated[str, Path(json_schema_extra={"pattern": DIGEST})]

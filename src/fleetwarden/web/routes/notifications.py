@@ -8,12 +8,12 @@ from fastapi import APIRouter, Depends
 from pydantic import Field
 from starlette.responses import Response
 
+from fleetwarden.app.responses.notifications import Notify, TestSent
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.fields import TEXT_PATTERN
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-from fleetwarden.web.schemas.notifications import Notify, TestSent
 
 __all__ = ["router"]
 

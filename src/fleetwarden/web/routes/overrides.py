@@ -8,12 +8,12 @@ from fastapi import APIRouter, Depends, Request
 from pydantic import BeforeValidator, Field
 from starlette.responses import Response
 
+from fleetwarden.app.responses import overrides as schemas
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.fields import KeptName, Name, Reason, RequiredReason
 from fleetwarden.web.api.queries import history_from, history_parameters, no_query, reason_from, reason_parameter
 from fleetwarden.web.api.responses import answer
-from fleetwarden.web.schemas import overrides as schemas
 
 __all__ = ["router"]
 

@@ -9,13 +9,13 @@ from pydantic import BaseModel
 from starlette.responses import Response
 
 from fleetwarden.app.diagnostics.services import examine_services
+from fleetwarden.app.responses import core
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.context import serving
 from fleetwarden.web.api.fields import Reason
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-from fleetwarden.web.schemas import core
 
 __all__ = ["router"]
 

@@ -7,6 +7,7 @@ from typing import Annotated, Any, Literal
 from fastapi import APIRouter, Depends
 from starlette.responses import Response
 
+from fleetwarden.app.responses import core
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.web.api.auth import AnyCaller, Plane
@@ -15,7 +16,6 @@ from fleetwarden.web.api.errors import Malformed
 from fleetwarden.web.api.fields import Name
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-from fleetwarden.web.schemas import core
 
 __all__ = ["router"]
 

@@ -7,10 +7,11 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from fastapi import APIRouter, Depends, Request
-from pydantic import BaseModel
 from starlette.responses import Response
 
 from fleetwarden.app.listing import TOPICS
+from fleetwarden.app.responses import autoscaling, core, events, overrides, rollouts
+from fleetwarden.app.responses.notifications import Sent
 from fleetwarden.domain.actions import ExecutionState, Verdict
 from fleetwarden.domain.events.model import Phase
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState, WorkState
@@ -21,8 +22,6 @@ from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.fields import short_id
 from fleetwarden.web.api.queries import no_query, page_from, query_parameters
 from fleetwarden.web.api.responses import answer
-from fleetwarden.web.schemas import autoscaling, core, events, overrides, rollouts
-from fleetwarden.web.schemas.notifications import Sent
 
 __all__ = ["LISTED", "Listed", "router"]
 
@@ -31,8 +30,8 @@ class Listed(NamedTuple):
     """A listable resource: its path, list and detail schemas, filters and states."""
 
     topic: str
-    item: type[BaseModel]
-    single: type[BaseModel]
+    item: Any
+    single: Any
     filters: tuple[str, ...]
     states: type[StrEnum] | None
 

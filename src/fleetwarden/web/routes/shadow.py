@@ -8,11 +8,11 @@ from fastapi import APIRouter, Request
 from pydantic import BaseModel
 from starlette.responses import Response
 
+from fleetwarden.app.responses.fields import Time
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.fields import Name
 from fleetwarden.web.api.queries import page_from, query_parameters, since_from
 from fleetwarden.web.api.responses import answer
-from fleetwarden.web.schemas.core import Time
 
 __all__ = ["router"]
 

@@ -10,6 +10,7 @@ from starlette.responses import Response
 
 from fleetwarden.app.auth.identity import LIMITED, Role
 from fleetwarden.app.auth.rotation import OVERLAP_MAX_S
+from fleetwarden.app.responses import core
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.policy.approvers import TEAMS_MAX
 from fleetwarden.web.api.auth import AnyCaller, Plane
@@ -18,7 +19,6 @@ from fleetwarden.web.api.errors import Malformed
 from fleetwarden.web.api.fields import NAME_PATTERN, TEXT_PATTERN, Name
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-from fleetwarden.web.schemas import core
 
 __all__ = ["router"]
 

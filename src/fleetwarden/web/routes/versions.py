@@ -6,11 +6,11 @@ from fastapi import APIRouter, Depends
 from pydantic import BaseModel
 from starlette.responses import Response
 
+from fleetwarden.app.responses.fields import Time
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.fields import Name
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-from fleetwarden.web.schemas.core import Time
 
 __all__ = ["router"]
 

@@ -1,22 +1,19 @@
-"""OpenAPI response schemas of the core routes.
-
-These models are only documentation; `app.serializers` builds the responses, and a test checks that the two agree.
-Clients must tolerate unknown fields.
-"""
+"""Response types of the core routes."""
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Any, Generic, Literal, NotRequired, TypeVar
 
-from pydantic import BaseModel, Field
+from typing_extensions import TypedDict
 
+from fleetwarden.app.responses.autoscaling import Evaluation, Intent
+from fleetwarden.app.responses.fields import Json, Time
+from fleetwarden.app.responses.overrides import ForeignChange, ServiceOverride
 from fleetwarden.domain.actions import ExecutionState, Tier, Verdict
 from fleetwarden.domain.fleet import DesiredState, InstanceStatus, Mode, Presence, ServiceStatus
 from fleetwarden.domain.health import HealthStatus
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, WorkState
 from fleetwarden.domain.policy.external import ExternalState
-from fleetwarden.web.schemas.autoscaling import Evaluation, Intent
-from fleetwarden.web.schemas.overrides import ForeignChange, ServiceOverride
 
 __all__ = [
     "Action",
@@ -31,6 +28,7 @@ __all__ = [
     "Health",
     "Journal",
     "Override",
+    "Overview",
     "PageOf",
     "Policy",
     "ProblemDetails",
@@ -45,19 +43,20 @@ __all__ = [
     "Work",
 ]
 
-Time = Annotated[str, Field(json_schema_extra={"format": "date-time"})]
-Json = dict[str, Any]
-T = TypeVar("T", bound=BaseModel)
+T = TypeVar("T")
+VoteDecision = Literal["approved", "denied"]
+VoteOutcome = Literal["granted", "rejected", "noted"]
+FreezeScope = Literal["all", "group", "kind", "service"]
 
 
-class PageOf(BaseModel, Generic[T]):
+class PageOf(TypedDict, Generic[T]):
     """One page of a list, newest first.  `next` is the cursor of the page after, or null."""
 
     items: list[T]
     next: int | None
 
 
-class KeptText(BaseModel):
+class KeptText(TypedDict):
     """A configuration snapshot. `at` is when it first became active."""
 
     digest: str
@@ -67,26 +66,26 @@ class KeptText(BaseModel):
     at: Time
 
 
-class LedgerPage(BaseModel):
+class LedgerPage(TypedDict):
     """Items of the ledger's export, each with its `type`.  `next` is the cursor of the page after, or null."""
 
     items: list[dict[str, Any]]
     next: str | None
 
 
-class Services(BaseModel):
+class Services(TypedDict):
     """All services, by name."""
 
     items: list[Service]
     next: None
 
 
-class Finding(BaseModel):
+class Finding(TypedDict):
     where: str
     reason: str
 
 
-class ProblemDetails(BaseModel):
+class ProblemDetails(TypedDict):
     """An error response (RFC 9457)."""
 
     type: str
@@ -94,18 +93,18 @@ class ProblemDetails(BaseModel):
     status: int
     detail: str
     code: str
-    hint: str = ""
-    errors: list[Finding] = []
+    hint: NotRequired[str]
+    errors: NotRequired[list[Finding]]
 
 
-class Desired(BaseModel):
+class Desired(TypedDict):
     state: DesiredState
     replicas: int
     version: str | None
     source: str
 
 
-class Observed(BaseModel):
+class Observed(TypedDict):
     status: ServiceStatus
     presence: Presence
     ready: int
@@ -116,11 +115,11 @@ class Observed(BaseModel):
     since: Time | None
     source: str
     detail: str
-    uid: str | None = None
-    resource_version: str | None = None
+    uid: str | None
+    resource_version: str | None
 
 
-class Instance(BaseModel):
+class Instance(TypedDict):
     id: str
     pid: int | None
     port: int | None
@@ -130,7 +129,7 @@ class Instance(BaseModel):
     detail: str
 
 
-class Decision(BaseModel):
+class Decision(TypedDict):
     id: str
     at: Time
     kind: str
@@ -163,7 +162,7 @@ class DecisionWithRule(Decision):
     rule_text: str | None
 
 
-class Needed(BaseModel):
+class Needed(TypedDict):
     """An approval's quorum. Empty `teams` allows anyone with the role; `nobody` means that no one can approve."""
 
     count: int
@@ -171,15 +170,15 @@ class Needed(BaseModel):
     nobody: bool
 
 
-class Vote(BaseModel):
+class Vote(TypedDict):
     by: str
-    decision: Literal["approved", "denied"]
+    decision: VoteDecision
     reason: str
     at: Time
     teams: list[str]
 
 
-class Approval(BaseModel):
+class Approval(TypedDict):
     id: str
     job_id: str
     short_id: str
@@ -209,11 +208,11 @@ class Approval(BaseModel):
 class Answered(Approval):
     """An approval after a vote."""
 
-    outcome: Literal["granted", "rejected", "noted"]
+    outcome: VoteOutcome
     message: str
 
 
-class Execution(BaseModel):
+class Execution(TypedDict):
     id: str
     action_id: str
     at: Time
@@ -238,7 +237,7 @@ class ExecutionWithHistory(Execution):
     captured: Json | None
 
 
-class Action(BaseModel):
+class Action(TypedDict):
     """The record of one side effect."""
 
     id: str
@@ -267,7 +266,7 @@ class Action(BaseModel):
     note: str
 
 
-class Work(BaseModel):
+class Work(TypedDict):
     id: str
     at: Time
     kind: str
@@ -284,7 +283,7 @@ class Work(BaseModel):
     result: Json
 
 
-class Report(BaseModel):
+class Report(TypedDict):
     """What one pass did or refused; further fields by kind."""
 
     id: str
@@ -292,12 +291,12 @@ class Report(BaseModel):
     kind: str
 
 
-class Freeze(BaseModel):
+class Freeze(TypedDict):
     """A freeze. For a FREEZE file, `id` is "file" and `at` is null."""
 
     id: str
     at: Time | None
-    scope: Literal["all", "group", "kind", "service"]
+    scope: FreezeScope
     value: str
     owner: str
     reason: str
@@ -306,7 +305,7 @@ class Freeze(BaseModel):
     lifted_by: str | None
 
 
-class FreezeStatus(BaseModel):
+class FreezeStatus(TypedDict):
     """The active freezes, and the actions that had already started."""
 
     frozen: bool
@@ -316,7 +315,7 @@ class FreezeStatus(BaseModel):
     in_flight_actions: list[Action]
 
 
-class Journal(BaseModel):
+class Journal(TypedDict):
     id: str
     at: Time
     kind: str
@@ -327,7 +326,7 @@ class Journal(BaseModel):
     detail: Json
 
 
-class Service(BaseModel):
+class Service(TypedDict):
     id: str
     at: Time
     name: str
@@ -355,14 +354,14 @@ class Service(BaseModel):
     foreign: list[ForeignChange]
     notes: list[str]
     freeze: list[Freeze] | None
-    last_counts: list[int] | None = None
-    scaling_warning: str = ""
-    scaling_error: Json | None = None
-    scaling: Evaluation | None = None
-    intent: Intent | None = None
+    last_counts: list[int] | None
+    scaling_warning: NotRequired[str]
+    scaling_error: NotRequired[Json | None]
+    scaling: Evaluation | None
+    intent: Intent | None
 
 
-class Explanation(BaseModel):
+class Explanation(TypedDict):
     """The reason for a service's status, and what would change it."""
 
     service: str
@@ -385,19 +384,19 @@ class Explanation(BaseModel):
     last_action: Execution | None
     open_action: Action | None
     approval: Approval | None
-    now: Json = {}
-    scaling: Evaluation | None = None
-    intent: Intent | None = None
+    now: NotRequired[Json]
+    scaling: Evaluation | None
+    intent: Intent | None
 
 
-class PolicyInShort(BaseModel):
+class PolicyInShort(TypedDict):
     source: str
     digest: str
     rules: int
     allow_self_approval: bool
 
 
-class Status(BaseModel):
+class Status(TypedDict):
     """Fleet status. Fields ending in `_s` are in seconds."""
 
     at: Time
@@ -416,12 +415,19 @@ class Status(BaseModel):
     health: HealthStatus
     policy: PolicyInShort
     warnings: list[str]
+    controllers: dict[str, Json]
     config_dir: str
     data_dir: str
     services: list[Service]
 
 
-class Override(BaseModel):
+class Overview(Status):
+    """Status with one page of services. `matching` counts the services that pass the filters."""
+
+    matching: int
+
+
+class Override(TypedDict):
     """A policy rule that was written at run time."""
 
     id: str
@@ -433,11 +439,11 @@ class Override(BaseModel):
     written_by: str
 
 
-class Defaults(BaseModel):
+class Defaults(TypedDict):
     tier: Tier
 
 
-class Policy(BaseModel):
+class Policy(TypedDict):
     """The active policy in file syntax, and any errors in a newer file."""
 
     digest: str
@@ -450,7 +456,7 @@ class Policy(BaseModel):
     problems: list[str]
 
 
-class Token(BaseModel):
+class Token(TypedDict):
     id: str
     at: Time
     name: str
@@ -467,16 +473,16 @@ class TokenWithSecret(Token):
     secret: str
 
 
-class Dependency(BaseModel):
+class Dependency(TypedDict):
     status: HealthStatus
     checked_at: Time
     last_success_at: Time | None
     freshness_seconds: float | None
     error_class: str
-    diagnostics: Annotated[list[str], Field(max_length=4)]
+    diagnostics: list[str]
 
 
-class Health(BaseModel):
+class Health(TypedDict):
     """fleet.health.v1"""
 
     schema_version: Literal["fleet.health.v1"]
@@ -488,7 +494,7 @@ class Health(BaseModel):
     dependencies: dict[str, Dependency]
 
 
-class Asked(BaseModel):
+class Asked(TypedDict):
     service: str
     answer: str
     reason: str
@@ -497,20 +503,20 @@ class Asked(BaseModel):
     action_id: str | None
 
 
-class Stopping(BaseModel):
+class Stopping(TypedDict):
     """The result of a shutdown request.
 
     With `services`, the plane stays up and `running` lists what is left to stop.
     """
 
     ending: bool
-    running: list[str] = []
-    asked: list[Asked] = []
-    blocked: list[str] = []
-    unsupported: list[str] = []
+    running: NotRequired[list[str]]
+    asked: NotRequired[list[Asked]]
+    blocked: NotRequired[list[str]]
+    unsupported: NotRequired[list[str]]
 
 
-class Proposed(BaseModel):
+class Proposed(TypedDict):
     """The result of a proposal.
 
     `held` describes how the change will be kept in place once started. `state` applies to actions that the caller
@@ -521,7 +527,7 @@ class Proposed(BaseModel):
     decision_id: str
     approval_id: str | None
     action_id: str | None
-    state: ExternalState | None = None
+    state: NotRequired[ExternalState | None]
     reason: str
     requested_by: str
     dry_run: bool

@@ -1,22 +1,22 @@
-"""OpenAPI response schemas for notifications. Target URLs are never included."""
+"""Response types for notifications. Target URLs are never included."""
 
 from __future__ import annotations
 
-from pydantic import BaseModel
+from typing_extensions import TypedDict
 
+from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.notifications.grouping import DeliveryState
-from fleetwarden.web.schemas.core import Time
 
 __all__ = ["Notify", "Sent", "SentLine", "TestSent"]
 
 
-class SentLine(BaseModel):
+class SentLine(TypedDict):
     at: Time
     summary: str
     count: int
 
 
-class Sent(BaseModel):
+class Sent(TypedDict):
     """A message for one target. `notices` counts the grouped notices, and `next_at` is the earliest send time."""
 
     id: str
@@ -34,20 +34,20 @@ class Sent(BaseModel):
     lines: list[SentLine]
 
 
-class NotifyRoute(BaseModel):
+class NotifyRoute(TypedDict):
     group: str | None
     severity: list[str]
     to: list[str]
 
 
-class MessageCount(BaseModel):
+class MessageCount(TypedDict):
     target: str
     state: DeliveryState
     count: int
     oldest_at: Time
 
 
-class Notify(BaseModel):
+class Notify(TypedDict):
     """Notification routing. `problems` lists errors in a rejected file, and `stays` describes what applies instead."""
 
     targets: list[str]
@@ -57,7 +57,7 @@ class Notify(BaseModel):
     messages: list[MessageCount]
 
 
-class TestSent(BaseModel):
+class TestSent(TypedDict):
     """The result of a test message. Secrets are redacted from `error`."""
 
     target: str

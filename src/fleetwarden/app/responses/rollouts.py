@@ -1,19 +1,16 @@
-"""OpenAPI response schemas for watches and quarantines."""
+"""Response types for watches and quarantines."""
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing_extensions import TypedDict
 
-from pydantic import BaseModel, Field
-
+from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.rollouts.watch import OnFail, Sight, WatchStatus
 
 __all__ = ["Quarantine", "Watch"]
 
-Time = Annotated[str, Field(json_schema_extra={"format": "date-time"})]
 
-
-class Probe(BaseModel):
+class Probe(TypedDict):
     """One probe, or the first of several with the same result."""
 
     at: Time
@@ -24,7 +21,7 @@ class Probe(BaseModel):
     detail: str
 
 
-class Watch(BaseModel):
+class Watch(TypedDict):
     """A health watch that follows an action. `proven` means that its success marks the version as good."""
 
     id: str
@@ -55,7 +52,7 @@ class Watch(BaseModel):
     follow_up: str | None
 
 
-class Quarantine(BaseModel):
+class Quarantine(TypedDict):
     """A version that failed its watch and is blocked for its service until an operator clears it."""
 
     id: str

@@ -1,21 +1,22 @@
-"""OpenAPI response schemas for overrides, drift, the plan and service history."""
+"""Response types for overrides, drift, the plan and service history."""
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal
+from typing import Literal
 
-from pydantic import BaseModel, Field
+from typing_extensions import TypedDict
 
+from fleetwarden.app.responses.fields import Json, Time
 from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.reconciliation.overrides import ForeignField, ForeignState
 
 __all__ = ["ForeignAnswer", "ForeignChange", "History", "Plan", "ServiceOverride"]
 
-Time = Annotated[str, Field(json_schema_extra={"format": "date-time"})]
-Json = dict[str, Any]
+Would = Literal["act", "ask", "wait", "deny", "later", "hold"]
+EndedHow = Literal["cleared", "expired", "replaced"]
 
 
-class ServiceOverride(BaseModel):
+class ServiceOverride(TypedDict):
     """An operator's override of a service's declared replica count or state."""
 
     id: str
@@ -28,10 +29,10 @@ class ServiceOverride(BaseModel):
     until: Time | None
     ended_at: Time | None
     ended_by: str | None
-    ended_how: Literal["cleared", "expired", "replaced"] | None
+    ended_how: EndedHow | None
 
 
-class ForeignChange(BaseModel):
+class ForeignChange(TypedDict):
     """Drift: a change made outside fleetwarden, and how it was handled."""
 
     id: str
@@ -50,7 +51,7 @@ class ForeignChange(BaseModel):
     note: str
 
 
-class Handover(BaseModel):
+class Handover(TypedDict):
     """The controller modes before and after a handover, and the observed count."""
 
     service: str
@@ -60,7 +61,7 @@ class Handover(BaseModel):
     message: str
 
 
-class ForeignAnswer(BaseModel):
+class ForeignAnswer(TypedDict):
     """The result of adopting or reverting drift."""
 
     service: str
@@ -68,7 +69,7 @@ class ForeignAnswer(BaseModel):
     message: str
 
 
-class Entry(BaseModel):
+class Entry(TypedDict):
     """One line of a service's history, with the record behind it."""
 
     id: str
@@ -79,7 +80,7 @@ class Entry(BaseModel):
     record: Json
 
 
-class History(BaseModel):
+class History(TypedDict):
     """One service's timeline, newest first."""
 
     service: str
@@ -87,9 +88,9 @@ class History(BaseModel):
     next: str | None
 
 
-class Step(BaseModel):
+class Step(TypedDict):
     service: str
-    would: Literal["act", "ask", "wait", "deny", "later", "hold"]
+    would: Would
     kind: str
     params: Json
     reason: str
@@ -97,13 +98,13 @@ class Step(BaseModel):
     dry_run: bool
 
 
-class Grant(BaseModel):
+class Grant(TypedDict):
     approval_id: str
     service: str
     kind: str
 
 
-class Plan(BaseModel):
+class Plan(TypedDict):
     """A preview of the next reconcile pass."""
 
     at: Time

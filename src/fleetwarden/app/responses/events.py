@@ -1,19 +1,21 @@
-"""OpenAPI response schema for events."""
+"""Response type for events."""
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Any
 
-from pydantic import BaseModel, Field
+from typing_extensions import TypedDict
 
+from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.events.model import EventClass, Phase, Severity
 
 __all__ = ["Event"]
 
-Time = Annotated[str, Field(json_schema_extra={"format": "date-time"})]
+
+_Classified = TypedDict("_Classified", {"class": EventClass})
 
 
-class Event(BaseModel):
+class Event(_Classified):
     """A monitoring event.
 
     As in list filters, `target` is the service, `kind` the source and `state` the phase. `open` means that the
@@ -29,7 +31,6 @@ class Event(BaseModel):
     severity: Severity
     status: str
     state: Phase
-    class_: Annotated[EventClass, Field(alias="class")]
     subject: str
     service: str | None
     fingerprint: str

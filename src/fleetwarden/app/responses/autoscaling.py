@@ -1,21 +1,17 @@
-"""OpenAPI response schemas for scale intents and autoscaler status."""
+"""Response types for scale intents and autoscaler status."""
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing_extensions import TypedDict
 
-from pydantic import BaseModel, Field
-
+from fleetwarden.app.responses.fields import Json, Time
 from fleetwarden.domain.contract.lifecycle import IntentOperation
 from fleetwarden.domain.lifecycles import IntentState
 
 __all__ = ["Evaluation", "Intent"]
 
-Time = Annotated[str, Field(json_schema_extra={"format": "date-time"})]
-Json = dict[str, Any]
 
-
-class Intent(BaseModel):
+class Intent(TypedDict):
     """One revision of the count that a service should have."""
 
     id: str
@@ -43,7 +39,7 @@ class Intent(BaseModel):
     note: str
 
 
-class Evaluation(BaseModel):
+class Evaluation(TypedDict):
     """A service's status at the last autoscaler tick.
 
     `observe_only` means that nothing is executed, because another controller scales the service or its mode is observe.

@@ -1,1 +1,0 @@
-"""Response schemas for the OpenAPI document."""
