@@ -1,6 +1,6 @@
-"""Actuation: the seam for what changes a fleet, the one that changes nothing, and the ledger's row of what was done.
+"""Public API for actuators: the protocol, the dry-run actuator and the execution record.
 
-Thin names over the layers.  Give an actuator of your own to `fleetwarden.wiring.set_fleet_actuator`.
+Pass a custom actuator to `fleetwarden.wiring.set_fleet_actuator`.
 """
 
 from fleetwarden.adapters.substrates.docker.actuator import DockerActuator

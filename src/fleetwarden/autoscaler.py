@@ -1,6 +1,6 @@
-"""Autoscaling as a library: what one `scaling:` block makes of some numbers, and a plane's tick by hand.
+"""Public API for autoscaling: evaluate a `scaling:` block on given values, or run a plane's tick manually.
 
-Thin names over the layers.  `recommend` is the very evaluation of a running plane; it reads no store and no clock.
+`recommend` runs the same evaluation as a live plane, without a store or a clock.
 """
 
 from __future__ import annotations
@@ -32,33 +32,33 @@ __all__ = [
 
 
 COUNT_MAX: Final = 1_000_000_000  # replicas; also the longest streak
-SECONDS_MAX: Final = 1e11  # an age or a time beyond it is a mistake of units
+SECONDS_MAX: Final = 1e11  # a larger age or time indicates a wrong unit
 
 
 class _Ticks(Protocol):
     def tick(self, name: str) -> object:
-        """One pass of one subscription by hand."""
+        """Runs one pass of a subscription manually."""
 
 
 class _Scaling(Protocol):
     @property
     def autoscaling(self) -> Autoscaling:
-        """What a plane runs of autoscaling."""
+        """The autoscaling component of a plane."""
 
 
 def autoscale_fleet(plane: _Ticks) -> AutoscaleEvaluation | None:
-    """One tick of a plane's autoscaler by hand: None if another plane leads it, or FLEET_AUTOSCALER is off.
+    """Run one autoscaler tick manually. Return None if another plane leads it, or FLEET_AUTOSCALER is off.
 
-    `plane`: a `fleetwarden.app.bootstrap.Plane`.
+    `plane` is a `fleetwarden.app.bootstrap.Plane`.
     """
     found = plane.tick(CADENCE)
     return found if isinstance(found, AutoscaleEvaluation) else None
 
 
 def fleet_autoscale_subscription(plane: _Scaling) -> Subscription | None:
-    """The subscription by which a plane ticks: its name, interval and call; None where FLEET_AUTOSCALER is off."""
+    """Return the autoscaler's subscription (name, interval and call), or None if FLEET_AUTOSCALER is off."""
     made = plane.autoscaling.subscriptions(lambda: False, lambda _: 0.0)
-    return next((one for one in made if one.name == CADENCE), None)
+    return next((subscription for subscription in made if subscription.name == CADENCE), None)
 
 
 def recommend(
@@ -72,14 +72,17 @@ def recommend(
     changes: Sequence[tuple[float, int]] = (),
     streak: tuple[str, int] = ("", 0),
 ) -> Recommendation:
-    """The count that a `scaling:` block recommends.
+    """Return the replica count that a `scaling:` block recommends.
 
-    `current`: replicas that the substrate is set to; `signals`: usable values by name (one that is left out is
-    missing); `aggregation`: `fleet_total` or `per_replica` by name; `now`: seconds since 1970, for schedules;
-    `history`: earlier recommendations as (age in seconds, replicas), for stabilization windows; `changes`: earlier
-    changes as (age in seconds, delta), for the periods of `behavior`; `streak`: what the call before returned.
+    - `current`: the replica count set on the substrate.
+    - `signals`: usable values by name; an omitted signal is missing.
+    - `aggregation`: `fleet_total` or `per_replica`, by name.
+    - `now`: seconds since 1970, for schedules.
+    - `history`: earlier recommendations as (age in seconds, replicas), for stabilization windows.
+    - `changes`: earlier changes as (age in seconds, delta), for the periods of `behavior`.
+    - `streak`: the streak that the previous call returned.
 
-    Raises Misconfigured for a block that is not valid, naming field and reason, and for an argument out of range.
+    Raises Misconfigured, with the field and reason, for an invalid block or an argument out of range.
     """
     history, changes = _entries("history", history, 0), _entries("changes", changes, -COUNT_MAX)
     for what, given in (("scaling block", scaling), ("signals", signals), ("aggregation", aggregation)):
@@ -99,7 +102,7 @@ def recommend(
     for name, value in signals.items():
         if not _number(value):
             raise Misconfigured(f"signal {name}: {value!r} is not a number")
-    known = {one.signal for one in block.signals}
+    known = {target.signal for target in block.signals}
     kinds = {name: _aggregation(name, text) for name, text in aggregation.items()}
     return recommendation_for(
         block,
@@ -122,9 +125,9 @@ def _entries(what: str, given: object, least: int) -> list[tuple[float, int]]:
     if not isinstance(given, Iterable):
         raise Misconfigured(f"{what}: {type(given).__name__} was given, expected a list")
     entries = list(given)
-    for one in entries:
-        if not (_pair(one) and _number(one[0]) and 0 <= one[0] <= SECONDS_MAX and _count(one[1], least)):
-            raise Misconfigured(f"{what}: {one!r} is not a valid entry", hint="(age in seconds, a count)")
+    for entry in entries:
+        if not (_pair(entry) and _number(entry[0]) and 0 <= entry[0] <= SECONDS_MAX and _count(entry[1], least)):
+            raise Misconfigured(f"{what}: {entry!r} is not a valid entry", hint="(age in seconds, a count)")
     return [(float(age), int(count)) for age, count in entries]
 
 
@@ -141,7 +144,7 @@ def _count(value: object, least: int = 0) -> bool:
 
 
 def _float(value: float) -> float:
-    """An int beyond every float is as good as infinite: it is no usable sample."""
+    """Convert to float. An int that overflows becomes infinity, which is not a usable sample."""
     try:
         return float(value)
     except OverflowError:

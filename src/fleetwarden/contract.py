@@ -1,6 +1,6 @@
-"""The scaling contract's records, schema_version "1", and what holds them together.
+"""Public API for the scaling contract: its records (schema_version "1") and their validation.
 
-Thin names over `fleetwarden.domain.contract`.  Closed and immutable; `check` names every problem of a catalogue.
+Records are immutable and reject unknown fields. `check` returns every problem of a catalogue.
 """
 
 from fleetwarden.domain.actions import LeaseFence

@@ -1,6 +1,6 @@
-"""Events of monitoring systems: read any body that they send into the one shape that fleetwarden keeps.
+"""Public API for parsing the webhook payloads of monitoring systems into normalised events.
 
-Pure: no store, no clock, no fleet.  Which service an event is about is decided where the fleet is known.
+Parsing uses no store, clock or fleet, so events are not yet matched to services.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ __all__ = ["EventClass", "FleetEvent", "Phase", "Severity", "StoredEvent", "Unre
 
 
 def normalise(body: bytes, *, content_type: str = "application/json", source: str | None = None) -> list[FleetEvent]:
-    """The events of a body that Alertmanager, Uptime Kuma, Grafana, Portainer or anything else sent as JSON.
+    """Parse a JSON payload from Alertmanager, Uptime Kuma, Grafana, Portainer or any other sender.
 
-    `source` is what the caller calls the sender; it counts only where the content does not tell.  Raises
-    UnreadableEvents (nothing can be read from it) and Refused (`too_large`).
+    `source` names the sender if the payload does not identify it. Raises UnreadableEvents (invalid payload) or Refused
+    (`too_large`).
     """
     return read_events(body, content_type=content_type, source=source)

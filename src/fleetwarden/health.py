@@ -1,4 +1,4 @@
-"""Supervisory health as evidence, schema `fleet.health.v1`.  Thin names over the domain's."""
+"""Public types for the health of a plane's dependencies, in schema `fleet.health.v1`."""
 
 from fleetwarden.domain.health import SCHEMA, DependencyEvidence, FleetHealthEvidence, HealthStatus, roll_up
 

@@ -1,6 +1,6 @@
-"""Telling people: the seam for notifiers, and a way to tell something of one's own through it.
+"""Public API for notifications: the notifier protocol, and functions to send your own notifications.
 
-Thin names over the layers.  Give a notifier of your own to `set_default_notifier`, or to `Plane(…, notifier=…)`.
+Pass a custom notifier to `set_default_notifier`, or to `Plane(…, notifier=…)`.
 """
 
 from fleetwarden.app.plugins.injection import send_notification, set_default_notifier

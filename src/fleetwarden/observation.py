@@ -1,6 +1,6 @@
-"""Observation: the seam for what sees a fleet, and what it reports.
+"""Public API for observers: the protocol and the observation records.
 
-Thin names over the layers.  Give an observer of your own to `fleetwarden.wiring.set_fleet_observer`.
+Pass a custom observer to `fleetwarden.wiring.set_fleet_observer`.
 """
 
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver

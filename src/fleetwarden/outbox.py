@@ -1,6 +1,6 @@
-"""The action outbox: the durable fence before every side effect.  Thin names over the port and its records.
+"""Public types of the action outbox, which durably records each action before its side effect.
 
-`ActionOutboxStore` is the part of a store that keeps it; a store that cannot do this in one transaction is refused.
+`ActionOutboxStore` is the outbox part of a store. A store that cannot update it transactionally is refused.
 """
 
 from fleetwarden.domain.actions import OutboxRecord, Outcome

@@ -1,6 +1,6 @@
-"""What answers events: playbooks of your own, and telling people of a failure that comes back.
+"""Public API for custom alert playbooks and for escalating repeated failures.
 
-Thin names over the layers.  A playbook is a list of `PlaybookStep`s, or a pure function that returns the next one.
+A playbook is a list of `PlaybookStep`s, or a pure function that returns the next one.
 """
 
 from fleetwarden.app.embedding.failures import escalate_repeated_failure

@@ -1,9 +1,8 @@
-"""The action policy for users: ask what a policy says, without a plane, a store or a clock.
+"""Public API for evaluating an action policy without a plane, a store or a clock.
 
-`evaluate` takes a policy as text or as a mapping, one request and the ledger's rows as plain values, and answers with
-plain values: for a notebook, a test of your own rules, or a check in a pipeline.  `ActionPolicy` is the same decision
-for programs that hold records.  It wraps `fleetwarden.domain.policy.engine`, which the live plane uses too;
-nothing is decided in this module, and whatever cannot be understood is answered with a denial, never with a guess.
+`evaluate` takes and returns plain values, for use in a notebook, a test or a pipeline. `ActionPolicy` makes the same
+decision on typed records. Both wrap `fleetwarden.domain.policy.engine`, which the live plane also uses. Invalid input
+results in a denial.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ __all__ = [
     "evaluate",
 ]
 
-FILE = "policy"  # what findings call a policy that was given as a value
+FILE = "policy"  # the file name in findings about a policy that was passed as a value
 
 
 def evaluate(
@@ -64,16 +63,16 @@ def evaluate(
     overrides: Sequence[Mapping[str, JsonValue]] = (),
     freezes: Sequence[str] = (),
 ) -> dict[str, JsonValue]:
-    """What `policy` (YAML text, or the same as a mapping) says to `request` at `now`.
+    """Evaluate `request` against `policy` (YAML text or the equivalent mapping) at `now`.
 
-    `request`: kind and target, optionally params, source (default `api`), direction, dry_run; its group and substrate
-    are those of `fleet` (name → group, owner, status, substrate, replicas) where the target is listed there.
-    `ledger`: earlier decisions as {kind, target, verdict, at, dry_run?}; those allowed count in the budgets.
-    `overrides`: stored overrides as {id, active?, and the rule's own keys}.  `freezes`: sentences; any freezes all.
-    Times are aware datetimes or RFC 3339 text; one without a zone is taken as UTC.
+    `request` has kind and target, and optionally params, source (default `api`), direction and dry_run. Its group and
+    substrate come from `fleet` (name → group, owner, status, substrate, replicas) if the target is listed there.
+    `ledger` lists earlier decisions as {kind, target, verdict, at, dry_run?}; the allowed ones count against budgets.
+    `overrides` lists stored overrides as {id, active?, and the rule's keys}. `freezes` lists freeze descriptions; any
+    entry freezes everything. Times are aware datetimes or RFC 3339 text; one without a zone is taken as UTC.
 
-    Answers {verdict, code, reason, rule, source, policy_digest, numbers, queued_by, notify}.  Where the policy is not
-    valid, `error` says why and the shipped default decides; anything else that cannot be understood is a denial.
+    Returns {verdict, code, reason, rule, source, policy_digest, numbers, queued_by, notify}. If the policy is invalid,
+    `error` gives the cause and the built-in policy decides. Any other invalid input results in a denial.
     """
     error = ""
     in_force = SHIPPED
@@ -86,7 +85,7 @@ def evaluate(
 
 
 class ActionPolicy:
-    """A policy, and the stored overrides that outrank it, ready to be asked."""
+    """A parsed policy, with the stored overrides that take precedence over it."""
 
     def __init__(self, policy: Policy = SHIPPED, overrides: Sequence[Rule] = ()) -> None:
         self.policy = policy
@@ -100,11 +99,11 @@ class ActionPolicy:
     def decide(
         self, request: ActionRequest, ledger: BudgetLedger, now: Micros, situation: Situation | None = None
     ) -> Ruling:
-        """Decide a request on the ledger's budgets.  Never raises: what goes wrong inside is a denial."""
+        """Decide a request against the ledger's budgets. Never raises: an internal error results in a denial."""
         return decide(self.policy, self.overrides, request, ledger, situation or Situation(), now)
 
     def option(self, name: str, default: JsonValue = None) -> JsonValue:
-        """One of the file's `options:`, or `default` where there is no such option."""
+        """Return one of the file's `options:`, or `default` for an unknown option."""
         try:
             return self.policy.option(name)
         except KeyError:
@@ -139,13 +138,13 @@ def _rule(
         return refuse(policy, "structure", f"denied, the request is malformed: {problem}")
     try:
         rows, at = Rows(ledger), micros_of(now)
-        rules = [rule for one in overrides if (rule := override_of(one)) is not None]
-        asked = request_of(request, fleet)
+        rules = [rule for override in overrides if (rule := override_of(override)) is not None]
+        parsed = request_of(request, fleet)
         situation = Situation(freezes=tuple(freezes))
     except (KeyError, TypeError, ValueError, AttributeError, OverflowError, FleetError) as error:
-        said = f"{type(error).__name__}: {error}"
-        return refuse(policy, "error", f"denied, the request's context cannot be read ({said})")
-    return decide(policy, rules, asked, rows, situation, at)
+        cause = f"{type(error).__name__}: {error}"
+        return refuse(policy, "error", f"denied, the request's context cannot be read ({cause})")
+    return decide(policy, rules, parsed, rows, situation, at)
 
 
 def _answer(ruling: Ruling) -> dict[str, JsonValue]:

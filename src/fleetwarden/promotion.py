@@ -1,7 +1,4 @@
-"""Promotions that ask first: a pipeline's own merge, governed by policy, approvals and freezes.
-
-Thin names over the layers.
-"""
+"""Public API for gating a pipeline's merge on policy, approvals and freezes."""
 
 from fleetwarden.adapters.actions_client import ActionsOverHttp
 from fleetwarden.app.embedding.promotion import Actions, GovernedAutoMerger, MergeState, PlaneActions, Promotion

@@ -1,4 +1,4 @@
-"""The reconciler's public record: what one pass saw, asked for, and was told.  A thin name over the controller's."""
+"""The public report of a reconciler pass: its observations, proposals and verdicts."""
 
 from fleetwarden.controllers.reconciler.controller import ReconcileReport
 

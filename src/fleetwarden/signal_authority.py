@@ -1,8 +1,7 @@
-"""The boundary for samples from elsewhere: batch queries, pages, who vouches, and what is kept as evidence.
+"""Public API for external sample sources: batch queries, paging, authentication and stored evidence.
 
-Thin names over the layers.  A source of your own fulfils `SignalPageSource` and is read by a `SignalReader`; who its
-samples are from is checked by a `SignalAuthenticator`.  Give `PagedSignals` to
-`fleetwarden.wiring.set_scaling_signal_provider` to scale on such a source.
+A custom source implements `SignalPageSource` and is read by a `SignalReader`; a `SignalAuthenticator` verifies the
+origin of its samples. To scale on it, pass `PagedSignals` to `fleetwarden.wiring.set_scaling_signal_provider`.
 """
 
 from fleetwarden.adapters.signal_sources.attestation import KeyedAuthenticator, OpaqueReferenceAuthenticator

@@ -1,7 +1,6 @@
-"""Scaling signals: the seam for providers, and the records that pass through it.
+"""Public API for scaling signals: the provider protocol and its records.
 
-Thin names over the layers.  Give a provider of your own to `fleetwarden.wiring.set_scaling_signal_provider`, or to
-`Plane(…, signals=…)`.
+Pass a custom provider to `fleetwarden.wiring.set_scaling_signal_provider`, or to `Plane(…, signals=…)`.
 """
 
 from fleetwarden.app.plugins.injection import set_scaling_signal_provider

@@ -1,7 +1,4 @@
-"""Watching a service after a change: beginning a watch of your own, and doing the steps of watches by hand.
-
-Thin names over the layers.
-"""
+"""Public API for deploy watches: start a watch after your own change, or run due watch steps manually."""
 
 from fleetwarden.app.embedding.watch import run_deploy_watch, watch_deploy
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, Probe, WatchStatus

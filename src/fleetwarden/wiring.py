@@ -5,7 +5,7 @@
     wiring.set_fleet_actuator(MyActuator())
     cli.main()
 
-What is set before a plane is built is used by it.  It never changes a plane that runs already.
+A plane uses whatever was set before it was built.  A running plane is not affected.
 """
 
 from __future__ import annotations

@@ -298,8 +298,8 @@ class EachLookPages(OnAlerts):
     tilt = STORMY
 
     def into(self, history: History) -> None:
-        tell = circuit_breaker._tell
-        self.replace(circuit_breaker, "_tell", lambda tx, before, after: tell(tx, Storms(), after))
+        tell = circuit_breaker._notify
+        self.replace(circuit_breaker, "_notify", lambda tx, before, after: tell(tx, Storms(), after))
 
 
 class AlertsPageInAStorm(OnAlerts):

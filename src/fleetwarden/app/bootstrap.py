@@ -344,7 +344,7 @@ class Plane:
             Subscription(name="supervision", interval_s=5.0, run=self._supervise, leased=False),
         ]
         if self.neighbours is not None:
-            publisher = self.neighbours.publisher(self.sightings, self._looked)
+            publisher = self.neighbours.publisher(self.sightings, self._on_observation)
             look_every_s = self.neighbours.interval_s
             every.append(
                 Subscription(name=HOST_OBSERVER, interval_s=look_every_s, run=lambda _: publisher.run(), leased=False)
@@ -356,7 +356,7 @@ class Plane:
             every.append(Subscription(name=PUSH, interval_s=1.0, run=self._pushed, leased=False, vital=False))
         else:
             observe_only = ObserveOnlyMode(
-                self.configuration, self.sightings, self.reconciler, looked=self._looked, pausing=self._pausing
+                self.configuration, self.sightings, self.reconciler, looked=self._on_observation, pausing=self._pausing
             )
             every += observe_only.subscriptions(settings.fleet_reconciler_interval if shared is None else None)
         return every
@@ -373,11 +373,11 @@ class Plane:
         if self._mark is not None:
             self._mark.advance(self.store)
 
-    def _looked(self, services: Sequence[Service], look: Observation) -> None:
+    def _on_observation(self, services: Sequence[Service], observation: Observation) -> None:
         """Update health from an observation, even on a standby plane."""
-        self.supervision.looked(look, self.sightings.asked(services))
+        self.supervision.looked(observation, self.sightings.asked(services))
         if not self.settings.fleet_reconciler:
-            self._outages.observe(look)
+            self._outages.observe(observation)
 
     def _pushed(self, _: LeaseFence | None) -> int:
         assert self.push is not None

@@ -56,15 +56,15 @@ class Component:
     """A feature of the plane.  It overrides the hooks that it needs."""
 
     def subscriptions(self) -> Sequence[Subscription]:
-        """Its periodic passes."""
+        """Return its periodic passes."""
         return ()
 
     def handlers(self) -> Mapping[str, Handler]:
-        """Its work queue handlers, by kind of work."""
+        """Return its work queue handlers, by kind of work."""
         return {}
 
     def warnings(self) -> Sequence[str]:
-        """Its lines in `status`."""
+        """Return its lines for `status`."""
         return ()
 
     def refresh(self) -> None:

@@ -199,9 +199,9 @@ def as_error(status: int, body: Any, url: str) -> FleetError:
     return FleetError(f"the plane failed: {detail}" if status >= 500 else detail, code=code, hint=hint)
 
 
-def _refused(told: Mapping[str, Any]) -> str:
+def _refused(problem: Mapping[str, Any]) -> str:
     """Summarise the per-item errors of a rejected batch."""
-    errors = told.get("errors")
+    errors = problem.get("errors")
     listed = [entry for entry in errors if isinstance(entry, dict)] if isinstance(errors, list) else []
     several = len(listed) > 1
     return "; ".join(
@@ -210,8 +210,8 @@ def _refused(told: Mapping[str, Any]) -> str:
     )
 
 
-def _findings(told: Mapping[str, Any]) -> list[Problem]:
-    errors = told.get("errors")
+def _findings(problem: Mapping[str, Any]) -> list[Problem]:
+    errors = problem.get("errors")
     listed = [entry for entry in errors if isinstance(entry, dict)] if isinstance(errors, list) else []
     return [Problem(str(entry.get("where", "")), 0, str(entry.get("reason", ""))) for entry in listed]
 

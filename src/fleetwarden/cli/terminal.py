@@ -29,12 +29,12 @@ def clean(text: object) -> str:
     return "".join(char if char.isprintable() else _escaped(char) for char in joined)
 
 
-def _escaped(one: str) -> str:
-    if one == "\t" or unicodedata.category(one) == "Zs":
+def _escaped(character: str) -> str:
+    if character == "\t" or unicodedata.category(character) == "Zs":
         return " "
-    if one in "\u200c\u200d":  # joiners are part of emoji and of several scripts
-        return one
-    return one.encode("unicode_escape").decode("ascii")
+    if character in "\u200c\u200d":  # joiners are part of emoji and of several scripts
+        return character
+    return character.encode("unicode_escape").decode("ascii")
 
 
 def width_of(text: str) -> int:

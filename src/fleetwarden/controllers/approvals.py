@@ -97,7 +97,7 @@ class ApprovalService:
         required team).
         """
         approval = self._store.read(lambda tx: tx.approvals.get(seq))
-        seen = self._look(approval.request)
+        seen = self._observe(approval.request)
         freeze_file = self._configuration.freeze_file()
 
         def run(tx: Tx) -> tuple[VoteResult, ActionApproval, str]:
@@ -122,7 +122,7 @@ class ApprovalService:
                 )
             granted = tx.approvals.move(seq, came_from=ApprovalState.PENDING, to=ApprovalState.GRANTED)
             ruling = evaluate_policy(tx, configuration, freeze_file, granted.request, waives=frozenset(granted.waives))
-            if (void_reason := _ends_it(granted, ruling, seen, configuration)) is not None:
+            if (void_reason := _void_reason(granted, ruling, seen, configuration)) is not None:
                 approval_ended(tx, granted, void_reason)
                 end_approval(tx, granted, ApprovalState.VOIDED, f"not executed: {void_reason}")
                 return VoteResult.VOIDED, tx.approvals.get(seq), void_reason
@@ -164,7 +164,9 @@ class ApprovalService:
                 now = self._answerable(tx, seq, by)
                 tx.approvals.vote(seq, Vote(by=by, decision="denied", reason=reason, at=tx.now(), teams=teams))
             elif now.status is not ApprovalState.GRANTED or _begun(tx, now):
-                raise Conflict(f"{now.id} is {_told(now)}: it can no longer be rejected", code="already_decided")
+                raise Conflict(
+                    f"{now.id} is {_describe_status(now)}: it can no longer be rejected", code="already_decided"
+                )
             self._note(tx, now, by, "rejected", reason)
             _drop_prepared(tx, now, f"{now.id} was rejected by {by}")
             note = f"rejected by {by}" + (f": {reason}" if reason else "")
@@ -299,8 +301,8 @@ class ApprovalService:
         seq = int(item.payload["approval"])
         approval = self._store.read(lambda tx: tx.approvals.get(seq))
         if approval.status is not ApprovalState.GRANTED:
-            return Step.done(f"{approval.id} is {_told(approval)}")
-        seen = self._look(approval.request)
+            return Step.done(f"{approval.id} is {_describe_status(approval)}")
+        seen = self._observe(approval.request)
         freeze_file = self._configuration.freeze_file()
 
         def run(tx: Tx) -> Step:
@@ -309,7 +311,7 @@ class ApprovalService:
             now = tx.approvals.get(seq)
             require_claim(tx, item)
             if now.status is not ApprovalState.GRANTED:
-                return Step.done(f"{now.id} is {_told(now)}")
+                return Step.done(f"{now.id} is {_describe_status(now)}")
             self._gate.texts.keep(tx, configuration)
             if now.request.kind in PROPOSALS:  # nothing to execute: the grant is an acknowledgement
                 tx.approvals.move(
@@ -320,10 +322,10 @@ class ApprovalService:
                 return Step.later(RETRY_S, "started; the approval closes with its outcome")
             request = msgspec.structs.replace(now.request, evidence=_evidence(now, seen[1]))
             ruling = evaluate_policy(tx, configuration, freeze_file, request, waives=frozenset(now.waives))
-            if (reason := _ends_it(now, ruling, seen, configuration)) is not None:
+            if (reason := _void_reason(now, ruling, seen, configuration)) is not None:
                 end_approval(tx, now, ApprovalState.VOIDED, f"not executed: {reason}")
                 return Step.done(reason)
-            if (reason := _holds_it(tx, now, seen, configuration)) is not None:
+            if (reason := _block_reason(tx, now, seen, configuration)) is not None:
                 return Step.later(RETRY_S, reason)
             return self._admit_again(tx, now, ruling, seen)
 
@@ -350,11 +352,11 @@ class ApprovalService:
             )
         )
         if ruling.verdict is Verdict.QUEUE_APPROVAL:
-            return self._ask_again(tx, approval, decision.seq, ruling)
+            return self._request_again(tx, approval, decision.seq, ruling)
         self._gate.prepare(tx, decision, approval)
         return Step.later(RETRY_S, "authorised")
 
-    def _ask_again(self, tx: Tx, approval: ActionApproval, decision_seq: int, ruling: Ruling) -> Step:
+    def _request_again(self, tx: Tx, approval: ActionApproval, decision_seq: int, ruling: Ruling) -> Step:
         """Replace a grant with a new approval request, because further checks now require approval."""
         waives = tuple(sorted({*approval.waives, *ruling.queued_by}))
         tx.approvals.move(
@@ -372,7 +374,7 @@ class ApprovalService:
     def _answerable(self, tx: Tx, seq: int, by: str) -> ActionApproval:
         now = tx.approvals.get(seq)
         if now.status is not ApprovalState.PENDING:
-            raise Conflict(f"{now.id} is {_told(now)}", code="already_decided")
+            raise Conflict(f"{now.id} is {_describe_status(now)}", code="already_decided")
         if now.expires_at <= tx.now():
             raise Conflict(f"{now.id} expired at {rfc3339(now.expires_at)}", code="expired")
         if any(vote.by == by for vote in now.votes):
@@ -395,7 +397,7 @@ class ApprovalService:
             detail={"approval": approval.id, "reason": reason, "digest": approval.digest},
         )
 
-    def _look(self, request: ActionRequest) -> _Seen:
+    def _observe(self, request: ActionRequest) -> _Seen:
         effective = self._store.read(
             lambda tx: effective_configuration(tx, self._configuration.current(), [request.target])
         )
@@ -403,7 +405,7 @@ class ApprovalService:
         return service, None if service is None else self._sightings.look_at(service)
 
 
-def _ends_it(approval: ActionApproval, ruling: Ruling, seen: _Seen, configuration: Configuration) -> str | None:
+def _void_reason(approval: ActionApproval, ruling: Ruling, seen: _Seen, configuration: Configuration) -> str | None:
     """Return why a grant is permanently void: its target is gone, or the action is unnecessary or forbidden.
 
     An unreadable registry or an unobserved service never voids it.
@@ -432,10 +434,10 @@ def _obsolete(
     observed = observation.of(request.target)
     if request.source != Source.RECONCILER or (observed is not None and observed.status is not ServiceStatus.UP):
         observed = None  # only the policy and the registry are checked
-    return _ends_it(approval, ruling, (fleet.services.get(request.target), observed), configuration)
+    return _void_reason(approval, ruling, (fleet.services.get(request.target), observed), configuration)
 
 
-def _holds_it(tx: Tx, approval: ActionApproval, seen: _Seen, configuration: Configuration) -> str | None:
+def _block_reason(tx: Tx, approval: ActionApproval, seen: _Seen, configuration: Configuration) -> str | None:
     """Return the reason for a temporary block, or None."""
     request = msgspec.structs.replace(approval.request, evidence=_evidence(approval, seen[1]))
     if configuration.fleet.error:
@@ -462,6 +464,6 @@ def _evidence(approval: ActionApproval, observed: ObservedService | None) -> Evi
     return Evidence(observed_at=observed.observed_at, reason=approval.request.evidence.reason, facts=facts(observed))
 
 
-def _told(approval: ActionApproval) -> str:
+def _describe_status(approval: ActionApproval) -> str:
     description = approval.status.value
     return f"{description} ({approval.note})" if approval.note else description

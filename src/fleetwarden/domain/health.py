@@ -103,13 +103,13 @@ def trouble(evidence: FleetHealthEvidence) -> str:
     bad = [
         f"{name} is {dependency.status.value}"
         for name, dependency in evidence.dependencies.items()
-        if not _well(dependency)
+        if not _is_healthy(dependency)
     ]
     return f"the plane's health is {evidence.status.value}" + (f" ({', '.join(bad[:3])})" if bad else "")
 
 
-def _well(one: DependencyEvidence) -> bool:
-    return one.status is HealthStatus.HEALTHY
+def _is_healthy(dependency: DependencyEvidence) -> bool:
+    return dependency.status is HealthStatus.HEALTHY
 
 
 def assess(dependencies: Sequence[DependencyHealth], now: Micros) -> FleetHealthEvidence:
@@ -141,19 +141,19 @@ def assess(dependencies: Sequence[DependencyHealth], now: Micros) -> FleetHealth
     )
 
 
-def _aged(one: DependencyHealth, now: Micros) -> HealthStatus:
-    return HealthStatus.UNAVAILABLE if now - one.checked_at > one.max_age_us else one.status
+def _aged(dependency: DependencyHealth, now: Micros) -> HealthStatus:
+    return HealthStatus.UNAVAILABLE if now - dependency.checked_at > dependency.max_age_us else dependency.status
 
 
-def _evidence(one: DependencyHealth, status: HealthStatus, now: Micros) -> DependencyEvidence:
-    stale = ("evidence is too old",) if status is not one.status else ()
-    fresh = None if one.last_success_at is None else max(0.0, seconds(now - one.last_success_at))
-    kept = tuple(text[:DIAGNOSTIC_LENGTH_MAX] for text in (*stale, *one.diagnostics)[:DIAGNOSTICS_MAX])
+def _evidence(dependency: DependencyHealth, status: HealthStatus, now: Micros) -> DependencyEvidence:
+    stale = ("evidence is too old",) if status is not dependency.status else ()
+    fresh = None if dependency.last_success_at is None else max(0.0, seconds(now - dependency.last_success_at))
+    kept = tuple(text[:DIAGNOSTIC_LENGTH_MAX] for text in (*stale, *dependency.diagnostics)[:DIAGNOSTICS_MAX])
     return DependencyEvidence(
         status=status,
-        checked_at=one.checked_at,
-        last_success_at=one.last_success_at,
+        checked_at=dependency.checked_at,
+        last_success_at=dependency.last_success_at,
         freshness_seconds=fresh,
-        error_class="stale" if stale and not one.error_class else one.error_class,
+        error_class="stale" if stale and not dependency.error_class else dependency.error_class,
         diagnostics=kept,
     )

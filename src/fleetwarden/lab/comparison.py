@@ -93,11 +93,11 @@ def compare(
     load = load_of(ticks, blocks[0][1], aggregation, recorded_replicas)
     runs = [(name, backtest(block, load, replicas=replicas, ready_after_s=ready_after_s)) for name, block in blocks]
     return Comparison(
-        service=service, source=source, load=load, runs=runs, notes=[*notes, *_doubts(ticks, blocks, ready_after_s)]
+        service=service, source=source, load=load, runs=runs, notes=[*notes, *_caveats(ticks, blocks, ready_after_s)]
     )
 
 
-def _doubts(ticks: Ticks, blocks: Sequence[tuple[str, ScalingBlock]], ready_after_s: float) -> list[str]:
+def _caveats(ticks: Ticks, blocks: Sequence[tuple[str, ScalingBlock]], ready_after_s: float) -> list[str]:
     notes = []
     if ticks.unusable:
         notes.append(

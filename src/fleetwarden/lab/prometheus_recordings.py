@@ -100,12 +100,12 @@ def read_range(
     source: PrometheusSource,
     definitions: Mapping[str, Definition],
     service: str,
-    asked: Range,
+    time_range: Range,
     *,
     progress: Callable[[float], None] = lambda _: None,
 ) -> tuple[Recording, list[str]]:
     """Fetch the recording and its caveats. Raises Retryable, or Misconfigured if the range has no data."""
-    span = asked.span()
+    span = time_range.span()
     columns: dict[str, list[float]] = {}
     notes: list[str] = []
     share = 1 / len(definitions)
@@ -121,7 +121,7 @@ def read_range(
     finally:
         source.close()
     first, last = known_ends(columns, span.count)
-    where = f"{rfc3339(asked.start)} to {rfc3339(asked.end)}"
+    where = f"{rfc3339(time_range.start)} to {rfc3339(time_range.end)}"
     if last < first:
         raise Misconfigured(
             f"{source.name} has no sample for {service} from {where}",

@@ -70,34 +70,34 @@ TONES = {
 
 
 def act(kind: object) -> str:
-    """`restart_service` → `restart`; a kind of somebody else stays as it is."""
+    """Shorten `restart_service` to `restart`. External kinds are unchanged."""
     return _VERBS.get(str(kind), (str(kind), ""))[0]
 
 
 def _object(kind: object, target: object, params: Mapping[str, Any]) -> str:
-    """What an action is about: `web`, `web#1`, `web to 3 replicas`."""
-    said = str(target)
+    """Describe an action's target: `web`, `web#1`, `web to 3 replicas`."""
+    text = str(target)
     replica, replicas = params.get("replica"), params.get("replicas")
     if replica is not None:
-        said += f"#{replica}"
+        text += f"#{replica}"
     known = {"replica"}
-    if type(replicas) is int:  # of somebody else's kind it may be anything
+    if type(replicas) is int:  # for an external kind it may be any type
         known.add("replicas")
         joined = "with" if kind == "start_service" else "to"
-        said += f" {joined} {counted(replicas, 'replica')}"
+        text += f" {joined} {counted(replicas, 'replica')}"
     extra = [f"{name} {value}" for name, value in params.items() if name not in known]
-    return f"{said} ({', '.join(extra)})" if extra else said
+    return f"{text} ({', '.join(extra)})" if extra else text
 
 
 def asked_for(item: Mapping[str, Any]) -> str:
-    """A request in words: `restart web#1`, `scale web to 3 replicas`, with "would" where it is a dry run."""
+    """Describe a request: `restart web#1`, `scale web to 3 replicas`, with "would" for a dry run."""
     verb = act(item.get("kind"))
-    words = f"{verb} {_object(item.get('kind'), item.get('target'), item.get('params') or {})}"
-    return f"would {words} (dry run)" if item.get("dry_run") else words
+    text = f"{verb} {_object(item.get('kind'), item.get('target'), item.get('params') or {})}"
+    return f"would {text} (dry run)" if item.get("dry_run") else text
 
 
 def done_words(item: Mapping[str, Any], *, replica: object = None, counts: str = "") -> str:
-    """An execution in words, without its target: `restarted`, `would restart (dry run)`, `restart failed: code`."""
+    """Describe an execution without its target: `restarted`, `would restart (dry run)`, `restart failed: code`."""
     kind, state = str(item.get("kind")), item.get("state")
     verb, past = _VERBS.get(kind, (kind, f"{kind} done"))
     which = (counts and f" {counts}") if replica is None else f" #{replica}"
@@ -132,7 +132,7 @@ def acting_on(status: Mapping[str, Any]) -> str:
 
 
 def status_word(state: object) -> str:
-    """A stored state in plain words; those that are plain already stay."""
+    """Return the display label of a stored state."""
     return _STATUS.get(str(state), str(state).replace("_", " "))
 
 

@@ -13,7 +13,7 @@ __all__ = ["ago", "instant_of", "localised", "parsed", "shown", "spelled"]
 
 
 def spelled(seconds: float) -> str:
-    """A span in its two largest units: `0.8 s`, `12 s`, `3 min 41 s`, `2 h 5 min`, `3 d 4 h`.  Negative counts as 0."""
+    """Format a duration in its two largest units: `0.8 s`, `3 min 41 s`, `3 d 4 h`. Negative counts as 0."""
     if seconds < 10:
         tenths = max(0, round(seconds * 10))
         return f"{tenths // 10} s" if tenths % 10 == 0 else f"{tenths / 10:.1f} s"
@@ -28,12 +28,12 @@ def spelled(seconds: float) -> str:
 _STAMP = re.compile(
     r"(?P<date>\d{4}-\d{2}-\d{2})(?:T| )(?P<time>\d{2}:\d{2}:\d{2}(?:\.\d{1,6})?)(?:Z|\+00:00| UTC)", re.ASCII
 )
-_HEADER_S = 1.0  # the Date of an answer has whole seconds: what is younger than that has happened
+_HEADER_S = 1.0  # the Date header has whole seconds, so anything less than that ahead is already past
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def parsed(text: object) -> datetime | None:
-    """The aware moment that an API time names, or None if it is no time."""
+    """Parse an API timestamp into an aware datetime, or return None."""
     if not isinstance(text, str):
         return None
     try:
@@ -44,20 +44,20 @@ def parsed(text: object) -> datetime | None:
 
 
 def instant_of(micros: int) -> datetime:
-    """Microseconds since the epoch as an aware moment."""
+    """Convert microseconds since the epoch to an aware datetime."""
     return _EPOCH + timedelta(microseconds=micros)
 
 
 def shown(text: object, now: datetime | None, *, seconds: bool = True) -> str:
-    """A time as one says it today: `14:20:07`, `tomorrow 14:02`, `yesterday 9:30`, else `2026-12-31 14:02`.
+    """Format a time relative to today: `14:20:07`, `tomorrow 14:02`, `yesterday 9:30`, else `2026-12-31 14:02`.
 
-    `seconds` false leaves them out of a time of today.
+    With `seconds` false, today's times omit the seconds.
     """
     when = parsed(text)
-    return "" if text is None else str(text) if when is None else _told(when, now, seconds=seconds)
+    return "" if text is None else str(text) if when is None else _format_local(when, now, seconds=seconds)
 
 
-def _told(when: datetime, now: datetime | None, *, seconds: bool) -> str:
+def _format_local(when: datetime, now: datetime | None, *, seconds: bool) -> str:
     local = when.astimezone()
     if now is None:
         return local.strftime("%Y-%m-%d %H:%M:%S")
@@ -69,27 +69,27 @@ def _told(when: datetime, now: datetime | None, *, seconds: bool) -> str:
 
 
 def ago(text: object, now: datetime | None) -> str:
-    """How long ago, or how far ahead: `12 s ago`, `4 min ago`, `in 3 h`.  One unit is precise enough here."""
+    """Format a relative time in one unit: `12 s ago`, `4 min ago`, `in 3 h`."""
     when = parsed(text)
     if when is None or now is None:
         return shown(text, now)
     span = (now - when).total_seconds()
     if -_HEADER_S < span < 0:
         return "now"
-    told = _coarse(abs(span))
-    return f"{told} ago" if span >= 0 else f"in {told}"
+    amount = _coarse(abs(span))
+    return f"{amount} ago" if span >= 0 else f"in {amount}"
 
 
 def _coarse(seconds: float) -> str:
-    """`4 min 12 s` is read as `4 min`."""
+    """Keep only the largest unit: `4 min 12 s` becomes `4 min`."""
     return " ".join(spelled(seconds).split(" ")[:2])
 
 
 def localised(text: str, now: datetime | None) -> str:
-    """A sentence of the plane with every UTC time in it turned into a local one."""
+    """Replace every UTC timestamp in a message with local time."""
 
     def local(found: re.Match[str]) -> str:
         when = parsed(f"{found['date']}T{found['time']}+00:00")
-        return found[0] if when is None else _told(when, now, seconds=True)
+        return found[0] if when is None else _format_local(when, now, seconds=True)
 
     return _STAMP.sub(local, text)

@@ -80,9 +80,9 @@ class FakeSignals:
             self.last_batch = tuple(pairs)
             if self._broken:
                 raise Retryable(self._broken)
-            return {pair: self._one(pair, at) for pair in pairs}
+            return {pair: self._reading(pair, at) for pair in pairs}
 
-    def _one(self, pair: Pair, at: Micros) -> Reading:
+    def _reading(self, pair: Pair, at: Micros) -> Reading:
         key = (pair.service, pair.signal)
         if key in self._errors:
             return self._errors[key]

@@ -101,7 +101,7 @@ class _State:
 
 
 @dataclass(slots=True, eq=False)
-class _Parcel:
+class _InFlight:
     """A request in flight."""
 
     due: float
@@ -110,7 +110,7 @@ class _Parcel:
     waited_for: bool
     arrived: bool = False
     end: str = ""  # how it ended: landed, cut, missed or not_up
-    double: _Parcel | None = None  # its duplicate delivery
+    double: _InFlight | None = None  # its duplicate delivery
 
 
 class FakeSubstrate:
@@ -158,7 +158,7 @@ class FakeSubstrate:
         self._told = told or (lambda _: None)
         self._lock = RLock()
         self._states: dict[str, _State] = {}
-        self._wire: list[_Parcel] = []
+        self._wire: list[_InFlight] = []
         self._made = 0
         self._never = Event()
 
@@ -180,7 +180,9 @@ class FakeSubstrate:
 
     def _seen(self, service: Service, at: Micros) -> ObservedService:
         state = self._state(service.name)
-        instances = tuple(self._one(service.name, index, state.slots[index]) for index in sorted(state.slots))
+        instances = tuple(
+            self._observed_instance(service.name, index, state.slots[index]) for index in sorted(state.slots)
+        )
         ready = sum(instance.status is InstanceStatus.UP for instance in instances)
         starting = any(instance.status is InstanceStatus.STARTING for instance in instances)
         if service.name in self.blurred:
@@ -207,20 +209,20 @@ class FakeSubstrate:
             writer=state.writer,
         )
 
-    def _one(self, name: str, index: int, one: _Instance) -> ObservedInstance:
+    def _observed_instance(self, name: str, index: int, instance: _Instance) -> ObservedInstance:
         if name in self.blurred:
             status = InstanceStatus.UNKNOWN
-        elif not one.alive or not one.well:
+        elif not instance.alive or not instance.well:
             status = InstanceStatus.DOWN
         else:
-            status = InstanceStatus.UP if self._clock.monotonic() >= one.ready_at else InstanceStatus.STARTING
+            status = InstanceStatus.UP if self._clock.monotonic() >= instance.ready_at else InstanceStatus.STARTING
         return ObservedInstance(
             id=str(index),
             status=status,
-            started_at=one.started_at,
-            identity=one.identity,
-            key=one.key,
-            version=one.version,
+            started_at=instance.started_at,
+            identity=instance.identity,
+            key=instance.key,
+            version=instance.version,
         )
 
     # ------------------------------------------------------------------------------------------------ evidence
@@ -280,7 +282,7 @@ class FakeSubstrate:
     def _send(self, call: ActuationCall, delivery: Delivery) -> Outcome:
         if not delivery.lands:
             self._note(call, "dropped")
-            return _unheard()
+            return _timed_out()
         pending = self._post(call, delivery, delivery.travel_s, waited_for=True)
         if delivery.doubled_s is not None:
             after_s = delivery.travel_s + delivery.doubled_s
@@ -292,7 +294,7 @@ class FakeSubstrate:
             self._land(pending, pausing=True)
         pending.waited_for = False
         if not pending.arrived or delivery.answer is Answer.LOST:
-            return _unheard()
+            return _timed_out()
         if pending.end == "missed":
             return Outcome(ok=False, code="nothing_there", detail="there was nothing to act on")
         if pending.end == "cut":
@@ -302,16 +304,16 @@ class FakeSubstrate:
         started = self._state(call.request.target).version if call.request.kind == Kind.START else ""
         return Outcome(ok=True, detail="done", evidence={"version": started} if started else {})
 
-    def _post(self, call: ActuationCall, delivery: Delivery, after_s: float, *, waited_for: bool) -> _Parcel:
+    def _post(self, call: ActuationCall, delivery: Delivery, after_s: float, *, waited_for: bool) -> _InFlight:
         due = self._clock.monotonic() + after_s
         if self.lateness_s is not None:
             due = min(due, call.deadline + self.lateness_s)
-        pending = _Parcel(due, call, delivery, waited_for)
+        pending = _InFlight(due, call, delivery, waited_for)
         with self._lock:
             self._wire.append(pending)
         return pending
 
-    def _wait_for(self, parcel: _Parcel, deadline: float) -> None:
+    def _wait_for(self, parcel: _InFlight, deadline: float) -> None:
         while not parcel.arrived:
             now = self._clock.monotonic()
             if now >= min(parcel.due, deadline):
@@ -334,7 +336,7 @@ class FakeSubstrate:
         with self._lock:
             return [pending.call.key for pending in self._wire]
 
-    def _land(self, parcel: _Parcel, *, pausing: bool) -> None:
+    def _land(self, parcel: _InFlight, *, pausing: bool) -> None:
         with self._lock:
             if parcel not in self._wire:
                 return
@@ -512,5 +514,5 @@ class FakeSubstrate:
         return self._states.setdefault(name, _State())
 
 
-def _unheard() -> Outcome:
+def _timed_out() -> Outcome:
     return Outcome(ok=False, unknown_outcome=True, code="timeout", detail="no response before the deadline")

@@ -16,9 +16,9 @@ START: Micros = 1_800_000_000 * SECOND  # 2027-01-15T08:00:00Z
 
 
 class FakeClock:
-    """A `Clock` whose time passes only when it is told to, or when somebody waits.
+    """A `Clock` that advances only manually or on a wait.
 
-    `now` is in microseconds since the epoch, `monotonic` in seconds since this clock was made.
+    `now` is in microseconds since the epoch, and `monotonic` in seconds since the clock was created.
     """
 
     def __init__(self, now: Micros = START) -> None:

@@ -20,7 +20,7 @@ from fleetwarden.adapters.signal_sources import prometheus
 from fleetwarden.adapters.signal_sources import prometheus as adapter
 from fleetwarden.adapters.signal_sources.prometheus import MARK, QUERIES_MAX, PrometheusSource, expression, read_all
 from fleetwarden.adapters.signal_sources.workers import SLOTS, QueryWorkers
-from fleetwarden.controllers.autoscaler.inputs import _too_thin
+from fleetwarden.controllers.autoscaler.inputs import _is_partial
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.signals.builtin import USAGE
 from fleetwarden.domain.signals.model import (
@@ -164,8 +164,8 @@ def test_an_average_of_fewer_series_than_ready_replicas_shrinks_nothing(
         name="a", observed_at=0, source="t", status=ServiceStatus.UP, presence=Presence.STARTED,
         ready=ready, existing=ready, total=ready,
     )  # fmt: skip
-    assert _too_thin(sample, seen) is not shrinks
-    assert not _too_thin(msgspec.structs.replace(sample, series=0), seen)  # nobody counted: pushed, or of one's own
+    assert _is_partial(sample, seen) is not shrinks
+    assert not _is_partial(msgspec.structs.replace(sample, series=0), seen)  # nobody counted: pushed, or of one's own
 
 
 @pytest.mark.req("SGP-10")

@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.cli.commands.backtest import _Asked, _moment, _queries
+from fleetwarden.cli.commands.backtest import _moment, _queries, _RecordingOptions
 from fleetwarden.domain.errors import Misconfigured
 
 CSV = Path("load.csv")
 URL = "http://127.0.0.1:9090"
 
 
-def asked(csv: Path | None = None, prometheus: str | None = None, **over: Any) -> _Asked:
+def asked(csv: Path | None = None, prometheus: str | None = None, **over: Any) -> _RecordingOptions:
     given: dict[str, Any] = {"queries": (), "span": None, "start": None, "end": None, "step": None, **over}
-    return _Asked(csv, prometheus, **given)
+    return _RecordingOptions(csv, prometheus, **given)
 
 
 @pytest.mark.req("ASC-14")

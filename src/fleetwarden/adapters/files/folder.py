@@ -169,10 +169,10 @@ class ConfigurationFolder:
                 return
             self._good_fleet, self._seen = None, before
             self._read_fleet(before)
-            self._seen = self._look()
+            self._seen = self._read_with_grace()
             self._current = self._reread(before, self._seen, self._current)
 
-    def _look(self) -> _Seen:
+    def _read_with_grace(self) -> _Seen:
         """The files, with an override file that has only just disappeared still in place."""
         seen, previous = self._read_files(), self._seen.override
         if seen.override.exists or not previous.exists or self._override_chosen:
@@ -201,12 +201,12 @@ class ConfigurationFolder:
 
         A file that keeps changing is treated as unreadable.
         """
-        before = last = self._look()
+        before = last = self._read_with_grace()
         for _ in range(SETTLE_TRIES_MAX):
             if last.fingerprint == self._seen.fingerprint:
                 return None
             self._clock.wait(threading.Event(), SETTLE_S)
-            again = self._look()
+            again = self._read_with_grace()
             if again.fingerprint == last.fingerprint:
                 return again
             before, last = last, again

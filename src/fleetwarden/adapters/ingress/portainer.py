@@ -20,12 +20,12 @@ def is_portainer(body: Mapping[str, Any]) -> bool:
         return True
     for alert in body["alerts"][:1]:
         labels = alert.get("labels") if isinstance(alert, Mapping) else None
-        if isinstance(labels, Mapping) and any(_says(key, value) for key, value in labels.items()):
+        if isinstance(labels, Mapping) and any(_names_portainer(key, value) for key, value in labels.items()):
             return True
     return False
 
 
-def _says(key: Any, value: Any) -> bool:
+def _names_portainer(key: Any, value: Any) -> bool:
     if str(key).lower().startswith(SOURCE):
         return True
     return str(key) in ("source", "origin", "generator", "sender") and str(value)[:64].lower() == SOURCE

@@ -86,10 +86,10 @@ def monitor_fingerprint(monitor: Mapping[str, Any], name: str, number: Any = Non
     """
     if not name:
         return fingerprint(None, "monitor", number)
-    return fingerprint(None, "monitor", name, *(_said(monitor, key) for key in _ADDRESS))
+    return fingerprint(None, "monitor", name, *(_monitor_field(monitor, key) for key in _ADDRESS))
 
 
-def _said(monitor: Mapping[str, Any], key: str) -> str:
+def _monitor_field(monitor: Mapping[str, Any], key: str) -> str:
     """Return a monitor field, or "" if it is unset or the form's default bare URL scheme."""
     value = monitor.get(key)
     is_set = isinstance(value, str | int) and not isinstance(value, bool) and value not in ("https://", "http://")
@@ -98,7 +98,7 @@ def _said(monitor: Mapping[str, Any], key: str) -> str:
 
 def _labels(monitor: Mapping[str, Any], name: str) -> dict[str, str]:
     found = {"monitor": name} if name else {}
-    found |= {label: value for key, label in _KEPT.items() if (value := _said(monitor, key))}
+    found |= {label: value for key, label in _KEPT.items() if (value := _monitor_field(monitor, key))}
     tags = monitor.get("tags")
     for tag in tags if isinstance(tags, list) else ():
         if isinstance(tag, Mapping) and isinstance(tag.get("name"), str):

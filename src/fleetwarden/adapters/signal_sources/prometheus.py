@@ -58,7 +58,7 @@ class _Data(msgspec.Struct):
     result: list[_Series] = []
 
 
-class _Answer(msgspec.Struct):
+class _Response(msgspec.Struct):
     status: str = ""
     data: _Data = msgspec.field(default_factory=_Data)
     error: str = ""
@@ -66,15 +66,15 @@ class _Answer(msgspec.Struct):
     partial: bool = msgspec.field(name="isPartial", default=False)  # VictoriaMetrics sends no warning for it
 
 
-_ANSWER = msgspec.json.Decoder(_Answer)
+_ANSWER = msgspec.json.Decoder(_Response)
 
 
-class _Begun:
+class _PendingBatch:
     """One source's pending batch: its queries, their futures and the readings known so far."""
 
     def __init__(self, wanted: Mapping[str, tuple[Definition, list[Pair]]]) -> None:
         self.wanted = wanted
-        self.futures: dict[str, Future[_Answer]] = {}
+        self.futures: dict[str, Future[_Response]] = {}
         self.answers: dict[Pair, Reading] = {}
 
 
@@ -158,12 +158,12 @@ class PrometheusSource:
         """Read these pairs within BATCH_S seconds. Also return the source-level error, or ""."""
         return read_all([(self, pairs)])[0]
 
-    def begin(self, pairs: Mapping[Pair, Definition]) -> _Begun:
+    def begin(self, pairs: Mapping[Pair, Definition]) -> _PendingBatch:
         """Start the queries without waiting."""
         wanted: dict[str, tuple[Definition, list[Pair]]] = {}
         for pair, definition in pairs.items():
             wanted.setdefault(definition.name, (definition, []))[1].append(pair)
-        batch = _Begun(wanted)
+        batch = _PendingBatch(wanted)
         names = sorted(wanted, key=lambda name: (min(pair.service for pair in wanted[name][1]), name))
         chosen = self._rotated(names)
         for name in names:
@@ -177,7 +177,7 @@ class PrometheusSource:
         batch.futures = dict(zip(chosen, calls, strict=True))
         return batch
 
-    def collect(self, begun: _Begun, until: float) -> tuple[dict[Pair, Reading], str]:
+    def collect(self, begun: _PendingBatch, until: float) -> tuple[dict[Pair, Reading], str]:
         """Collect the results available by the monotonic time `until`; see `read`."""
         wait(begun.futures.values(), timeout=max(0.0, until - time.monotonic()))
         readings, faults = dict(begun.answers), []
@@ -210,15 +210,15 @@ class PrometheusSource:
             self._turn = first + max(1, self._queries - SIGNALS_MAX)
         return [names[(first + n) % len(names)] for n in range(self._queries)]
 
-    def _asking(self, definition: Definition) -> Callable[[], _Answer]:
+    def _asking(self, definition: Definition) -> Callable[[], _Response]:
         counted = definition.aggregation is Aggregation.PER_REPLICA or not definition.series_vary
 
-        def ask() -> _Answer:
-            response = self._ask(expression(definition, counted=counted))
+        def ask() -> _Response:
+            response = self._query(expression(definition, counted=counted))
             stale = {series.metric.get(definition.by) for series in response.data.result if _stale(series, definition)}
             if not stale or (live := _live_expression(definition)) is None:
                 return response
-            retry = self._ask(live)
+            retry = self._query(live)
             stale &= {
                 series.metric.get(definition.by) for series in retry.data.result if series.metric.get(MARK) == "at"
             }
@@ -231,7 +231,7 @@ class PrometheusSource:
 
         return ask
 
-    def _ask(self, query: str) -> _Answer:
+    def _query(self, query: str) -> _Response:
         """One instant query, bounded in time as a whole and in bytes.  Raises Retryable with what went wrong."""
         form = {"query": query, "timeout": f"{QUERY_S:g}s"}
         return self._decoded(*self.fetch("/api/v1/query", form, within_s=QUERY_S))
@@ -262,7 +262,7 @@ class PrometheusSource:
         except (httpx2.HTTPError, httpx2.InvalidURL, OSError, ValueError) as error:
             raise Retryable(f"{self.name} cannot be queried: {type(error).__name__}: {error}"[:300]) from error
 
-    def _decoded(self, status: int, body: bytes) -> _Answer:
+    def _decoded(self, status: int, body: bytes) -> _Response:
         try:
             response = _ANSWER.decode(body)
         except msgspec.MsgspecError as error:
@@ -307,7 +307,7 @@ class PrometheusSource:
         return self._folder / name if name else None
 
     def _judge(
-        self, definition: Definition, pairs: Sequence[Pair], future: Future[_Answer]
+        self, definition: Definition, pairs: Sequence[Pair], future: Future[_Response]
     ) -> tuple[dict[Pair, Reading], str]:
         """The readings of one query, and why it failed as a whole."""
         if not future.done():
@@ -331,13 +331,13 @@ def _unusable(readings: Iterable[Reading]) -> str:
     return ""
 
 
-def _oldest(one: float, other: float) -> float:
+def _oldest(first: float, other: float) -> float:
     """Return the earlier of two times in seconds, or NaN if either is invalid."""
-    fit = abs(one) <= TIME_MAX_S and abs(other) <= TIME_MAX_S
-    return min(one, other) if fit else math.nan
+    fit = abs(first) <= TIME_MAX_S and abs(other) <= TIME_MAX_S
+    return min(first, other) if fit else math.nan
 
 
-def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Answer, source: str) -> dict[Pair, Reading]:
+def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Response, source: str) -> dict[Pair, Reading]:
     series = answer.data.result
     # A warning may mean a partial response.  Some versions list advice on the query there too, which does not.
     warning = next((text for text in answer.warnings if not text.startswith("PromQL info")), None)

@@ -34,7 +34,7 @@ class _Data(msgspec.Struct):
     result: list[_Series] = []
 
 
-class _Answer(msgspec.Struct):
+class _Response(msgspec.Struct):
     status: str = ""
     data: _Data = msgspec.field(default_factory=_Data)
     error: str = ""
@@ -42,7 +42,7 @@ class _Answer(msgspec.Struct):
     partial: bool = msgspec.field(name="isPartial", default=False)  # VictoriaMetrics sends no warning for it
 
 
-_ANSWER = msgspec.json.Decoder(_Answer)
+_ANSWER = msgspec.json.Decoder(_Response)
 
 
 class Span(Record):
@@ -85,7 +85,7 @@ def read_span(
     found = _Found(span.count)
     for first in range(0, span.count, POINTS_A_PART):
         last = min(first + POINTS_A_PART, span.count) - 1
-        _take(_asked(source, query, span, first, last), span, found)
+        _take(_query(source, query, span, first, last), span, found)
         progress((last + 1) / span.count)
     notes = [f"{source.name} warns: {warning[:200]}" for warning in sorted(found.warnings)[:3]]
     if not dated:
@@ -96,7 +96,7 @@ def read_span(
     return _samples(found, span, definition, dated=dated), notes
 
 
-def _asked(source: PrometheusSource, query: str, span: Span, first: int, last: int) -> _Answer:
+def _query(source: PrometheusSource, query: str, span: Span, first: int, last: int) -> _Response:
     form = {
         "query": query,
         "start": f"{span.at(first) / SECOND:.3f}",
@@ -115,7 +115,7 @@ def _asked(source: PrometheusSource, query: str, span: Span, first: int, last: i
     return response
 
 
-def _take(answer: _Answer, span: Span, found: _Found) -> None:
+def _take(answer: _Response, span: Span, found: _Found) -> None:
     found.warnings |= {*answer.warnings, *(["the response is partial"] if answer.partial else [])}
     valued = sum(entry.metric.get(MARK) != "at" for entry in answer.data.result)
     if valued > SERIES_MAX:

@@ -36,7 +36,7 @@ class SequentialProvider:
         self._from: Pair | None = None
 
     def signal_values(self, pairs: Sequence[Pair], at: Micros) -> Mapping[Pair, Reading]:
-        """See ScalingSignalProvider.  Raises Retryable only if every pair that was asked failed."""
+        """See ScalingSignalProvider. Raises Retryable only if every queried pair failed."""
         ordered = self._in_turn(pairs)
         until = self._monotonic() + BATCH_S
         readings: dict[Pair, Reading] = {}
@@ -48,11 +48,11 @@ class SequentialProvider:
                 rest = ordered[number:]
                 readings |= {skipped: self._none(skipped, SampleFault.NOT_ASKED, reason) for skipped in rest}
                 break
-            readings[pair] = self._one(pair, at)
+            readings[pair] = self._query_pair(pair, at)
             failed += _failed(readings[pair])
         else:
             self._stopped_at(None)
-        if pairs and failed == sum(not _unasked(result) for result in readings.values()) > 0:
+        if pairs and failed == sum(not _is_unqueried(result) for result in readings.values()) > 0:
             first = next(result for result in readings.values() if isinstance(result, NoSample) and _failed(result))
             raise Retryable(f"{self.name} answers for no pair: {first.reason}")
         return readings
@@ -68,7 +68,7 @@ class SequentialProvider:
         with self._lock:
             self._from = pair
 
-    def _one(self, pair: Pair, at: Micros) -> Reading:
+    def _query_pair(self, pair: Pair, at: Micros) -> Reading:
         try:
             found: object = self._single.signal_value(pair, at)
         except Retryable as error:
@@ -90,7 +90,7 @@ def _failed(reading: Reading) -> bool:
     return isinstance(reading, NoSample) and reading.fault is SampleFault.SOURCE_FAILED
 
 
-def _unasked(reading: Reading) -> bool:
+def _is_unqueried(reading: Reading) -> bool:
     return isinstance(reading, NoSample) and reading.fault is SampleFault.NOT_ASKED
 
 

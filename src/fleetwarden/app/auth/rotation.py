@@ -24,7 +24,7 @@ NAME_MAX = 63
 
 def live_admins(tokens: Sequence[StoredToken], now: Micros) -> list[StoredToken]:
     """Return the admin tokens that are neither revoked nor expired."""
-    return [token for token in tokens if _lives(token, now) and Role.ADMIN.value in token.roles]
+    return [token for token in tokens if _is_valid(token, now) and Role.ADMIN.value in token.roles]
 
 
 def overlapping(tokens: Sequence[StoredToken], name: str, now: Micros) -> list[str]:
@@ -32,12 +32,12 @@ def overlapping(tokens: Sequence[StoredToken], name: str, now: Micros) -> list[s
     return [
         token.name
         for token in tokens
-        if token.name == name + OLD and token.expires_at is not None and _lives(token, now)
+        if token.name == name + OLD and token.expires_at is not None and _is_valid(token, now)
     ]
 
 
-def _lives(one: StoredToken, now: Micros) -> bool:
-    return one.revoked_at is None and (one.expires_at is None or one.expires_at > now)
+def _is_valid(token: StoredToken, now: Micros) -> bool:
+    return token.revoked_at is None and (token.expires_at is None or token.expires_at > now)
 
 
 def rotate(store: Store, caller: Caller, name: str, *, overlap_s: float, for_s: float | None) -> dict[str, JsonValue]:
@@ -65,12 +65,12 @@ def rotate(store: Store, caller: Caller, name: str, *, overlap_s: float, for_s: 
 
     def run(tx: Tx) -> dict[str, JsonValue]:
         now = tx.now()
-        live = [token for token in tx.tokens.all() if _lives(token, now)]
+        live = [token for token in tx.tokens.all() if _is_valid(token, now)]
         old = next((token for token in live if token.name == name), None)
         if old is None:
             raise NotFound(f"no valid token is named {name!r}", hint="token list shows all tokens")
         ends = _retired(tx, old, live, now + int(overlap_s * SECOND) if overlap_s else None)
-        span = _span(old) if for_s is None else int(for_s * SECOND)
+        span = _check_durations(old) if for_s is None else int(for_s * SECOND)
         created = tx.tokens.add(
             name=name,
             secret_digest=secret_digest(secret),
@@ -92,7 +92,7 @@ def rotate(store: Store, caller: Caller, name: str, *, overlap_s: float, for_s: 
     return {**store.transact("rotate_token", run), "secret": secret}
 
 
-def _span(old: StoredToken) -> Micros | None:
+def _check_durations(old: StoredToken) -> Micros | None:
     return None if old.expires_at is None else old.expires_at - old.created_at
 
 

@@ -1,6 +1,6 @@
-"""Shadow reports: what the autoscaler would have asked for, next to what the controller in charge did.
+"""Shadow reports: the autoscaler's recommendations compared with the actual replica counts.
 
-Reads the kept runs in short pages, so that a long report holds nobody up, and changes nothing.
+Runs are read in short pages, so that a long report does not block other transactions.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ READ_AT_ONCE = 5_000
 
 
 class ShadowReports:
-    """`ticked`: when this plane's autoscaler noted its last tick, 0 if it does not tick."""
+    """Builds shadow reports. `ticked` returns the time of this plane's last recorded tick, or 0."""
 
     def __init__(self, store: Store, configuration: ConfigurationSource, ticked: Callable[[], Micros]) -> None:
         self._store = store
@@ -35,7 +35,7 @@ class ShadowReports:
         self._ticked = ticked
 
     def report(self, caller: Caller, name: str, since: Micros | None = None) -> Item:
-        """One service's comparison since then, by default of everything that is kept.  Raises Forbidden, NotFound."""
+        """Return one service's comparison, by default over all stored runs. Raises Forbidden or NotFound."""
         require(caller, Role.VIEWER)
         service = self._services().get(name)
         found = self._report(name, service, since)
@@ -50,7 +50,7 @@ class ShadowReports:
         """
         require(caller, Role.VIEWER)
         services = self._services()
-        names = sorted(name for name, one in services.items() if in_shadow(one))
+        names = sorted(name for name, service in services.items() if in_shadow(service))
         first = page.before or 0
         shown = names[first : first + page.limit]
         more = first + len(shown) < len(names) and bool(shown)
@@ -105,17 +105,17 @@ def _view(name: str, service: Service | None, runs: list[ShadowRun], found: Comp
     }
 
 
-def _side(one: Side) -> Item:
+def _side(side: Side) -> Item:
     return {
-        "replica_hours": round(one.replica_hours, 6),
-        "actions": one.actions,
-        "reversals": one.reversals,
-        "under_provisioned_s": round(one.under_s, 3),
+        "replica_hours": round(side.replica_hours, 6),
+        "actions": side.actions,
+        "reversals": side.reversals,
+        "under_provisioned_s": round(side.under_s, 3),
     }
 
 
 def _writer(service: Service | None) -> str | None:
-    """Who writes its count: an external controller's mode, or nobody whom we know (mode: observe)."""
+    """Return the replica writer: an external controller's mode, or `observe` if it is unknown."""
     if service is None or service.scaling is None or not in_shadow(service):
         return None
     mode = service.scaling.controller_mode

@@ -59,7 +59,7 @@ class DefinedSignals:
         self._digest = ""
 
     def signal_values(self, pairs: Sequence[Pair], at: Micros) -> Mapping[Pair, Reading]:
-        """See ScalingSignalProvider.  Raises Retryable only if every source that was asked failed."""
+        """See ScalingSignalProvider. Raises Retryable only if every queried source failed."""
         document = self._document()
         by_source: dict[str, dict[Pair, Definition]] = {}
         readings: dict[Pair, Reading] = {}

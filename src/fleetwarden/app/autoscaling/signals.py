@@ -121,15 +121,15 @@ def readings_of(
     try:
         readings = provider.signal_values(pairs, now) if pairs else {}
     except Retryable as error:
-        return [_told(pair, _failed(pair, str(error)), document, now) for pair in pairs]
-    return [_told(pair, readings.get(pair), document, now) for pair in pairs]
+        return [_reading_view(pair, _failed(pair, str(error)), document, now) for pair in pairs]
+    return [_reading_view(pair, readings.get(pair), document, now) for pair in pairs]
 
 
 def _failed(pair: Pair, why: str) -> Reading:
     return NoSample(service=pair.service, signal=pair.signal, fault=SampleFault.SOURCE_FAILED, reason=why)
 
 
-def _told(pair: Pair, reading: Reading | None, document: SignalsDocument, now: Micros) -> dict[str, JsonValue]:
+def _reading_view(pair: Pair, reading: Reading | None, document: SignalsDocument, now: Micros) -> dict[str, JsonValue]:
     definition = document.definition(pair.service, pair.signal)
     base: dict[str, JsonValue] = {
         "signal": pair.signal,

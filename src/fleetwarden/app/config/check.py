@@ -100,7 +100,7 @@ def check_notify(folder: Path) -> dict[str, Any]:
         "problems": problems,
         "warnings": notify_warnings(document, folder),
         "told": summary,
-        "routes": [_words(route) for route in document.routes],
+        "routes": [_describe_route(route) for route in document.routes],
     }
 
 
@@ -119,7 +119,7 @@ def notify_warnings(document: NotifyDocument, folder: Path) -> list[str]:
     return found
 
 
-def _words(route: Route) -> str:
+def _describe_route(route: Route) -> str:
     severities = " or ".join(route.severity) or "everything"
     where = f" of group {route.group}" if route.group else ""
     return f"{severities}{where} → {', '.join(route.to)}"

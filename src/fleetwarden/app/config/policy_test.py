@@ -56,24 +56,24 @@ def known_services(folder: Path) -> dict[str, dict[str, JsonValue]]:
 
 def explain(
     policy: Policy,
-    asked: Mapping[str, JsonValue],
+    fields: Mapping[str, JsonValue],
     *,
     fleet: Fleet,
     overrides: Sequence[Mapping[str, Any]] = (),
     at: str = "",
 ) -> tuple[Explained, dict[str, JsonValue]]:
-    """Explain the verdict on `asked` with unused budgets, and also return the completed request.
+    """Explain the verdict on `fields` with unused budgets, and also return the completed request.
 
     `at` is an RFC 3339 time, or empty for now. Group and substrate default to those in `fleet`, and required params get
     placeholders. Raises Misconfigured for an invalid request, time or override.
     """
-    known = fleet.get(str(asked["target"]), {})
-    request = {name: value for name, value in asked.items() if value}
+    known = fleet.get(str(fields["target"]), {})
+    request = {name: value for name, value in fields.items() if value}
     for name in ("group", "substrate"):
         if name not in request and known.get(name):
             request[name] = known[name]
-    stand_in = STAND_INS.get(str(asked["kind"]), {})
-    params = asked.get("params")
+    stand_in = STAND_INS.get(str(fields["kind"]), {})
+    params = fields.get("params")
     request["params"] = {**stand_in, **params} if isinstance(params, dict) else dict(stand_in)
     if (problem := request_problem(request)) is not None:
         raise Misconfigured(f"the request cannot be read: {problem}")

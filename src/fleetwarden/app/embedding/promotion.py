@@ -122,7 +122,7 @@ class GovernedAutoMerger:
         if state == "authorised" and action:
             return self._flip(action, approval, target, params)
         if state in _UNTOLD and (ended := self._ended(action)) is not None:
-            return self._tell(action, approval, *ended)
+            return self._report(action, approval, *ended)
         return Promotion(
             state=_OF.get(state, MergeState.BLOCKED), reason=explanation, action_id=action, approval_id=approval
         )
@@ -139,18 +139,18 @@ class GovernedAutoMerger:
             return Promotion(state=MergeState.BLOCKED, reason=explanation, action_id=action, approval_id=approval)
         try:
             result: object = self._merge(target, params)
-            ok, detail = True, "" if result is None or result is True else _words(result)
-        except Exception as error:  # noqa: BLE001 -- it is anybody's code, and its end has to be told all the same
-            ok, detail = False, f"{type(error).__name__}: {_words(error)}"
+            ok, detail = True, "" if result is None or result is True else _describe_result(result)
+        except Exception as error:  # noqa: BLE001 -- caller-supplied code, whose failure must still be reported
+            ok, detail = False, f"{type(error).__name__}: {_describe_result(error)}"
         with self._lock:
             self._untold[action] = ok, detail
-        return self._tell(action, approval, ok, detail)
+        return self._report(action, approval, ok, detail)
 
     def _ended(self, action: str) -> tuple[bool, str] | None:
         with self._lock:
             return self._untold.get(action)
 
-    def _tell(self, action: str, approval: str, ok: bool, detail: str) -> Promotion:
+    def _report(self, action: str, approval: str, ok: bool, detail: str) -> Promotion:
         state = MergeState.MERGED if ok else MergeState.FAILED
         try:
             self._actions.report(action, ok=ok, detail=detail, code=None if ok else "merge_failed")
@@ -162,12 +162,12 @@ class GovernedAutoMerger:
         return Promotion(state=state, reason=detail, action_id=action, approval_id=approval)
 
 
-def _words(said: object) -> str:
+def _describe_result(result: object) -> str:
     """Sanitise a merge result into text that the plane accepts, so that it can always be reported."""
     try:
-        text = said if isinstance(said, str) else str(said)
+        text = result if isinstance(result, str) else str(result)
     except Exception:  # noqa: BLE001 -- as above
-        text = type(said).__name__
+        text = type(result).__name__
     return "\n".join(map(redact, text[: 2 * DETAIL_MAX].splitlines()))[:DETAIL_MAX]
 
 

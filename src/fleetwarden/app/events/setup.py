@@ -82,9 +82,9 @@ class EventIntake(Component):
             if receipt.event.service is not None and not receipt.event.resolved
         }
         if named:
-            tx.after_commit(lambda: self._look(sorted(named)))
+            tx.after_commit(lambda: self._trigger_reconcile(sorted(named)))
 
-    def _look(self, services: Sequence[str]) -> None:
+    def _trigger_reconcile(self, services: Sequence[str]) -> None:
         if not self.parts.settings.fleet_reconciler:
             return
         for name in services:

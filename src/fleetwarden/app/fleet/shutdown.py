@@ -121,17 +121,17 @@ class FleetShutdown:
         return {
             "running": sorted(running),
             "unsupported": sorted(unsupported),
-            "asked": [_told(admission) for admission in admissions],
+            "asked": [_admission_view(admission) for admission in admissions],
             "blocked": [admission.request.target for admission in blocked],
         }
 
 
-def _told(one: Admission) -> dict[str, JsonValue]:
+def _admission_view(admission: Admission) -> dict[str, JsonValue]:
     return {
-        "service": one.request.target,
-        "answer": one.answer.value,
-        "reason": one.reason,
-        "decision_id": None if one.decision is None else one.decision.id,
-        "approval_id": None if one.approval is None else one.approval.id,
-        "action_id": None if one.record is None else one.record.id,
+        "service": admission.request.target,
+        "answer": admission.answer.value,
+        "reason": admission.reason,
+        "decision_id": None if admission.decision is None else admission.decision.id,
+        "approval_id": None if admission.approval is None else admission.approval.id,
+        "action_id": None if admission.record is None else admission.record.id,
     }

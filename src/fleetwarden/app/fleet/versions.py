@@ -55,12 +55,12 @@ def _known(service: Service) -> list[Item]:
     return [{"version": service.version, "irreversible": False}] if service.version else []
 
 
-def _ran(one: RanVersion) -> Item:
+def _ran(version: RanVersion) -> Item:
     return {
-        "at": rfc3339(one.at),
-        "version": one.version,
-        "before": one.before or None,
-        "kind": one.kind,
-        "complete": one.complete,
-        "action_id": show_id("X", one.action_seq),
+        "at": rfc3339(version.at),
+        "version": version.version,
+        "before": version.before or None,
+        "kind": version.kind,
+        "complete": version.complete,
+        "action_id": show_id("X", version.action_seq),
     }

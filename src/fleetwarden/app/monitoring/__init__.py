@@ -1,1 +1,1 @@
-"""What the plane sends out about itself: a heartbeat and traces."""
+"""Self-monitoring of the plane: a heartbeat and traces."""

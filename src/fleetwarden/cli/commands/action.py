@@ -32,7 +32,7 @@ SHORT = {
 LOOK_EVERY_S = 0.5
 ENDED = frozenset({"succeeded", "failed", "simulated", "abandoned", "recovery_pending"})
 REFUSED = frozenset({"rejected", "expired", "superseded", "voided"})
-NEVER = REFUSED | {"denied", "lapsed"}  # of an action that is carried out elsewhere
+NEVER = REFUSED | {"denied", "lapsed"}  # of an external action
 
 
 @action.command("propose")
@@ -113,7 +113,7 @@ def claim(call: Call, name: ActionId) -> None:
 
     Policy is rechecked, and only one claim succeeds.
     """
-    _told(call, call.plane().post(f"/actions/{quoted(name)}/claim", {}))
+    _show_external(call, call.plane().post(f"/actions/{quoted(name)}/claim", {}))
 
 
 @action.command("result")
@@ -127,15 +127,15 @@ def result(
 ) -> None:
     """Report the result of an external action."""
     body: dict[str, Any] = {"ok": not failed, "detail": detail}
-    _told(call, call.plane().post(f"/actions/{quoted(name)}/result", body | ({"code": code} if code else {})))
+    _show_external(call, call.plane().post(f"/actions/{quoted(name)}/result", body | ({"code": code} if code else {})))
 
 
-def _told(call: Call, told: dict[str, Any]) -> None:
+def _show_external(call: Call, action: dict[str, Any]) -> None:
     if call.as_json:
-        call.show_json(told)
+        call.show_json(action)
         return
-    line = f"{told['execution_id']} ({told['id']}), {asked_for(told)}: {status_word(told['state'])}"
-    call.screen.line(f"{line} by {told['claimed_by']}", indent=2)
+    line = f"{action['execution_id']} ({action['id']}), {asked_for(action)}: {status_word(action['state'])}"
+    call.screen.line(f"{line} by {action['claimed_by']}", indent=2)
 
 
 def _short(replicas: int | None, version: str | None) -> list[str]:
@@ -147,10 +147,10 @@ def _short(replicas: int | None, version: str | None) -> list[str]:
 def _params(given: list[str]) -> dict[str, Any]:
     """Parse `K=V` pairs. V is a JSON number or boolean, or else a string."""
     found: dict[str, Any] = {}
-    for one in given:
-        name, equals, value = one.partition("=")
+    for pair in given:
+        name, equals, value = pair.partition("=")
         if not equals or not name.strip():
-            raise Misconfigured(f"--param {one!r} is not K=V", hint="such as --param replicas=3")
+            raise Misconfigured(f"--param {pair!r} is not K=V", hint="such as --param replicas=3")
         if name in found:
             raise Misconfigured(f"--param {name} appears twice", hint="nothing was proposed")
         try:
@@ -173,8 +173,8 @@ def _show(call: Call, proposed: dict[str, Any], *, own: bool) -> None:
     ids = dict.fromkeys(
         (proposed["decision_id"], proposed["approval_id"], proposed["action_id"])
     )  # of one's own: twice
-    told = f"{words[proposed['decision']]} ({', '.join(one for one in ids if one)}): {call.words(proposed['reason'])}"
-    screen.line(told, indent=2, tone="warn" if proposed["decision"] == "deny" else "")
+    line = f"{words[proposed['decision']]} ({', '.join(ref for ref in ids if ref)}): {call.words(proposed['reason'])}"
+    screen.line(line, indent=2, tone="warn" if proposed["decision"] == "deny" else "")
     if proposed["dry_run"]:
         screen.line("dry run: nothing will be changed", indent=2)
     if proposed["break_glass"]:
@@ -224,6 +224,6 @@ def _await(call: Call, client: PlaneClient, proposed: dict[str, Any]) -> bool:
 
 
 def _begun(client: PlaneClient, proposed: dict[str, Any]) -> str | None:
-    """The newest action of the approval, if there is one by now."""
+    """Return the approval's newest action, if there is one yet."""
     found = client.get("/actions", {"target": proposed["approval"]["target"], "limit": 50})["items"]
-    return next((one["id"] for one in found if one["approval_id"] == proposed["approval_id"]), None)
+    return next((action["id"] for action in found if action["approval_id"] == proposed["approval_id"]), None)

@@ -80,7 +80,7 @@ DateOrderOption = Annotated[
 PageOption = Annotated[Path | None, typer.Option("--html", metavar="OUT", help="Write an HTML report with charts.")]
 
 
-class _Asked:
+class _RecordingOptions:
     """The options that select the recording."""
 
     def __init__(
@@ -135,13 +135,13 @@ def backtest(
     from fleetwarden.lab.recordings import at_ticks
     from fleetwarden.lab.report import page as written
 
-    asked = _Asked(signals, prometheus, query or (), span, start, end, step)
+    options = _RecordingOptions(signals, prometheus, query or (), span, start, end, step)
     if page is not None and not page.absolute().parent.is_dir():
         raise Misconfigured(f"--html {page}: its folder does not exist")
     blocks = _blocks(call, service, compare or ())
     names = wanted_signals(blocks)
     document = _document(call)
-    recording, notes = _recording(call, asked, service, names, document, timezone, date_order)
+    recording, notes = _recording(call, options, service, names, document, timezone, date_order)
     max_age_s = min((one.max_age_s for name in names if (one := document.definition(service, name))), default=120.0)
     ticks = at_ticks(recording, every_us=None if every is None else round(every * SECOND), max_age_s=max_age_s)
     if every is not None and ticks.filled * 10 > len(ticks.times):
@@ -180,7 +180,7 @@ def _blocks(call: Call, service: str, compared: Sequence[str]) -> list[tuple[str
     override = settings.fleet_desired_state_path or settings.config_dir / "desired-state.yml"
     declared = declared_block(settings.fleet_registry_path, override, settings.config_dir, service)
     blocks = [] if declared is None else [(DECLARED, declared)]
-    blocks += [alternative(one, service, declared) for one in compared]
+    blocks += [alternative(candidate, service, declared) for candidate in compared]
     if not blocks:
         raise Misconfigured(
             f"{service} has no scaling block",
@@ -202,23 +202,26 @@ def _aggregations(service: str, names: Sequence[str], document: SignalsDocument)
     from fleetwarden.domain.signals.model import Aggregation
 
     found = {name: document.definition(service, name) for name in names}
-    return {name: Aggregation.FLEET_TOTAL if one is None else one.aggregation for name, one in found.items()}
+    return {
+        name: Aggregation.FLEET_TOTAL if definition is None else definition.aggregation
+        for name, definition in found.items()
+    }
 
 
 def _recording(
     call: Call,
-    asked: _Asked,
+    options: _RecordingOptions,
     service: str,
     names: Sequence[str],
     document: SignalsDocument,
     zone: str | None,
     date_order: str | None,
 ) -> tuple[Recording, list[str]]:
-    if asked.csv is not None:
+    if options.csv is not None:
         from fleetwarden.lab.csv_cells import DateOrder
         from fleetwarden.lab.csv_recordings import read_csv
 
-        recording = read_csv(asked.csv, names, _zone(zone), DateOrder(date_order) if date_order else None)
+        recording = read_csv(options.csv, names, _zone(zone), DateOrder(date_order) if date_order else None)
         return recording, list(recording.notes)
     if zone or date_order:
         raise Misconfigured("--timezone and --date-order apply to --signals only")
@@ -226,12 +229,12 @@ def _recording(
     from fleetwarden.lab.prometheus_recordings import Range, definitions_for, read_range, source_of
 
     now = system_clock().now()
-    end = now if asked.end is None else _moment(asked.end, "--end")
-    start = end - round((asked.span or 0) * SECOND) if asked.start is None else _moment(asked.start, "--start")
-    step = STEP_S if asked.step is None else asked.step
-    assert asked.prometheus is not None
-    source = source_of(asked.prometheus, document, call.settings.config_dir)
-    definitions = definitions_for(service, names, _queries(asked.queries, names), document)
+    end = now if options.end is None else _moment(options.end, "--end")
+    start = end - round((options.span or 0) * SECOND) if options.start is None else _moment(options.start, "--start")
+    step = STEP_S if options.step is None else options.step
+    assert options.prometheus is not None
+    source = source_of(options.prometheus, document, call.settings.config_dir)
+    definitions = definitions_for(service, names, _queries(options.queries, names), document)
     tenth = [0]
 
     def progress(share: float) -> None:
@@ -253,12 +256,12 @@ def _zone(name: str | None) -> tzinfo:
 def _queries(given: Sequence[str], names: Sequence[str]) -> dict[str, str]:
     """`Q` where there is one signal, `SIGNAL=Q` where there are several."""
     found: dict[str, str] = {}
-    for one in given:
-        name, equals, query = one.partition("=")
+    for text in given:
+        name, equals, query = text.partition("=")
         if not equals or name.strip() not in names:
             if len(names) != 1:
-                raise Misconfigured(f"--query {one!r} does not say which signal", hint=f"{names[0]}=…, {names[1]}=…")
-            name, query = names[0], one
+                raise Misconfigured(f"--query {text!r} does not say which signal", hint=f"{names[0]}=…, {names[1]}=…")
+            name, query = names[0], text
         if name.strip() in found:
             raise Misconfigured(f"--query is given twice for {name.strip()}")
         if not query.strip():
@@ -269,12 +272,12 @@ def _queries(given: Sequence[str], names: Sequence[str]) -> dict[str, str]:
 
 def _moment(text: str, option: str) -> Micros:
     """A time with its zone, or seconds since 1970.  Raises Misconfigured."""
-    said = text.strip()
-    when = parsed(said.replace("z", "Z"))
+    stripped = text.strip()
+    when = parsed(stripped.replace("z", "Z"))
     if when is not None:
         return instant(when)
-    if re.fullmatch(r"[0-9]{1,11}(?:\.[0-9]{1,6})?", said, re.ASCII):
-        return round(float(said) * SECOND)
+    if re.fullmatch(r"[0-9]{1,11}(?:\.[0-9]{1,6})?", stripped, re.ASCII):
+        return round(float(stripped) * SECOND)
     raise Misconfigured(
         f"{option} {text!r} is not a valid time", hint="with its zone: 2026-11-01T00:00:00Z, or seconds since 1970"
     )

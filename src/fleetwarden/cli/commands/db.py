@@ -41,8 +41,8 @@ def _storage(call: Call) -> Storage:
 def backup(call: Call, file: FileArgument) -> None:
     """Back up the store to a new file. The plane may be running."""
     made = _storage(call).back_up(file)
-    told = f"{from_here(file)}: {counted(made['rows'], 'row')}, schema {made['schema']}, from {made['source']}"
-    call.answer(made, told)
+    message = f"{from_here(file)}: {counted(made['rows'], 'row')}, schema {made['schema']}, from {made['source']}"
+    call.answer(made, message)
 
 
 @db.command("restore")
@@ -106,16 +106,16 @@ def migrate(
                 f"the store has schema {found['schema']}, this version knows schemas up to {found['newest']}",
                 hint="run the newer version, or restore a backup from before",
             )
-        told = f"schema {found['schema']} {word} (this version has {found['newest']})"
-        call.answer(found, told if found["schema"] else "there is no store yet")
+        message = f"schema {found['schema']} {word} (this version has {found['newest']})"
+        call.answer(found, message if found["schema"] else "there is no store yet")
         if found["outdated"]:
             raise typer.Exit(1)
         return
     done = storage.migrate()
-    told = f"schema {done['schema']} is up to date"
+    message = f"schema {done['schema']} is up to date"
     if done["migrated"]:
-        told = f"schema {done['schema']} → {done['newest']}; backed up before in {from_here(Path(done['backup']))}"
-    call.answer(done, told)
+        message = f"schema {done['schema']} → {done['newest']}; backed up before in {from_here(Path(done['backup']))}"
+    call.answer(done, message)
 
 
 @db.command("copy")

@@ -37,7 +37,7 @@ def validate(
 
 
 def _report(call: Call, findings: list[dict[str, Any]], *, exit_code: int) -> None:
-    errors, warnings = (sum(1 for one in findings if one["level"] == level) for level in ("error", "warning"))
+    errors, warnings = (sum(1 for finding in findings if finding["level"] == level) for level in ("error", "warning"))
     if call.as_json:
         call.show_json({"findings": findings, "errors": errors, "warnings": warnings})
     else:
@@ -62,15 +62,17 @@ def _of_plane(call: Call) -> list[dict[str, Any]]:
         client = call.remote_if_ready()
         return [] if client is None else list(client.get("/doctor")["findings"])
     except FleetError as error:
-        told = f"the plane cannot be reached: {error.message}"
-        return [{"check": "plane", "level": "error", "told": told, "hint": error.hint or None}]
+        message = f"the plane cannot be reached: {error.message}"
+        return [{"check": "plane", "level": "error", "told": message, "hint": error.hint or None}]
 
 
 def _show(call: Call, findings: list[dict[str, Any]], errors: int, warnings: int) -> None:
-    for one in sorted(findings, key=lambda one: ("error", "warning", "ok").index(one["level"])):
-        level = one["level"]
-        call.screen.line(f"{SIGNS[level]} {one['check']}: {call.words(one['told'])}", tone=TONES[level])
-        if one["hint"] and level != "ok":
-            call.screen.line(f"→ {call.words(one['hint'])}", indent=4)
-    told = f"{counted(errors, 'error')}, {counted(warnings, 'warning')}" if errors or warnings else "nothing is wrong"
-    call.screen.line(told)
+    for finding in sorted(findings, key=lambda finding: ("error", "warning", "ok").index(finding["level"])):
+        level = finding["level"]
+        call.screen.line(f"{SIGNS[level]} {finding['check']}: {call.words(finding['told'])}", tone=TONES[level])
+        if finding["hint"] and level != "ok":
+            call.screen.line(f"→ {call.words(finding['hint'])}", indent=4)
+    message = (
+        f"{counted(errors, 'error')}, {counted(warnings, 'warning')}" if errors or warnings else "nothing is wrong"
+    )
+    call.screen.line(message)

@@ -34,7 +34,7 @@ __all__ = ["Ask", "down", "over_http", "stop_services", "without_a_plane"]
 STALLED_AFTER_S = 120.0  # without one service fewer; a stop's own grace time ends earlier
 ASK_EVERY_S = 0.5
 REASON = "fleetwarden down --services"
-Ask = Callable[[], Mapping[str, Any]]  # asks once more; {running, asked, blocked}
+Ask = Callable[[], Mapping[str, Any]]  # repeats the request; returns {running, asked, blocked}
 
 
 def over_http(client: PlaneClient) -> Ask:
@@ -99,26 +99,26 @@ def _show_blocked(call: Call, body: Mapping[str, Any]) -> None:
     if call.as_json:
         call.show_json({"ended": False, **body})
         return
-    for one in body["asked"]:
-        if one["service"] in blocked:
-            call.screen.line(f"✗ {one['service']} is not stopped: {_obstacle(call, one)}", indent=4, tone="bad")
+    for request in body["asked"]:
+        if request["service"] in blocked:
+            call.screen.line(f"✗ {request['service']} is not stopped: {_obstacle(call, request)}", indent=4, tone="bad")
     also = sorted(set(body["running"]) - blocked)
     if also:
         call.screen.line(f"being stopped: {', '.join(also)}")
     call.screen.line(f"Nothing was stopped, since {counted(len(blocked), 'stop')} could not be executed.")
-    if any(one.get("approval_id") for one in body["asked"]):
+    if any(request.get("approval_id") for request in body["asked"]):
         alone = "if you run this fleet alone, set allow_self_approval: true under options: in policy.yml"
         start = f"start the plane ({call.command('up')}), " if offline else ""
         call.screen.line(f"→ {start}grant them and run this again; {alone}", indent=2)
 
 
-def _obstacle(call: Call, one: Mapping[str, Any]) -> str:
-    approval, decision = one.get("approval_id"), one.get("decision_id")
+def _obstacle(call: Call, request: Mapping[str, Any]) -> str:
+    approval, decision = request.get("approval_id"), request.get("decision_id")
     if approval:
         who = "it waits for approval (not by the requester, unless the policy allows that)"
         return f"{who}:  {call.command(f'approvals grant {approval}')}"
-    look = f" ({call.command(f'decisions show {decision}')})" if decision else ""
-    return f"{localised(str(one['reason']), None)}{look}"
+    hint = f" ({call.command(f'decisions show {decision}')})" if decision else ""
+    return f"{localised(str(request['reason']), None)}{hint}"
 
 
 END_WITHIN_S = 60.0  # a plane drains for at most half of this
@@ -196,7 +196,7 @@ def _signal(running: RunningPlane, still_holds: Callable[[], bool]) -> None:
     except OSError as error:
         raise FleetError(f"process {running.pid} cannot be reached: {error.strerror}") from error
     try:
-        if still_holds():  # asked after the handle was opened: the handle is of the holder
+        if still_holds():  # checked after opening the handle, so the handle refers to the lock holder
             signal.pidfd_send_signal(handle, signal.SIGTERM)
     except ProcessLookupError:
         return

@@ -47,10 +47,10 @@ def send(
     call.answer(answered, f"stored: {answered['accepted']} new, {answered['duplicates']} duplicate")
     if call.as_json:
         return
-    for one in answered["events"]:
-        about = one["service"] or f"{one['subject']} (no service)"
-        work = f", step {one['work_id']}" if one["work_id"] else ", duplicate"
-        call.screen.line(f"  {one['event_id']}  {one['severity']}  {about}{work}", indent=4)
+    for event in answered["events"]:
+        about = event["service"] or f"{event['subject']} (no service)"
+        work = f", step {event['work_id']}" if event["work_id"] else ", duplicate"
+        call.screen.line(f"  {event['event_id']}  {event['severity']}  {about}{work}", indent=4)
 
 
 def _read(file: str) -> bytes:
@@ -65,15 +65,15 @@ def _read(file: str) -> bytes:
 
 def _labels(given: list[str]) -> dict[str, str]:
     found = {}
-    for one in given:
-        key, equals, value = one.partition("=")
+    for pair in given:
+        key, equals, value = pair.partition("=")
         if not key or not equals:
-            raise typer.BadParameter(f"--label {one!r} is not K=V")
+            raise typer.BadParameter(f"--label {pair!r} is not K=V")
         found[key] = value
     return found
 
 
-def _made(shape: str, told: dict[str, str], labels: dict[str, str], *, resolved: bool) -> dict[str, Any]:
+def _made(shape: str, fields: dict[str, str], labels: dict[str, str], *, resolved: bool) -> dict[str, Any]:
     """Build a payload in the given sender's format, timestamped now."""
     from fleetwarden.app.storage.data_dir import system_clock
     from fleetwarden.domain.identifiers import rfc3339
@@ -81,18 +81,18 @@ def _made(shape: str, told: dict[str, str], labels: dict[str, str], *, resolved:
     if shape not in SHAPES:
         raise typer.BadParameter(f"--shape {shape!r} is not one of {', '.join(SHAPES)}")
     now = rfc3339(system_clock().now()) or ""
-    labels = {"alertname": told["name"], "service": told["service"], "severity": told["severity"], **labels}
+    labels = {"alertname": fields["name"], "service": fields["service"], "severity": fields["severity"], **labels}
     if shape == "uptime-kuma":
-        beat = {"status": 1 if resolved else 0, "time": now[:23].replace("T", " "), "msg": told["summary"]}
-        return {"heartbeat": beat, "monitor": {"name": told["service"]}, "msg": told["summary"]}
+        beat = {"status": 1 if resolved else 0, "time": now[:23].replace("T", " "), "msg": fields["summary"]}
+        return {"heartbeat": beat, "monitor": {"name": fields["service"]}, "msg": fields["summary"]}
     if shape == "generic":
         status = "up" if resolved else "down"
-        return {"subject": told["service"], "status": status, "timestamp": now, "labels": labels, **_some(told)}
+        return {"subject": fields["service"], "status": status, "timestamp": now, "labels": labels, **_some(fields)}
     status = "resolved" if resolved else "firing"
     alert = {
         "status": status,
         "labels": labels,
-        "annotations": {"summary": told["summary"]},
+        "annotations": {"summary": fields["summary"]},
         "startsAt": now,
         "endsAt": now if resolved else "0001-01-01T00:00:00Z",
     }
@@ -102,5 +102,5 @@ def _made(shape: str, told: dict[str, str], labels: dict[str, str], *, resolved:
     return {**group, "receiver": "portainer"} if shape == "portainer" else group
 
 
-def _some(told: dict[str, str]) -> dict[str, str]:
-    return {key: told[key] for key in ("severity", "summary")}
+def _some(fields: dict[str, str]) -> dict[str, str]:
+    return {key: fields[key] for key in ("severity", "summary")}

@@ -104,8 +104,10 @@ def off(
     elif left:
         call.screen.line("The whole fleet is not frozen; parts of it are:", tone="warn")
         _show_freezes(call, body, now)
-        for one in left:
-            call.screen.line(f"lift it:  {call.command('freeze off --' + one['scope'] + ' ' + one['value'])}")
+        for remaining in left:
+            call.screen.line(
+                f"lift it:  {call.command('freeze off --' + remaining['scope'] + ' ' + remaining['value'])}"
+            )
         call.screen.line(f"lift all:  {call.command('freeze off --all')}")
     else:
         call.screen.line("Nothing is frozen: actions resume on the next pass.")
@@ -134,8 +136,8 @@ def status(call: Call) -> None:
 
 
 def _show_freezes(call: Call, body: Mapping[str, Any], now: Any) -> None:
-    for one in body.get("freezes") or ():
-        call.screen.line(f"  {freeze_words(one, shown(one.get('until'), now))}", indent=4, tone="warn")
+    for item in body.get("freezes") or ():
+        call.screen.line(f"  {freeze_words(item, shown(item.get('until'), now))}", indent=4, tone="warn")
     if body.get("freeze_file"):
         call.screen.line(f"  frozen by the file {body['freeze_file']}: remove it", indent=4, tone="warn")
 
@@ -145,5 +147,5 @@ def _show_in_flight(call: Call, body: Mapping[str, Any]) -> None:
     running = body.get("in_flight_actions") or [{"id": one} for one in body.get("in_flight") or ()]
     for one in running:
         what = asked_for(one) if "kind" in one else "an action"
-        look = call.command(f"actions show {one['id']}")
-        call.screen.line(f"  already in progress: {one['id']}, {what}:  {look}", indent=4)
+        hint = call.command(f"actions show {one['id']}")
+        call.screen.line(f"  already in progress: {one['id']}, {what}:  {hint}", indent=4)

@@ -28,21 +28,21 @@ def lab(call: Call) -> None:
             screen.line()
             screen.line(step.chapter)
         mark, tone = ("✓", "good") if step.ok else ("×", "bad")
-        told = step.seen if step.ok else f"{step.seen}, expected was {step.expected}"
+        message = step.seen if step.ok else f"{step.seen}, expected was {step.expected}"
         screen.line(
-            f"  {mark} {'+' + spelled(step.at):<12}  {step.what}  →  {told}", indent=18, tone="" if step.ok else tone
+            f"  {mark} {'+' + spelled(step.at):<12}  {step.what}  →  {message}", indent=18, tone="" if step.ok else tone
         )
         screen.flush()
 
     call.progress("plane, policy, ledger and autoscaler are real; clock, signals and replicas are set by hand")
     with tempfile.TemporaryDirectory(prefix="fleetwarden-lab-") as folder:
         steps = walk(Path(folder), tell)
-    wrong = sum(not one.ok for one in steps)
+    wrong = sum(not result.ok for result in steps)
     if call.as_json:
-        call.show_json({"ok": not wrong, "steps": [{**one._asdict(), "ok": one.ok} for one in steps]})
+        call.show_json({"ok": not wrong, "steps": [{**result._asdict(), "ok": result.ok} for result in steps]})
     else:
         screen.line()
-        told = f"all {len(steps)} steps as expected" if not wrong else f"{wrong} of {len(steps)} steps differ"
-        screen.line(told, tone="bad" if wrong else "good")
+        message = f"all {len(steps)} steps as expected" if not wrong else f"{wrong} of {len(steps)} steps differ"
+        screen.line(message, tone="bad" if wrong else "good")
     if wrong:
         raise typer.Exit(1)

@@ -30,11 +30,11 @@ def check(
     if call.as_json:
         call.show_json(found)
     else:
-        for one in (*found["problems"], *found["warnings"]):
-            call.screen.line(one)
+        for item in (*found["problems"], *found["warnings"]):
+            call.screen.line(item)
         call.screen.line(str(found["told"]))
-        for one in found["routes"]:
-            call.screen.line(f"  {one}")
+        for item in found["routes"]:
+            call.screen.line(f"  {item}")
     if found["problems"]:
         raise typer.Exit(2)
 

@@ -27,14 +27,14 @@ def list_them(call: Call) -> None:
         return
     rows = [
         [
-            one["name"],
-            ", ".join(one["on"]) or "by the event's class",
-            one["class"] or "–",
-            ", ".join(one["services"]) or "–",
-            " → ".join(str(step["kind"]) for step in one["steps"]) or "–",
-            one["where"],
+            playbook["name"],
+            ", ".join(playbook["on"]) or "by the event's class",
+            playbook["class"] or "–",
+            ", ".join(playbook["services"]) or "–",
+            " → ".join(str(step["kind"]) for step in playbook["steps"]) or "–",
+            playbook["where"],
         ]
-        for one in body["items"]
+        for playbook in body["items"]
     ]
     call.screen.table(("PLAYBOOK", "TRIGGER", "CLASS", "SERVICES", "STEPS", "SOURCE"), rows)
     for problem in body["problems"]:

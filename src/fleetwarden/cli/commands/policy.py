@@ -99,7 +99,7 @@ def _named(in_force: dict[str, Any]) -> str:
 
 def _as_json(found: PolicyFindings, in_force: dict[str, Any] | None) -> dict[str, Any]:
     def listed(problems: Any) -> list[dict[str, Any]]:
-        return [{"file": one.file, "line": one.line, "reason": one.reason} for one in problems]
+        return [{"file": problem.file, "line": problem.line, "reason": problem.reason} for problem in problems]
 
     return {
         "file": found.file,

@@ -66,7 +66,7 @@ def explain(
     from fleetwarden.app.config import policy_test
 
     file, folder = chosen(call, policy)
-    asked: dict[str, Any] = {
+    fields: dict[str, Any] = {
         "kind": kind if own else SHORT.get(kind, kind),
         "target": target,
         "group": group,
@@ -77,16 +77,16 @@ def explain(
     }
     running = None if policy is not None else _overrides(call)
     fleet = policy_test.known_services(folder or (file or Path()).parent)
-    said, request = policy_test.explain(
+    explained, request = policy_test.explain(
         policy_test.policy_of(None if file is None else Path(from_here(file))),
-        asked,
+        fields,
         fleet=fleet,
         overrides=running or (),
         at=at,
     )
     body = {"request": request, "at": at or None, "overrides_of_a_plane": running is not None}
-    doubts = [] if own else policy_test.doubts(asked["kind"], target, fleet)
-    show_explained(call, said, {**body, "warnings": doubts})
+    doubts = [] if own else policy_test.doubts(fields["kind"], target, fleet)
+    show_explained(call, explained, {**body, "warnings": doubts})
 
 
 def try_cases(
@@ -118,10 +118,10 @@ def try_cases(
 
 def _params(given: list[str]) -> dict[str, Any]:
     params: dict[str, Any] = {}
-    for one in given:
-        name, equals, value = one.partition("=")
+    for pair in given:
+        name, equals, value = pair.partition("=")
         if not name or not equals or name in params:
-            raise Misconfigured(f"--param {one!r} is not K=V, or appears twice", hint="such as --param replicas=3")
+            raise Misconfigured(f"--param {pair!r} is not K=V, or appears twice", hint="such as --param replicas=3")
         try:
             read = json.loads(value)
         except ValueError:
@@ -139,4 +139,4 @@ def _overrides(call: Call) -> list[dict[str, Any]] | None:
         return None
     if found is None:
         return None
-    return [{"id": one["id"], "active": one["active"], **one["rule"]} for one in found]
+    return [{"id": override["id"], "active": override["active"], **override["rule"]} for override in found]

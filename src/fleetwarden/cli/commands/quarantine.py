@@ -25,5 +25,5 @@ def _clear(
 ) -> None:
     """Allow a service's quarantined versions to be deployed again."""
     body = call.plane().post(f"/services/{quoted(service)}/quarantine/clear", {"reason": reason})
-    named = ", ".join(one["version"] for one in body["items"])
+    named = ", ".join(item["version"] for item in body["items"])
     call.answer(body, f"Version {named} of {service} may be deployed again.")

@@ -33,12 +33,12 @@ def list_(call: Call) -> None:
         call.screen.line("no outcome is unknown")
         return
     rows = []
-    for one in items:
-        horizon = parsed(one.get("horizon_at"))
+    for action in items:
+        horizon = parsed(action.get("horizon_at"))
         waits = horizon is not None and now is not None and horizon > now
-        failed = f"as failed from {shown(one['horizon_at'], now)}" if waits else "either way"
-        told = localised(str(one.get("note") or one.get("detail") or ""), now)
-        rows.append((one["id"], asked_for(one), ago(one["started_at"], now), failed, told))
+        failed = f"as failed from {shown(action['horizon_at'], now)}" if waits else "either way"
+        note = localised(str(action.get("note") or action.get("detail") or ""), now)
+        rows.append((action["id"], asked_for(action), ago(action["started_at"], now), failed, note))
     call.screen.table(("ID", "CHANGE", "STARTED", "CAN BE SETTLED", "DETAIL"), rows)
     example = f'recover settle {items[0]["id"]} --as succeeded --reason "…"'
     call.screen.line(f"check the service, then record the outcome:  {call.command(example)}", indent=2)

@@ -1,4 +1,4 @@
-"""`shadow report`: what the autoscaler would have asked for where another controller writes the count."""
+"""`shadow report`: compare autoscaling recommendations with the counts that another controller set."""
 
 from __future__ import annotations
 

@@ -37,7 +37,7 @@ def check(
         show_readings(call.screen, body["items"])
         if body["next"] is not None:
             call.screen.line(f"more:  {call.command(_next_page(limit, body['next']))}")
-    if any(one["fault"] is not None for one in body["items"]):
+    if any(item["fault"] is not None for item in body["items"]):
         raise typer.Exit(1)
 
 

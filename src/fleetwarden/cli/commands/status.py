@@ -60,7 +60,7 @@ def _show(call: Call, service: str | None, pid: int | None, *, address: bool) ->
     if pid is not None:
         number = render_status.pid_of(item, pid)
         if number is None:
-            known = ", ".join(f"{one['id']} ({one['status']})" for one in item.get("instances") or ())
+            known = ", ".join(f"{instance['id']} ({instance['status']})" for instance in item.get("instances") or ())
             raise FleetError(f"{service} has no running instance {pid}", hint=f"instances: {known or 'none'}")
         call.screen.raw(str(number))
     elif call.as_json:

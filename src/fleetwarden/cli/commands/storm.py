@@ -44,17 +44,18 @@ def _show(call: Call, body: Mapping[str, Any]) -> None:
     opened = body.get("open") or ()
     if not opened:
         call.screen.line("no storm")
-    for one in opened:
-        names = ", ".join(one["names"])
+    for breaker in opened:
+        names = ", ".join(breaker["names"])
         call.screen.line(
-            f"storm in {one['scope'].replace(':', ' ')} since {shown(one['since'], None)}: {one['sick']} of "
-            f"{one['total']} services are unhealthy ({names}), and the threshold is {one['threshold']}",
+            f"storm in {breaker['scope'].replace(':', ' ')} since {shown(breaker['since'], None)}: "
+            f"{breaker['sick']} of "
+            f"{breaker['total']} services are unhealthy ({names}), and the threshold is {breaker['threshold']}",
             indent=2,
             tone="warn",
         )
-        if one.get("calm_since"):
+        if breaker.get("calm_since"):
             call.screen.line(
-                f"  fewer since {shown(one['calm_since'], None)}: it ends after 5 stable minutes", indent=4
+                f"  fewer since {shown(breaker['calm_since'], None)}: it ends after 5 stable minutes", indent=4
             )
     if opened:
         call.screen.line(f"close it:  {call.command('storm clear --reason …')}")

@@ -123,7 +123,7 @@ def _at_the_store(
         )
     call.prepare_store(makes=True)
     with opened(call.settings) as authority:
-        taken = {one["name"] for one in authority.tokens()["items"] if not one.get("revoked_at")}
+        taken = {token["name"] for token in authority.tokens()["items"] if not token.get("revoked_at")}
         made = authority.create_token(
             name=name or _free(taken), roles=roles, person=person or "admin", for_s=for_s, teams=teams
         )
@@ -137,7 +137,9 @@ def _free(taken: set[str]) -> str:
     """`admin-local`, or the first of `admin-local-2`, … that no live token has."""
     usual = "admin-local"
     return next(
-        one for one in (usual, *(f"{usual}-{number}" for number in range(2, len(taken) + 3))) if one not in taken
+        candidate
+        for candidate in (usual, *(f"{usual}-{number}" for number in range(2, len(taken) + 3)))
+        if candidate not in taken
     )
 
 
@@ -152,16 +154,18 @@ def list_(call: Call) -> None:
         call.show_json(body)
         return
     rows = []
-    for one in body["items"]:
-        until = parsed(one.get("expires_at"))
-        if one.get("revoked_at"):
-            state = f"revoked {ago(one['revoked_at'], now)}"
+    for token in body["items"]:
+        until = parsed(token.get("expires_at"))
+        if token.get("revoked_at"):
+            state = f"revoked {ago(token['revoked_at'], now)}"
         elif until is not None and now is not None and until <= now:
-            state = f"expired {ago(one['expires_at'], now)}"
+            state = f"expired {ago(token['expires_at'], now)}"
         else:
-            state = f"valid until {shown(one['expires_at'], now)}" if until is not None else "valid"
-        teams = ", ".join(one.get("teams") or ()) or "–"
-        rows.append((one["name"], one["person"], ", ".join(one["roles"]), teams, f"made {ago(one['at'], now)}", state))
+            state = f"valid until {shown(token['expires_at'], now)}" if until is not None else "valid"
+        teams = ", ".join(token.get("teams") or ()) or "–"
+        rows.append(
+            (token["name"], token["person"], ", ".join(token["roles"]), teams, f"made {ago(token['at'], now)}", state)
+        )
     if rows:
         call.screen.table(("NAME", "ACTS AS", "ROLES", "TEAMS", "CREATED", "STATE"), rows)
     else:
@@ -192,8 +196,8 @@ def rotate(
         call.show_json(made)
         return
     old = made.get("old_expires_at")
-    told = f"the old one, {made['name']}.old, is valid until {shown(old, now)}" if old else "the old one is revoked"
-    call.screen.line(f"{made['name']} has a new secret; {told}", indent=2)
+    message = f"the old one, {made['name']}.old, is valid until {shown(old, now)}" if old else "the old one is revoked"
+    call.screen.line(f"{made['name']} has a new secret; {message}", indent=2)
     call.screen.line(str(made["secret"]))
     call.screen.line("It is not shown again.")
 

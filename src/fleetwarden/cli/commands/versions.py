@@ -46,7 +46,7 @@ def logs(
 
     answered = call.plane().ask("GET", f"/services/{quoted(service)}/logs")
     body = dict(answered.body)
-    there = [str(one["id"]) for one in body["instances"]]
+    there = [str(instance["id"]) for instance in body["instances"]]
     if replica is not None and replica.removeprefix("#") not in there:
         raise NotFound(
             f"{service} has no replica {replica}", hint=f"there are: {', '.join(there)}" if there else "none is there"
@@ -55,9 +55,9 @@ def logs(
         _follow(call, service, replica and replica.removeprefix("#"), lines)
     wanted = there if replica is None else [replica.removeprefix("#")]
     body["instances"] = [
-        {**one, "lines": one["lines"][-lines:], "cut": one["cut"] or len(one["lines"]) > lines}
-        for one in body["instances"]
-        if str(one["id"]) in wanted
+        {**instance, "lines": instance["lines"][-lines:], "cut": instance["cut"] or len(instance["lines"]) > lines}
+        for instance in body["instances"]
+        if str(instance["id"]) in wanted
     ]
     if call.as_json:
         call.show_json(body)

@@ -37,13 +37,13 @@ def _show_replicas(screen: Screen, captured: Item, now: Any) -> None:
             screen.line(f"    {line}", indent=6)
 
 
-def _about(one: Item, now: Any) -> list[str]:
-    parts = [str(one["status"])]
-    parts += [f"pid {one['pid']}"] if one.get("pid") else []
-    parts += [f"version {one['version']}"] if one.get("version") else []
-    parts += [f"started {shown(one['started_at'], now)}"] if one.get("started_at") else []
-    parts += [str(one["ended"])] if one.get("ended") else []
-    return parts if one.get("lines") else [*parts, "no output"]
+def _about(replica: Item, now: Any) -> list[str]:
+    parts = [str(replica["status"])]
+    parts += [f"pid {replica['pid']}"] if replica.get("pid") else []
+    parts += [f"version {replica['version']}"] if replica.get("version") else []
+    parts += [f"started {shown(replica['started_at'], now)}"] if replica.get("started_at") else []
+    parts += [str(replica["ended"])] if replica.get("ended") else []
+    return parts if replica.get("lines") else [*parts, "no output"]
 
 
 def show_versions(screen: Screen, body: Item, now: Any) -> None:

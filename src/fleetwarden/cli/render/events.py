@@ -22,7 +22,7 @@ def show_log(screen: Screen, entries: Sequence[Item], now: Any) -> None:
     names = [str(entry["answered_by"]) for entry in entries if entry.get("answered_by")]
     screen.line(f"remediation, by the playbook {names[0]}" if names else "remediation")
     rows = [
-        (shown(entry.get("at"), now), str(entry.get("kind", "")), _word(entry), localised(_told(entry), now))
+        (shown(entry.get("at"), now), str(entry.get("kind", "")), _word(entry), localised(_describe_step(entry), now))
         for entry in entries
     ]
     screen.table(("TIME", "STEP", "OUTCOME", "MESSAGE"), rows, tones=TONES, indent=2)
@@ -32,7 +32,7 @@ def _word(entry: Item) -> str:
     return str(entry.get("outcome", "")).replace("_", " ")
 
 
-def _told(entry: Item) -> str:
+def _describe_step(entry: Item) -> str:
     steps = entry.get("steps") or ()
     parts = [" → ".join(_step(step) for step in steps)] if steps else []
     ids = ", ".join(str(entry[name]) for name in _IDS if entry.get(name))

@@ -17,9 +17,9 @@ __all__ = ["show_explained", "show_tried"]
 _COMPARED = {"same": "would say the same", "looser": "looser: would say", "stricter": "stricter: would say"}
 
 
-def show_explained(call: Call, said: Explained, body: dict[str, Any]) -> None:
+def show_explained(call: Call, explained: Explained, body: dict[str, Any]) -> None:
     """The ruling first, then every rule that matches, the deciding one first."""
-    ruling = said.ruling
+    ruling = explained.ruling
     if call.as_json:
         call.show_json(
             body
@@ -31,7 +31,7 @@ def show_explained(call: Call, said: Explained, body: dict[str, Any]) -> None:
                 "source": ruling.rule_source,
                 "policy_digest": ruling.policy_digest,
                 "numbers": dict(ruling.numbers),
-                "considered": [plain(candidate) for candidate in said.considered],
+                "considered": [plain(candidate) for candidate in explained.considered],
             }
         )
         return
@@ -45,23 +45,29 @@ def show_explained(call: Call, said: Explained, body: dict[str, Any]) -> None:
     for warning in body["warnings"]:
         screen.line(f"! {warning}", indent=2, tone="warn")
     screen.line()
-    for place, candidate in enumerate(said.considered, 1):
+    for place, candidate in enumerate(explained.considered, 1):
         _show_rule(call, place, candidate)
     if not body["overrides_of_a_plane"]:
         screen.line()
         screen.line("Files only: runtime overrides are not considered, and budgets are assumed unused.", indent=2)
 
 
-def _show_rule(call: Call, place: int, one: Considered) -> None:
+def _show_rule(call: Call, place: int, considered: Considered) -> None:
     screen = call.screen
-    screen.line(f"{place}. {one.source}  {one.rule}", indent=2, tone="good" if one.role == "decides" else "")
-    screen.line(f"   {one.role}: {one.why}", indent=5)
-    for name, limit in one.limits.items():
+    screen.line(
+        f"{place}. {considered.source}  {considered.rule}",
+        indent=2,
+        tone="good" if considered.role == "decides" else "",
+    )
+    screen.line(f"   {considered.role}: {considered.why}", indent=5)
+    for name, limit in considered.limits.items():
         screen.line(f"   {name} {_value(limit)}", indent=5)
-    if one.role != "decides":
-        comparison = _COMPARED[one.compared]
+    if considered.role != "decides":
+        comparison = _COMPARED[considered.compared]
         screen.line(
-            f"   {comparison} {one.verdict.value}, {one.reason}" if one.compared != "same" else f"   {comparison}",
+            f"   {comparison} {considered.verdict.value}, {considered.reason}"
+            if considered.compared != "same"
+            else f"   {comparison}",
             indent=5,
         )
 

@@ -1,4 +1,4 @@
-"""Shadow reports as people see them.  Pure: what HTTP answers in, lines out."""
+"""Render shadow reports from API responses."""
 
 from __future__ import annotations
 
@@ -20,21 +20,23 @@ _WRITERS = {
 }
 
 
-def show_report(screen: Screen, one: Item, now: Any) -> None:
-    """One service."""
-    if not one["runs"]:
-        why = f"{_HOW}, and a scaling block" if one["writer"] is None else "is the autoscaler on? FLEET_AUTOSCALER=1"
-        screen.line(f"{one['service']}: nothing was evaluated in shadow in that time ({why})")
+def show_report(screen: Screen, report: Item, now: Any) -> None:
+    """Render one service's report."""
+    if not report["runs"]:
+        why = f"{_HOW}, and a scaling block" if report["writer"] is None else "is the autoscaler on? FLEET_AUTOSCALER=1"
+        screen.line(f"{report['service']}: nothing was evaluated in shadow in that time ({why})")
         return
-    other = _WRITERS.get(str(one["writer"]), "the replica writer at that time")
-    screen.line(f"{one['service']}  {shown(one['since'], now)} to {shown(one['until'], now)}, against {other}")
-    if one["agreement"] is None:
+    other = _WRITERS.get(str(report["writer"]), "the replica writer at that time")
+    screen.line(f"{report['service']}  {shown(report['since'], now)} to {shown(report['until'], now)}, against {other}")
+    if report["agreement"] is None:
         screen.line("no evaluation had usable data: nothing to compare", indent=2, tone="warn")
     else:
-        screen.line(f"both wanted the same count {_share(one['agreement'])} of {spelled(one['judged_s'])}", indent=2)
-    if one["unjudged_s"]:
-        screen.line(f"left out: {spelled(one['unjudged_s'])} without a usable sample or observation", indent=2)
-    ours, theirs = one["ours"], one["theirs"]
+        screen.line(
+            f"both wanted the same count {_share(report['agreement'])} of {spelled(report['judged_s'])}", indent=2
+        )
+    if report["unjudged_s"]:
+        screen.line(f"left out: {spelled(report['unjudged_s'])} without a usable sample or observation", indent=2)
+    ours, theirs = report["ours"], report["theirs"]
     screen.table(
         ("", "FLEETWARDEN", "EXTERNAL"),
         [
@@ -45,39 +47,40 @@ def show_report(screen: Screen, one: Item, now: Any) -> None:
         ],
         indent=2,
     )
-    latest = one["latest"]
-    wish = "the same" if latest["desired"] == latest["current"] else f"{latest['desired']} wanted"
+    latest = report["latest"]
+    recommendation = "the same" if latest["desired"] == latest["current"] else f"{latest['desired']} wanted"
     screen.line(
-        f"latest: {counted(latest['current'], 'replica')}, {wish} ({latest['code']}), since {shown(latest['at'], now)}",
+        f"latest: {counted(latest['current'], 'replica')}, {recommendation} ({latest['code']}), "
+        f"since {shown(latest['at'], now)}",
         indent=2,
     )
 
 
 def show_reports(screen: Screen, items: Sequence[Item]) -> None:
-    """Many services, a line each: ours / theirs."""
+    """Render one line per service, with our figures and the other controller's."""
     if not items:
         screen.line(f"no service is in shadow ({_HOW}, and a scaling block)")
         return
     rows = [
         (
-            one["service"],
-            str(one["writer"]),
-            "–" if one["agreement"] is None else _share(one["agreement"]),
-            _pair(one, "replica_hours", ".2f"),
-            _pair(one, "actions", "d"),
-            _pair(one, "reversals", "d"),
-            " / ".join(spelled(one[side]["under_provisioned_s"]) for side in ("ours", "theirs")),
+            report["service"],
+            str(report["writer"]),
+            "–" if report["agreement"] is None else _share(report["agreement"]),
+            _pair(report, "replica_hours", ".2f"),
+            _pair(report, "actions", "d"),
+            _pair(report, "reversals", "d"),
+            " / ".join(spelled(report[side]["under_provisioned_s"]) for side in ("ours", "theirs")),
         )
-        for one in items
+        for report in items
     ]
     screen.table(("SERVICE", "WRITER", "AGREE", "REPLICA-HOURS", "ACTIONS", "REVERSALS", "UNDERPROVISIONED"), rows)
     screen.line("pairs: fleetwarden's recommendation / the actual count", tone="quiet")
 
 
 def _share(value: float) -> str:
-    """`99.9 %`; a share below one whole is never rounded up to it."""
+    """Format a share such as `99.9 %`, never rounding up to 100."""
     return f"{min(value * 100, 100.0 if value >= 1 else 99.9):.1f} %"
 
 
-def _pair(one: Item, field: str, form: str) -> str:
-    return " / ".join(format(one[side][field], form) for side in ("ours", "theirs"))
+def _pair(report: Item, field: str, form: str) -> str:
+    return " / ".join(format(report[side][field], form) for side in ("ours", "theirs"))

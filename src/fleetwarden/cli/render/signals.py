@@ -19,8 +19,16 @@ def show_readings(screen: Screen, items: Sequence[Mapping[str, Any]]) -> None:
     screen.table(HEAD, [_row(item) for item in items])
 
 
-def _row(one: Mapping[str, Any]) -> list[object]:
-    value = "no data" if one["value"] is None else f"{one['value']:g}"
-    age = "–" if one.get("age_s") is None else f"{one['age_s']:.1f} s"
-    detail = f"{one['fault']}: {one['reason']}" if one["fault"] else one.get("aggregation") or ""
-    return [one["signal"], one["service"], value, one.get("unit") or "–", age, one.get("source") or "–", detail]
+def _row(reading: Mapping[str, Any]) -> list[object]:
+    value = "no data" if reading["value"] is None else f"{reading['value']:g}"
+    age = "–" if reading.get("age_s") is None else f"{reading['age_s']:.1f} s"
+    detail = f"{reading['fault']}: {reading['reason']}" if reading["fault"] else reading.get("aggregation") or ""
+    return [
+        reading["signal"],
+        reading["service"],
+        value,
+        reading.get("unit") or "–",
+        age,
+        reading.get("source") or "–",
+        detail,
+    ]

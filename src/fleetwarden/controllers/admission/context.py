@@ -135,7 +135,7 @@ class PolicyContext:
                 wave.add(use)
 
 
-def _frozen_by(one: Freeze) -> str:
-    scope = "" if one.scope == "all" else f" ({freezes.describe_freeze(one.scope, one.value)})"
-    until = "" if one.until is None else f", until {rfc3339(one.until)}"
-    return f"frozen by {one.owner}{scope}" + (f": {one.reason}" if one.reason else "") + until
+def _frozen_by(freeze: Freeze) -> str:
+    scope = "" if freeze.scope == "all" else f" ({freezes.describe_freeze(freeze.scope, freeze.value)})"
+    until = "" if freeze.until is None else f", until {rfc3339(freeze.until)}"
+    return f"frozen by {freeze.owner}{scope}" + (f": {freeze.reason}" if freeze.reason else "") + until

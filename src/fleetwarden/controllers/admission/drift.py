@@ -168,7 +168,7 @@ class DriftDetector:
                 pauses=False,
                 status=ForeignState.HELD,
             )
-            _tell(tx, tx.foreign.add(draft))
+            _notify(tx, tx.foreign.add(draft))
         return len(removed) + len(restored)
 
     def _find(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> Sequence[_Finding]:
@@ -209,7 +209,7 @@ class DriftDetector:
                     status=ForeignState.AGREED if agreed else ForeignState.HELD,
                 )
             )
-            _tell(tx, recorded)
+            _notify(tx, recorded)
 
 
 def _as_left(before: Baseline, observed: ObservedService) -> bool:
@@ -264,7 +264,7 @@ def _end(tx: Tx, change: ForeignChange, to: ForeignState, why: str) -> None:
     )
 
 
-def _tell(tx: Tx, change: ForeignChange) -> None:
+def _notify(tx: Tx, change: ForeignChange) -> None:
     """Journal the drift and notify once. A second change during a hold pages."""
     name = change.service
     agreed = change.status is ForeignState.AGREED

@@ -51,7 +51,7 @@ def escalate_for_approval(
             return Escalated(approval=known.id, reason=f"{known.id} already covers it")
     ruling = evaluate_policy(tx, configuration, freeze_file, request)
     if ruling.permanent:
-        _tell(tx, request, f"{reason}; approval cannot be requested: {ruling.reason}")
+        _notify(tx, request, f"{reason}; approval cannot be requested: {ruling.reason}")
         return Escalated(approval="", reason=ruling.reason)
     texts.keep(tx, configuration)
     queued = tuple(sorted({*ruling.queued_by, "tier"}))
@@ -63,13 +63,13 @@ def escalate_for_approval(
     return Escalated(approval=approval.id, reason=reason, fresh=True)
 
 
-def _tell(tx: Tx, request: ActionRequest, said: str) -> None:
+def _notify(tx: Tx, request: ActionRequest, summary: str) -> None:
     tx.journal.write(
         topic="notice",
         actor=request.requested_by,
         subject=request.target,
         severity="error",
-        summary=f"{request.kind} {request.target}: {said}",
+        summary=f"{request.kind} {request.target}: {summary}",
         detail={"kind": request.kind, "params": dict(request.params)},
     )
 

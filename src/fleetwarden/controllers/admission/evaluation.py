@@ -85,7 +85,7 @@ def evaluate_policy(
     for effect in () if declared is None or ruling.verdict is Verdict.DENY else _effects(tx, request, declared):
         other = effect.request
         if not effect.explicit_only or best(rules, other) or configuration.policy.index.best(other):
-            freezes = msgspec.structs.replace(standing.situation(other), storm="")  # the breaker goes by the own kind
+            freezes = msgspec.structs.replace(standing.situation(other), storm="")  # the breaker checks the main kind
             implied = policies.decide(configuration.policy, rules, other, standing, freezes, tx.now(), waives=waives)
             ruling = msgspec.structs.replace(
                 strictest(ruling, implied, effect), implied=(*ruling.implied, (other, implied))

@@ -184,7 +184,7 @@ class Gate:
         if (done := simulated_already(tx, configuration, request)) is not None:
             return Admission(request=request, answer=AdmissionResult.REPEATED, reason=done)
         ruling = evaluate_policy(tx, configuration, freeze_file, request, standing=standing)
-        waiting = _asked(tx, request)
+        waiting = _open_approvals(tx, request)
         if ruling.verdict is Verdict.DENY:
             return self._deny(tx, request, ruling)
         if ruling.verdict is Verdict.QUEUE_APPROVAL and waiting and not _replaces(request, waiting[-1]):
@@ -195,7 +195,7 @@ class Gate:
         draft = draft_of(request, ruling)
         decision = tx.decisions.append(draft)
         standing.note(draft)
-        _tell_of_broken_glass(tx, decision)
+        _notify_break_glass(tx, decision)
         if ruling.verdict is Verdict.QUEUE_APPROVAL:
             return self._queue(tx, configuration, decision, ruling, waiting)
         for old in waiting:
@@ -224,7 +224,7 @@ class Gate:
         if (last := repeated_denial(tx, request, ruling)) is not None:
             return Admission(request=request, answer=AdmissionResult.REPEATED, reason=ruling.reason, decision=last)
         decision = tx.decisions.append(draft_of(request, ruling))
-        _tell_of_broken_glass(tx, decision)
+        _notify_break_glass(tx, decision)
         return Admission(request=request, answer=AdmissionResult.DENIED, reason=ruling.reason, decision=decision)
 
     def _queue(
@@ -311,7 +311,7 @@ def busy_reason(tx: Tx, request: ActionRequest) -> str | None:
 
 def busy_with(record: OutboxRecord) -> str:
     """Describe an open record as the reason why its target is busy."""
-    return f"{record.id} ({record.request.kind}) of {record.request.target} is {_words(record)}"
+    return f"{record.id} ({record.request.kind}) of {record.request.target} is {_describe_state(record)}"
 
 
 def held_until(tx: Tx, target: str) -> str | None:
@@ -378,7 +378,7 @@ def request_approval(
     return approval
 
 
-def _asked(tx: Tx, request: ActionRequest) -> Sequence[ActionApproval]:
+def _open_approvals(tx: Tx, request: ActionRequest) -> Sequence[ActionApproval]:
     """Return the open approvals that this request could reuse or replace.
 
     A claimed external approval is never replaced: the same request reuses it, and a different one gets its own.
@@ -445,7 +445,7 @@ def charge(tx: Tx, request: ActionRequest, basis: policies.Ruling | ActionDecisi
     )
 
 
-def _tell_of_broken_glass(tx: Tx, decision: ActionDecision) -> None:
+def _notify_break_glass(tx: Tx, decision: ActionDecision) -> None:
     request = decision.request
     if request.break_glass:
         tx.journal.write(
@@ -459,5 +459,5 @@ def _tell_of_broken_glass(tx: Tx, decision: ActionDecision) -> None:
         )
 
 
-def _words(record: OutboxRecord) -> str:
+def _describe_state(record: OutboxRecord) -> str:
     return {"recovery_pending": "outcome unknown", "prepared": "about to begin"}.get(record.state, record.state.value)

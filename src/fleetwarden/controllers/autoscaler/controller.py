@@ -177,7 +177,7 @@ class Autoscaler:
             self._missing.forget()
         self._token = fence.token
 
-    def _begin_windows(self, sight: TickInputs, now: Micros) -> None:
+    def _begin_windows(self, inputs: TickInputs, now: Micros) -> None:
         """Seed empty stabilization windows with the current count, as HPA does.
 
         After a restart, or after failed or not-ready ticks, a window may then hold a count longer but never shorter.
@@ -186,7 +186,7 @@ class Autoscaler:
         if self.ticks > number + 1:
             windows = self._table.window_us
             self._unbegun.update(int(row) for row in self._memory.windowed if now - at >= min(windows[row], BLIND_US))
-        status, current = sight.columns.status, sight.columns.current
+        status, current = inputs.columns.status, inputs.columns.current
         seen = {row: int(current[row]) for row in self._unbegun if status[row] != Words.UNOBSERVED}
         if seen:
             self._memory.put_earlier([(now, seen)])
@@ -264,8 +264,8 @@ class Autoscaler:
     def _put(
         self,
         services: Mapping[str, Service],
-        look: Observation,
-        sight: TickInputs,
+        observation: Observation,
+        inputs: TickInputs,
         verdicts: Verdicts,
         fence: LeaseFence,
     ) -> tuple[dict[str, ScaleCandidate], dict[str, WriteResult], set[str]]:
@@ -274,7 +274,7 @@ class Autoscaler:
         Cooldowns and revisions are read batch by batch, which bounds the cost when the whole fleet scales.
         """
         table, names = self._table, self._table.names
-        rows = self._movers.ours(table, services, sight, verdicts)
+        rows = self._movers.ours(table, services, inputs, verdicts)
         rows.sort(key=lambda row: (names[row] <= self._after, names[row]))
         movers: dict[str, ScaleCandidate] = {}
         results: dict[str, WriteResult] = {}
@@ -283,9 +283,9 @@ class Autoscaler:
         while left > 0 and number < len(rows) and len(results) < limit:
             size = min(max(CHUNK, left), LIST_MAX)
             chunk, number = rows[number : number + size], number + size
-            found = self._movers.find(table, services, look, sight, verdicts, chunk)
+            found = self._movers.find(table, services, observation, inputs, verdicts, chunk)
             movers |= found
-            proposals = self._movers.proposals(list(found.values()), look)
+            proposals = self._movers.proposals(list(found.values()), observation)
             for put in self._desk.put(proposals, fence=fence, most=left):
                 results[put.service] = put
                 if put.answer is not WriteStatus.DEFERRED:  # any other result counts as its turn
@@ -296,15 +296,15 @@ class Autoscaler:
 
     def _report(
         self,
-        look: Observation,
-        sight: TickInputs,
+        observation: Observation,
+        inputs: TickInputs,
         verdicts: Verdicts,
         movers: Mapping[str, ScaleCandidate],
         puts: Mapping[str, WriteResult],
         waiting: Collection[str],
         fence: LeaseFence,
     ) -> AutoscaleEvaluation:
-        snapshot = TickSnapshot(self._table, sight, verdicts, puts, self._movers.cooling, waiting, look.at)
+        snapshot = TickSnapshot(self._table, inputs, verdicts, puts, self._movers.cooling, waiting, observation.at)
         with self._lock:
             self._why = ""
         self._rows.note(snapshot, verdicts, fence)
@@ -315,7 +315,7 @@ class Autoscaler:
         idle = ("prevented", Reason.NO_NEWS.code)
         skipped = sum(number for code, number in reasons.items() if code.startswith("skip_") or code in idle)
         return AutoscaleEvaluation(
-            at=look.at,
+            at=observation.at,
             services=len(self._table),
             evaluated=len(self._table) - skipped - unqueried,
             skipped=skipped,

@@ -66,14 +66,14 @@ class EvidenceBuilder:
 
     def _query(self, declared: Sequence[tuple[str, Definition | None]]) -> SignalQuery:
         return SignalQuery(
-            text=canonical_json([_asked(name, definition) for name, definition in declared]).decode(),
+            text=canonical_json([_describe_query(name, definition) for name, definition in declared]).decode(),
             window_start=max(0, self._at - int(AGE_MAX_S * SECOND)),
             window_end=self._at,
             snapshot=str(rfc3339(self._at)),
         )
 
 
-def _asked(name: str, definition: Definition | None) -> dict[str, JsonValue]:
+def _describe_query(name: str, definition: Definition | None) -> dict[str, JsonValue]:
     """Describe a signal's query from its definition, or by name alone if it has none."""
     if definition is None:
         return {"signal": name}

@@ -98,14 +98,14 @@ def collect_inputs(
     skip_reasons: dict[int, str] = {}
     for row, name in enumerate(table.names):
         service = services.get(name)
-        skip = _standing(service, observed.get(name), rollouts, watched)
+        skip = _skip_reason(service, observed.get(name), rollouts, watched)
         if skip is not None:
             columns.reason[row], skip_reasons[row] = skip
             columns.no_down[table.pairs_of(row)] = skip[0] == _OPEN
         _observe(columns, row, service, observed.get(name), now, warmup=bool(table.warmup_us[row]))
         _fewer(table, memory, row, observed.get(name), now)
     readings: list[Reading] = []
-    thin: dict[int, str] = {}
+    incomplete: dict[int, str] = {}
     failed: set[int] = set()
     for number, pair in enumerate(pairs):
         last = int(memory.last_used[number])
@@ -140,13 +140,13 @@ def collect_inputs(
             counted = definition is None or not definition.series_vary
             lost = memory.series.note(number, reading.series, reading.observed_at) if counted else ""
             if lost := _incomplete(reading, observed.get(pair.service)) or lost or warning or overlap:
-                columns.no_down[number], thin[number] = True, f"{pair.signal}: {lost}"
+                columns.no_down[number], incomplete[number] = True, f"{pair.signal}: {lost}"
         elif reading.fault is SampleFault.NOT_ASKED:
             columns.fault[number] = 2
         elif reading.fault in OF_THE_SOURCE:
             failed.add(int(table.pair_row[number]))
     _hold(table, columns, failed, now)
-    return TickInputs(columns, readings, skip_reasons, memory.last_used.copy(), thin)
+    return TickInputs(columns, readings, skip_reasons, memory.last_used.copy(), incomplete)
 
 
 def _hold(table: BlockTable, columns: Seen, failed: set[int], now: Micros) -> None:
@@ -219,7 +219,7 @@ def _repeated(sample: Sample, used: float) -> Reading:
     )
 
 
-def _standing(
+def _skip_reason(
     service: Service | None, seen: ObservedService | None, rollouts: Mapping[str, str], watched: Mapping[str, str]
 ) -> tuple[int, str] | None:
     """Why the service is not evaluated or, with the code `_OPEN`, why it may only grow."""
@@ -285,10 +285,10 @@ def _incomplete(sample: Sample, seen: ObservedService | None) -> str:
     """Return why this sample cannot justify scaling down, or ""."""
     if sample.confidence < CONFIDENT:
         return f"its source reports confidence {sample.confidence:.0%}, and {CONFIDENT:.0%} is required to scale down"
-    return "it omits replicas, or describes a version that is not running" if _too_thin(sample, seen) else ""
+    return "it omits replicas, or describes a version that is not running" if _is_partial(sample, seen) else ""
 
 
-def _too_thin(sample: Sample, seen: ObservedService | None) -> bool:
+def _is_partial(sample: Sample, seen: ObservedService | None) -> bool:
     """Whether the sample omits some replicas or comes from another version."""
     if seen is None:
         return True

@@ -132,7 +132,7 @@ class IntentBatch:
         """Decide one proposal."""
         if proposal.service.name in self._plain:
             self._write()
-        self._answers.append(self._weigh(proposal))
+        self._answers.append(self._evaluate(proposal))
         return self._answers[-1].answer
 
     def defer(self, proposal: ScaleProposal, reason: str) -> None:
@@ -168,10 +168,10 @@ class IntentBatch:
                 decision=decision,
             )
 
-    def _weigh(self, proposal: ScaleProposal) -> WriteResult:
+    def _evaluate(self, proposal: ScaleProposal) -> WriteResult:
         latest = self._latest.get(proposal.service.name)
         blocked = (
-            self._declared_otherwise(proposal)
+            self._check_declaration(proposal)
             or self._other_revision(proposal, latest)
             or self._said_already(proposal, latest)
             or self._busy(proposal, latest)
@@ -190,7 +190,7 @@ class IntentBatch:
             return WriteResult(service=proposal.service.name, answer=WriteStatus.UNIT, reason=refused.reason)
         return self._decide(proposal, request, latest, refused)
 
-    def _declared_otherwise(self, proposal: ScaleProposal) -> WriteResult | None:
+    def _check_declaration(self, proposal: ScaleProposal) -> WriteResult | None:
         now = self._configuration.fleet.services.get(proposal.service.name)
         if self._configuration.fleet.error or now is None or now.scaling is None:
             return _answer(proposal, WriteStatus.STALE, "its declaration was just removed or became unreadable")

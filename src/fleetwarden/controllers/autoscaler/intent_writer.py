@@ -105,7 +105,7 @@ class IntentWriter:
         is no change. Waiting intents of a service that is no longer autoscaled are withdrawn at once. An unreadable
         registry withdraws nothing.
         """
-        rows = self._store.read(lambda tx: _to_tend(tx, max_age_s))
+        rows = self._store.read(lambda tx: _waiting_intents(tx, max_age_s))
 
         def run(tx: Tx) -> int:
             tx.lock_admission(exclusive=True)
@@ -149,7 +149,7 @@ class IntentWriter:
         return 1
 
 
-def _to_tend(tx: Tx, max_age_s: float) -> list[IntentRow]:
+def _waiting_intents(tx: Tx, max_age_s: float) -> list[IntentRow]:
     """Return intents that await approval or a window, or are too old. Those merely queued are skipped."""
     oldest = tx.now() - int(max_age_s * SECOND)
     return [

@@ -158,15 +158,15 @@ def _keep(
             late = False  # its watch will notify if needed
         if late:
             row = MissingRow(service=row.service, since=row.since, told_at=at)
-            if not _told_already(intent, row.since):
-                _tell(tx, shortfall, at)
+            if not _already_reported(intent, row.since):
+                _notify(tx, shortfall, at)
                 notified += 1
         tx.missing_replicas.put(row)
         kept.append(row)
     return kept, notified
 
 
-def _told_already(intent: IntentRow | None, since: Micros) -> bool:
+def _already_reported(intent: IntentRow | None, since: Micros) -> bool:
     """Whether the last intent already reported this shortfall by missing its convergence deadline."""
     if intent is None or intent.state is not IntentState.FAILED:
         return False
@@ -174,20 +174,20 @@ def _told_already(intent: IntentRow | None, since: Micros) -> bool:
     return deadline is not None and intent.moved_at >= max(deadline, since)
 
 
-def _tell(tx: Tx, one: _Shortfall, at: Micros) -> None:
-    minutes = int(seconds(at - one.row.since) // 60)
+def _notify(tx: Tx, shortfall: _Shortfall, at: Micros) -> None:
+    minutes = int(seconds(at - shortfall.row.since) // 60)
     tx.journal.write(
         topic="notice",
         actor="autoscaler",
-        subject=one.row.service,
+        subject=shortfall.row.service,
         severity="error",
-        summary=f"{one.row.service}: {one.ready} of the {one.wanted} requested replicas are ready, "
-        f"for {minutes} minutes (since {rfc3339(one.row.since)}); scaling up is paused until the rest are ready",
+        summary=f"{shortfall.row.service}: {shortfall.ready} of the {shortfall.wanted} requested replicas are ready, "
+        f"for {minutes} minutes (since {rfc3339(shortfall.row.since)}); scaling up is paused until the rest are ready",
         detail={
             "incident": "not_placed",
-            "wanted": one.wanted,
-            "ready": one.ready,
-            "existing": one.existing,
-            "since": rfc3339(one.row.since),
+            "wanted": shortfall.wanted,
+            "ready": shortfall.ready,
+            "existing": shortfall.existing,
+            "since": rfc3339(shortfall.row.since),
         },
     )

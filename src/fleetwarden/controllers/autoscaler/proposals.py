@@ -165,14 +165,14 @@ class ProposalBuilder:
         ]
 
     def _proposal(
-        self, mover: ScaleCandidate, look: Observation, evidences: EvidenceBuilder, revision: int
+        self, mover: ScaleCandidate, observation: Observation, evidences: EvidenceBuilder, revision: int
     ) -> ScaleProposal:
         service, up = mover.service, mover.desired > mover.current
         summary = _summary(mover)
         block = service.scaling
         assert block is not None
         reason = _reason(mover)
-        seen = look.seen[service.name]
+        seen = observation.seen[service.name]
         summary_digest = digest(summary)
         evidence = evidences.of(service.name, mover.readings, summary_digest)
         scaling: dict[str, JsonValue] = {
@@ -196,7 +196,7 @@ class ProposalBuilder:
             dry_run=service.mode is Mode.DRY_RUN or service.substrate not in self._acting,
             evidence=Evidence(observed_at=seen.observed_at, reason=reason, facts={**facts(seen), "scaling": scaling}),
         )
-        times = [reading.observed_at for reading in mover.readings if isinstance(reading, Sample)] or [look.at]
+        times = [reading.observed_at for reading in mover.readings if isinstance(reading, Sample)] or [observation.at]
         return ScaleProposal(
             service=service,
             expected_revision=revision,
@@ -232,9 +232,9 @@ def _ledger(
     return tx.cooldowns.last_scales(names), unknown, changes
 
 
-def _hold(verdicts: Verdicts, sight: TickInputs, row: int, reason: Reason) -> None:
+def _hold(verdicts: Verdicts, inputs: TickInputs, row: int, reason: Reason) -> None:
     verdicts.reason[row] = reason
-    verdicts.desired[row] = sight.columns.current[row]
+    verdicts.desired[row] = inputs.columns.current[row]
 
 
 def _summary(mover: ScaleCandidate) -> list[dict[str, JsonValue]]:

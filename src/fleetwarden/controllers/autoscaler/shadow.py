@@ -1,8 +1,8 @@
-"""Shadow: keeps what the autoscaler would ask for where another controller writes the count, or nobody may act.
+"""Shadow mode: record recommendations for services that another controller scales, or that are observe-only.
 
-A verdict that is as it was writes nothing, so that a fleet at rest costs a comparison of a few arrays, and one small
-mark every few minutes by which a run that lasts is known to have lasted.  A verdict from before a long silence is never
-stretched over it.  Nothing here asks for anything.
+Equal consecutive verdicts form one run. An unchanged verdict writes nothing, so an idle fleet costs a few array
+comparisons and a liveness mark every few minutes. A run never extends over a long gap in evaluations. Nothing is
+proposed.
 """
 
 from __future__ import annotations
@@ -29,39 +29,39 @@ __all__ = ["SEEN_FACT", "ShadowRecorder", "in_shadow", "last_seen", "prune"]
 
 SEEN_FACT: Final = "shadow.seen"
 MARK_EVERY: Micros = 300 * SECOND
-CHUNK: Final = 500  # services that are written in one transaction
-SILENCE_MAX: Micros = 900 * SECOND  # a longer time without an evaluation belongs to no run
+CHUNK: Final = 500  # services per write transaction
+SILENCE_MAX: Micros = 900 * SECOND  # a longer gap between evaluations ends all runs
 
-_REASONS = {one.code: int(one) for one in Reason}
-_ALIKE = np.array([_REASONS[one.code] for one in Reason], np.int64)  # two reasons may share a word: then one number
+_REASONS = {reason.code: int(reason) for reason in Reason}
+_ALIKE = np.array([_REASONS[reason.code] for reason in Reason], np.int64)  # reasons that share a code map to one number
 _Verdict = tuple[int, int, int, int]  # current, desired, raw, reason
 
 
 def in_shadow(service: Service) -> bool:
-    """Whether its block is evaluated and nothing follows from that."""
+    """Whether its scaling block is evaluated without being acted on."""
     return service.scaling is not None and (service.mode is Mode.OBSERVE or service.scaling.controller_mode != NATIVE)
 
 
 def last_seen(tx: Tx) -> Micros:
-    """Until when the runs that last are known to hold; 0 if that was never noted."""
+    """Return the last liveness mark of the open runs, or 0 if there is none."""
     known = tx.facts.get(SEEN_FACT)
     return known if isinstance(known, int) else 0
 
 
 class ShadowRecorder:
-    """Notes one tick after the other, under the autoscaler's lease."""
+    """Records consecutive ticks, under the autoscaler's lease."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
         self._table: BlockTable | None = None
         self._rows: Ints = np.zeros(0, np.int64)
         self._last: Ints = np.zeros((4, 0), np.int64)
-        self._known: dict[str, _Verdict] | None = None  # None: what is stored was not read yet
+        self._known: dict[str, _Verdict] | None = None  # None until loaded from the store
         self._marked: Micros = 0
-        self.seen: Micros = 0  # the last tick that was noted in this life
+        self.seen: Micros = 0  # the last tick that this process recorded
 
     def forget(self) -> None:
-        """Another plane ticked meanwhile: what is stored is read anew."""
+        """Drop the cached runs, because another plane has ticked."""
         self._table, self._known, self.seen = None, None, 0
 
     def note(
@@ -73,11 +73,11 @@ class ShadowRecorder:
         at: Micros,
         fence: LeaseFence,
     ) -> int:
-        """Keep what changed; returns how many runs began.  Raises Fenced, StoreUnavailable."""
+        """Store changed verdicts, and return the number of new runs. Raises Fenced or StoreUnavailable."""
         try:
             return self._note(table, services, columns, verdicts, at, fence)
         except FleetError:
-            self.forget()  # what is remembered and what is stored may differ now
+            self.forget()  # the cache may now differ from the store
             raise
 
     def _note(
@@ -99,25 +99,25 @@ class ShadowRecorder:
         if not len(self._rows) and not ended:
             return 0
         now = self._now(table, columns, verdicts)
-        silent = np.isin(now[3], (Reason.NOT_ASKED, Reason.NO_NEWS))  # nothing new is known: what was said stands
+        silent = np.isin(now[3], (Reason.NOT_ASKED, Reason.NO_NEWS))  # no new information: the previous verdict stays
         changed = np.flatnonzero((now != self._last).any(axis=0) & ~silent)
         begun = [self._run(table.names[int(self._rows[place])], now[:, place], at) for place in changed]
         known = self._known
         assert known is not None
-        ended |= {one.service: at for one in begun if one.service in known and one.service not in ended}
+        ended |= {run.service: at for run in begun if run.service in known and run.service not in ended}
         if begun or ended or at - self._marked >= MARK_EVERY:
             self._keep(ended, begun, at, fence)
         for name in ended:
             known.pop(name, None)
-        for one, place in zip(begun, changed, strict=True):
-            known[one.service] = _verdict(now[:, place])
+        for run, place in zip(begun, changed, strict=True):
+            known[run.service] = _verdict(now[:, place])
         self._last[:, changed] = now[:, changed]
         self.seen = at
         return len(begun)
 
     def _keep(self, ended: Mapping[str, Micros], begun: Sequence[ShadowRun], at: Micros, fence: LeaseFence) -> None:
-        """Write it, some services a transaction, so that nobody waits long behind a fleet that moves as a whole."""
-        starts = {one.service: one for one in begun}
+        """Write in batches of services, so that a fleet-wide change does not block other writers."""
+        starts = {run.service: run for run in begun}
         names = [*ended, *(name for name in starts if name not in ended)]
         for first in range(0, max(len(names), 1), CHUNK):
             chunk = names[first : first + CHUNK]
@@ -125,15 +125,15 @@ class ShadowRecorder:
         self._marked = at
 
     def _load(self) -> None:
-        """What another life left: its runs go on from where it was last seen."""
+        """Load the open runs of an earlier process, and continue from its last mark."""
         runs, self.seen = self._store.read(lambda tx: (tx.shadows.open(), last_seen(tx)))
         self._marked, self._table = self.seen, None
         self._known = {
-            name: (one.current, one.desired, one.raw, _REASONS.get(one.reason, -1)) for name, one in runs.items()
+            name: (run.current, run.desired, run.raw, _REASONS.get(run.reason, -1)) for name, run in runs.items()
         }
 
     def _silenced(self) -> dict[str, Micros]:
-        """Nobody evaluated for so long that no run is known to have lasted."""
+        """End all open runs after a long gap in evaluations."""
         assert self._known is not None
         self._last[:] = -1
         ended = dict.fromkeys(self._known, self.seen)
@@ -141,7 +141,7 @@ class ShadowRecorder:
         return ended
 
     def _compile(self, table: BlockTable, services: Mapping[str, Service], at: Micros) -> dict[str, Micros]:
-        """The rows in shadow now; the runs of what is not any more end."""
+        """Select the rows in shadow mode, and end the runs of services that have left it."""
         assert self._known is not None
         names = [name for name in table.names if name in services and in_shadow(services[name])]
         self._table = table
@@ -152,7 +152,7 @@ class ShadowRecorder:
         return dict.fromkeys(self._known.keys() - set(names), at)
 
     def _now(self, table: BlockTable, columns: Seen, verdicts: Verdicts) -> Ints:
-        """This tick's verdicts of the rows in shadow: current, desired, raw, reason."""
+        """Return this tick's verdicts for the rows in shadow mode: current, desired, raw, reason."""
         rows = self._rows
         found: Ints = np.stack(
             [columns.current[rows], verdicts.desired[rows], verdicts.raw[rows], _ALIKE[verdicts.reason[rows]]]
@@ -171,10 +171,7 @@ class ShadowRecorder:
 
 
 def prune(store: Store) -> int:
-    """Delete runs that were kept for their time, some thousands at a time; an idle pass only reads.
-
-    Raises StoreUnavailable.
-    """
+    """Delete runs past their retention, in batches. An idle pass only reads. Raises StoreUnavailable."""
     due = store.read(_due)
     return store.transact("prune_shadow", lambda tx: tx.shadows.prune(tx.now() - SHADOW_KEPT)) if due else 0
 

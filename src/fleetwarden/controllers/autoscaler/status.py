@@ -195,7 +195,7 @@ class StatusWriter:
             )  # fmt: skip
             if state[0] == Reason.NO_NEWS.code and name in self._known:
                 continue  # no new sample, so the stored status is still valid
-            if self._known.get(name) != state or (before is not None and _said_otherwise(before, told, row)):
+            if self._known.get(name) != state or (before is not None and _reason_changed(before, told, row)):
                 evaluation = told.of(name)
                 assert evaluation is not None
                 fresh.append(_row(evaluation, state, told.used(row)))
@@ -240,7 +240,7 @@ def _differing(before: TickSnapshot, now: TickSnapshot) -> list[int]:
     return sorted({*map(int, np.flatnonzero(differs)), *answered})
 
 
-def _said_otherwise(before: TickSnapshot, now: TickSnapshot, row: int) -> bool:
+def _reason_changed(before: TickSnapshot, now: TickSnapshot, row: int) -> bool:
     """Whether the underlying reason changed although its code did not."""
     previous_row = row if before.table is now.table else before.table.index.get(now.table.names[row])
     if previous_row is None:
@@ -249,25 +249,25 @@ def _said_otherwise(before: TickSnapshot, now: TickSnapshot, row: int) -> bool:
     return old != new and Reason(old).code == Reason(new).code == now.code(row)
 
 
-def _row(one: ServiceEvaluation, state: tuple[str, int, int, int], used: Mapping[str, Micros]) -> AutoscaleRow:
+def _row(evaluation: ServiceEvaluation, state: tuple[str, int, int, int], used: Mapping[str, Micros]) -> AutoscaleRow:
     code, streak, count, desired = state
     return AutoscaleRow(
-        service=one.service,
-        at=one.at,
+        service=evaluation.service,
+        at=evaluation.at,
         reason=code,
-        words=one.reason[:1000],
-        current=one.current,
+        words=evaluation.reason[:1000],
+        current=evaluation.current,
         desired=desired,
         streak=streak,
         count=count,
-        until=one.until,
+        until=evaluation.until,
         used=used,
         numbers={
-            "raw": one.raw,
-            "ready": one.ready,
-            "needed": one.needed,
-            "signals": list(one.signals),
-            "limits": dict(one.limits),
+            "raw": evaluation.raw,
+            "ready": evaluation.ready,
+            "needed": evaluation.needed,
+            "signals": list(evaluation.signals),
+            "limits": dict(evaluation.limits),
         },
     )
 

@@ -75,11 +75,11 @@ class Publisher:
             log.info("a newer observation is already published", host=self._host)
         return bool(changed)
 
-    def _publish(self, tx: Tx, look: Observation, own: Mapping[str, ObservedService]) -> bool | None:
+    def _publish(self, tx: Tx, observation: Observation, own: Mapping[str, ObservedService]) -> bool | None:
         for name, observed in sorted(own.items()):  # consistent lock order between two planes on one host
             if observed.existing:
                 self._configuration.runs_here(tx, name)
-        changed = tx.hosts.publish(self._host, self._holder, look.at, own)
+        changed = tx.hosts.publish(self._host, self._holder, observation.at, own)
         if changed:
             tx.after_commit(self._wakes.waker(LEADER))
         return changed

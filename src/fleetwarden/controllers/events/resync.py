@@ -60,7 +60,7 @@ class EventResync:
                     continue
                 self._due[source.name] = now + source.poll.every_s
             try:
-                healed += self._ask(source)
+                healed += self._poll(source)
                 self.failures.pop(source.name, None)
             except FleetError as error:
                 if source.name not in self.failures:
@@ -75,7 +75,7 @@ class EventResync:
             f"polling {source.name}: {found[source.name]}" for source in self._sources.known() if found.get(source.name)
         ]
 
-    def _ask(self, source: EventSource) -> int:
+    def _poll(self, source: EventSource) -> int:
         current, last = self._sources.ask(source), self._last.get(source.name)
         # An alert that the same running instance listed a moment ago has ended, whichever way it reached us.
         same = last is not None and current.instance and current.instance == last.instance

@@ -197,7 +197,7 @@ class Executor:
         service = effective.fleet.services.get(record.request.target)
         actuator = self._actuator(record, service)
         plan = self._plan(record, service, actuator)
-        dependencies = {} if service is None else self._look_beside(service, effective.fleet.services)
+        dependencies = {} if service is None else self._observe_dependencies(service, effective.fleet.services)
         observed = None if service is None else self._sightings.look_at(service)
         captured = self._capturing.before(record, service)
         freeze_file = self._configuration.freeze_file()  # and once more right before the call
@@ -237,7 +237,7 @@ class Executor:
             return plan
         return msgspec.structs.replace(plan, unready="the store was busy for the whole start window")
 
-    def _look_beside(self, service: Service, fleet: Mapping[str, Service]) -> Mapping[str, ObservedService]:
+    def _observe_dependencies(self, service: Service, fleet: Mapping[str, Service]) -> Mapping[str, ObservedService]:
         """Observe the service's dependencies. This runs first so that the target's observation is fresher."""
         needed = dependencies_of(service, fleet)
         return self._sightings.look(needed).seen if needed else {}

@@ -53,7 +53,7 @@ class PreflightResult(StrEnum):
     RUNNING = "running"  # fenced: the call may begin now
     ENDED = "ended"  # abandoned; `reason` says why
     WAITS = "waits"  # still prepared; retried on a later pass
-    GONE = "gone"  # no longer prepared: somebody else has it
+    GONE = "gone"  # no longer prepared: another executor has it
 
 
 class CallPlan(Record):
@@ -103,10 +103,10 @@ def commit_one(
     approval = None if record.approval_seq is None else tx.approvals.get(record.approval_seq)
     if tx.now() > record.expires_at:
         return _end(tx, record, approval, "the authorisation expired before the action started", void=False)
-    if (reason := _declared_anew(record.request, service, configuration)) is not None:
+    if (reason := _declaration_changed(record.request, service, configuration)) is not None:
         return Preflight(fate=PreflightResult.WAITS, reason=reason, record=record)
     if (reason := _never(record, approval, service, plan)) is not None:
-        return _end_for_good(tx, record, approval, reason)
+        return _void(tx, record, approval, reason)
     assert service is not None
     fleet = configuration.fleet.services
     reason = _not_now(tx, record, observed, plan) or dependency_wait(tx, record.request, service, fleet, beside)
@@ -130,7 +130,7 @@ def commit_one(
     _charge_implied(tx, record, ruling)
     pin_override(tx, request, service)
     if ruling.verdict is Verdict.ALLOW_NOTIFY:
-        _tell(tx, started)
+        _notify(tx, started)
     return Preflight(fate=PreflightResult.RUNNING, record=started)
 
 
@@ -187,7 +187,7 @@ def _intent_again(
     if found.fate is ValidationResult.PROCEED:
         started = _start(tx, record, request, plan, fence)
         if tx.decisions.get(record.decision_seq).verdict is Verdict.ALLOW_NOTIFY:
-            _tell(tx, started)
+            _notify(tx, started)
         return Preflight(fate=PreflightResult.RUNNING, record=started)
     if found.fate is ValidationResult.WAIT:
         return Preflight(fate=PreflightResult.WAITS, reason=found.reason, record=record)
@@ -197,7 +197,7 @@ def _intent_again(
     return Preflight(fate=PreflightResult.ENDED, reason=found.reason, record=tx.outbox.get(record.seq))
 
 
-def _declared_anew(request: ActionRequest, service: Service | None, configuration: Configuration) -> str | None:
+def _declaration_changed(request: ActionRequest, service: Service | None, configuration: Configuration) -> str | None:
     """Return a reason if the declaration changed since the observation or is unreadable, else None."""
     if configuration.fleet.error:
         return f"the registry cannot be read: {configuration.fleet.error}"
@@ -242,7 +242,7 @@ def _policy_again(
     return evaluate_policy(tx, configuration, freeze_file, request, waives=waives, exclude_decision=record.decision_seq)
 
 
-def _tell(tx: Tx, record: OutboxRecord) -> None:
+def _notify(tx: Tx, record: OutboxRecord) -> None:
     """Write the `auto_notify` notice with the fence, so that only started actions are announced."""
     request = record.request
     verb = "would go ahead" if request.dry_run else "goes ahead"
@@ -255,7 +255,7 @@ def _tell(tx: Tx, record: OutboxRecord) -> None:
     )
 
 
-def _end_for_good(tx: Tx, record: OutboxRecord, approval: ActionApproval | None, why: str) -> Preflight:
+def _void(tx: Tx, record: OutboxRecord, approval: ActionApproval | None, why: str) -> Preflight:
     if (row := tx.intents.by_action(record.seq)) is not None and row.state is IntentState.INTENT_ACCEPTED:
         reject(tx, row, why)
         return Preflight(fate=PreflightResult.ENDED, reason=why, record=tx.outbox.get(record.seq))

@@ -92,7 +92,7 @@ def end_record(
     note_version(tx, record, to, outcome)
     note_allocation(tx, record, to)
     record_ended(tx, record, to, deadline_s=converge_s)
-    _tell(tx, record, to, outcome, settled_by)
+    _notify(tx, record, to, outcome, settled_by)
     if to is OutboxState.FAILED and not (outcome.dry_run or request.dry_run):
         escalate(tx, record, outcome)
         retry_follow_up(tx, ended)
@@ -109,7 +109,7 @@ def _evidence(tx: Tx, record: OutboxRecord, outcome: Outcome, settled_by: str) -
     return evidence
 
 
-def _tell(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, settled_by: str) -> None:
+def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, settled_by: str) -> None:
     request = record.request
     severity, label = {
         OutboxState.SUCCEEDED: ("info", "done"),

@@ -141,7 +141,7 @@ class ClaimService:
             return _refused(tx, action, ruling)
         record = self._begin(tx, action, ruling, by)
         if ruling.verdict is Verdict.ALLOW_NOTIFY:
-            _tell(tx, record, by)
+            _notify(tx, record, by)
         return record
 
     def _ruling(self, tx: Tx, action: ExternalAction, freeze_file: str) -> Ruling:
@@ -304,7 +304,7 @@ def _busy(tx: Tx, request: ActionRequest) -> Conflict | None:
     return Conflict(f"nothing was claimed: {reason}", code="target_busy", hint="try again later")
 
 
-def _tell(tx: Tx, record: OutboxRecord, by: str) -> None:
+def _notify(tx: Tx, record: OutboxRecord, by: str) -> None:
     """Write the `auto_notify` notice, in the claim's transaction."""
     request = record.request
     tx.journal.write(

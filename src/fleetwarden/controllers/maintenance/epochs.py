@@ -40,7 +40,7 @@ def jumped(now: Micros, highest: int) -> int:
     return max(highest, (now - _COUNTED_FROM) // SECOND, 0) + GAP
 
 
-def _leap(now: Micros, taken_at: Micros) -> int:
+def _id_jump(now: Micros, taken_at: Micros) -> int:
     """Return the jump for operator-facing ids, which is smaller to keep them short.
 
     It covers the time since the backup at under one id per second, which also separates two restores of the same
@@ -58,7 +58,7 @@ def begin_restored(
     """
     taken = rfc3339(at) or "an unknown time"
     tx.epochs.jump(
-        floor=jumped(tx.now(), max(highest.values(), default=0)), leap=_leap(tx.now(), at), given=highest
+        floor=jumped(tx.now(), max(highest.values(), default=0)), leap=_id_jump(tx.now(), at), given=highest
     )  # must come first: this restore's freeze needs a number too
     frozen = tx.freezes.add(
         owner=OWNER,
@@ -66,7 +66,7 @@ def begin_restored(
         "fleetwarden db release --reason …",
     )
     epoch = tx.epochs.begin("restored", origin, freeze_seq=frozen.seq)
-    _doubt_actions(tx, taken)
+    _mark_actions_unknown(tx, taken)
     _end_requests(tx, taken)
     tx.work.void_all()
     for topic in ("notice", "recovery"):
@@ -100,7 +100,7 @@ def carry_budgets(tx: Tx, spent: Sequence[ActionDecision]) -> None:
         charge(tx, decision.request, decision, f"{decision.id} of the replaced store, made at {rfc3339(decision.at)}")
 
 
-def _doubt_actions(tx: Tx, taken: str) -> None:
+def _mark_actions_unknown(tx: Tx, taken: str) -> None:
     latest = max(
         (candidate.expires_at for candidate in tx.outbox.in_state(OutboxState.PREPARED)), default=tx.now()
     )  # the latest that an authorised action could have started

@@ -36,7 +36,7 @@ class Expiry:
     def run(self, fence: LeaseFence | None = None) -> int:
         """Prune, expire and notify, and return the number of items handled. Raises Fenced or StoreUnavailable."""
         kept_long_enough = prune(self._store) + prune_shadows(self._store)
-        return self._desk.expire_due(fence) + self._warn(fence) + self._tell_ended(fence) + kept_long_enough
+        return self._desk.expire_due(fence) + self._warn(fence) + self._notify_expired_freezes(fence) + kept_long_enough
 
     def _warn(self, fence: LeaseFence | None) -> int:
         warns_s = self._configuration.current().policy.options.approval_warns_s
@@ -77,11 +77,11 @@ class Expiry:
 
         return self._store.transact("warn", run)
 
-    def _tell_ended(self, fence: LeaseFence | None) -> int:
+    def _notify_expired_freezes(self, fence: LeaseFence | None) -> int:
         ended = self._store.read(lambda tx: tx.freezes.ended())
-        return sum(self._tell(freeze.seq, fence) for freeze in ended)
+        return sum(self._notify_expired_freeze(freeze.seq, fence) for freeze in ended)
 
-    def _tell(self, seq: int, fence: LeaseFence | None) -> int:
+    def _notify_expired_freeze(self, seq: int, fence: LeaseFence | None) -> int:
         def run(tx: Tx) -> int:
             if fence is not None:
                 tx.leases.check(fence)

@@ -110,7 +110,7 @@ class BlockedRepairs:
             down = observed is not None and observed.status is ServiceStatus.DOWN
             if not _ours(service) or (observed is not None and observed.status is ServiceStatus.UP):
                 over += [] if row is None else [row]
-            elif down and status is not None and _held_up(status, name in unknown):
+            elif down and status is not None and _is_blocked(status, name in unknown):
                 fresh = self._judged(row, name, status, now)
                 rows += [] if fresh == row else [fresh]
                 to_notify += [fresh] if fresh.told_at == now else []
@@ -135,7 +135,7 @@ def _ours(service: Service) -> bool:
     return service.desired is DesiredState.RUNNING and service.mode is not Mode.OBSERVE
 
 
-def _held_up(standing: ReconcileStatus, unknown: bool) -> bool:
+def _is_blocked(standing: ReconcileStatus, unknown: bool) -> bool:
     return standing.code in _HELD_UP or (unknown and standing.code == AdmissionResult.BUSY.value)
 
 
@@ -151,10 +151,10 @@ def _write(
     ended = [entry for entry in due.over if entry.told_at is not None]
     singly = due.told if len(due.told) <= SINGLY_MAX else ()
     commands = [_release(tx, row, standings[row.service], services[row.service].group) for row in singly]
-    return _tell(tx, due.told, commands, now, services) + _close(tx, ended, now)
+    return _notify(tx, due.told, commands, now, services) + _close(tx, ended, now)
 
 
-def _tell(
+def _notify(
     tx: Tx, told: Sequence[BlockedRow], commands: Sequence[str], now: Micros, services: Mapping[str, Service]
 ) -> int:
     if len(told) <= SINGLY_MAX:
@@ -222,7 +222,7 @@ def _release(tx: Tx, row: BlockedRow, standing: ReconcileStatus, group: str) -> 
     if "FREEZE" in standing.reason:
         return "remove the FREEZE file"
     if "frozen" in standing.reason:
-        return _thaw(tx, name, group, standing.kind)
+        return _unfreeze_command(tx, name, group, standing.kind)
     if "a storm since" in standing.reason:
         return "fleetwarden storm clear --reason …"
     if code == "version_quarantined":
@@ -239,7 +239,7 @@ def _release(tx: Tx, row: BlockedRow, standing: ReconcileStatus, group: str) -> 
     return f"fleetwarden explain {name}"
 
 
-def _thaw(tx: Tx, service: str, group: str, kind: str) -> str:
+def _unfreeze_command(tx: Tx, service: str, group: str, kind: str) -> str:
     """Return the command that lifts only the blocking freeze, or that lists freezes if several block it."""
     active = tx.freezes.active()
     blocking = [

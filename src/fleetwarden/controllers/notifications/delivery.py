@@ -109,7 +109,7 @@ class NotificationSender:
         target = self._source.current().targets.get(claimed.target)
         if target is None:
             gone = f"{claimed.target} is no longer a target in notify.yml"
-            self._store.transact("bury_message", partial(_bury, claimed, gone))
+            self._store.transact("bury_message", partial(_dead_letter, claimed, gone))
             return True
         error = ""
         try:
@@ -127,7 +127,7 @@ def _settle(claimed: Delivery, error: str, tx: Tx) -> None:
         if not error:
             tx.deliveries.finish(claimed, state=DeliveryState.DELIVERED, not_before=claimed.not_before, error="")
         elif claimed.attempts >= ATTEMPTS_MAX:
-            _bury(claimed, f"failed {claimed.attempts} times, most recently: {error}", tx)
+            _dead_letter(claimed, f"failed {claimed.attempts} times, most recently: {error}", tx)
         else:
             later = tx.now() + retry_after(claimed.attempts)
             tx.deliveries.finish(claimed, state=DeliveryState.WAITING, not_before=later, error=error)
@@ -135,7 +135,7 @@ def _settle(claimed: Delivery, error: str, tx: Tx) -> None:
         log.warning("message was taken over", message=claimed.id, error=str(conflict))
 
 
-def _bury(claimed: Delivery, error: str, tx: Tx) -> None:
+def _dead_letter(claimed: Delivery, error: str, tx: Tx) -> None:
     """Dead-letter a message. This is journalled but not notified, since that would use the failing targets."""
     tx.deliveries.finish(claimed, state=DeliveryState.DEAD, not_before=claimed.not_before, error=error)
     tx.journal.write(

@@ -52,7 +52,7 @@ class NotificationRouter:
         document, entries = self._source.current(), _new(tx, BATCH_MAX)
         by_target: dict[str, list[RoutedNotice]] = {}
         for entry in entries:
-            notice = _told(entry)
+            notice = _routed_notice(entry)
             for name in document.told(self._group(entry), notice.severity):
                 by_target.setdefault(name, []).append(notice)
         for name, notices in by_target.items():
@@ -80,7 +80,7 @@ def _new(tx: Tx, limit: int) -> Sequence[JournalEntry]:
     return tx.journal.after(mark_of(known), topic="notice", limit=limit)
 
 
-def _told(entry: JournalEntry) -> RoutedNotice:
+def _routed_notice(entry: JournalEntry) -> RoutedNotice:
     incident = entry.detail.get("incident")
     return RoutedNotice(
         entry=entry.seq,

@@ -79,21 +79,21 @@ def _body(service: Service, found: Sequence[InstanceEvidence]) -> Mapping[str, J
     return body
 
 
-def _clean(one: InstanceEvidence, bytes_max: int, environment: Mapping[str, str]) -> dict[str, JsonValue]:
+def _clean(evidence: InstanceEvidence, bytes_max: int, environment: Mapping[str, str]) -> dict[str, JsonValue]:
     """Redact a replica's log from the end, stopping at the size limit."""
     kept: list[str] = []
     left = bytes_max
-    for line in redact_output(one.lines[-LINES_MAX:], environment):
+    for line in redact_output(evidence.lines[-LINES_MAX:], environment):
         clean = line.encode(errors="replace")
         left -= len(clean) + 1
         if left < 0:
             break
         kept.append(clean.decode())
     return {
-        **plain(one),
-        "ended": redact(one.ended),
+        **plain(evidence),
+        "ended": redact(evidence.ended),
         "lines": kept[::-1],
-        "cut": one.cut or len(kept) < len(one.lines),
+        "cut": evidence.cut or len(kept) < len(evidence.lines),
     }
 
 

@@ -74,7 +74,7 @@ class CircuitBreaker:
             now, then = self._next(tx, services, failed_at, healthy)
             if then != now:
                 tx.facts.put(FACT, then.document())
-                _tell(tx, now, then)
+                _notify(tx, now, then)
             return then
 
         return self._store.transact("storms", move)
@@ -145,11 +145,11 @@ def describe_scope(scope: str) -> str:
     return "the fleet" if scope == FLEET else scope.replace(":", " ", 1)
 
 
-def _tell(tx: Tx, before: Storms, after: Storms) -> None:
+def _notify(tx: Tx, before: Storms, after: Storms) -> None:
     """Page once for newly opened breakers, unless the fleet's was already open, and report closed ones."""
     opened = {scope: breaker for scope, breaker in after.open.items() if scope not in before.open}
     if opened and FLEET not in before.open:
-        summary = "; ".join(_words(scope, breaker) for scope, breaker in opened.items())
+        summary = "; ".join(_describe(scope, breaker) for scope, breaker in opened.items())
         tx.journal.write(
             topic="notice",
             actor="storm breaker",
@@ -174,9 +174,11 @@ def _group(scopes: Collection[str]) -> dict[str, JsonValue]:
     return {} if only == FLEET else {"group": only.removeprefix(group_scope(""))}
 
 
-def _words(scope: str, one: Breaker) -> str:
-    names = ", ".join(one.names[:NAMES_TOLD]) + (f" and {one.sick - NAMES_TOLD} more" if one.sick > NAMES_TOLD else "")
+def _describe(scope: str, breaker: Breaker) -> str:
+    names = ", ".join(breaker.names[:NAMES_TOLD]) + (
+        f" and {breaker.sick - NAMES_TOLD} more" if breaker.sick > NAMES_TOLD else ""
+    )
     return (
-        f"{one.sick} of {one.total} services of {describe_scope(scope)} are unhealthy ({names}), and the threshold is "
-        f"{one.threshold}"
+        f"{breaker.sick} of {breaker.total} services of {describe_scope(scope)} are unhealthy ({names}), "
+        f"and the threshold is {breaker.threshold}"
     )

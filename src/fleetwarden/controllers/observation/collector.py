@@ -165,7 +165,7 @@ class ObservationCollector:
                 if known is None or observed.observed_at > known.observed_at:
                     seen[name] = observed
         served = {substrate for observer in self.observers for substrate in observer.substrates}
-        from_alerts = self._told_of(
+        from_alerts = self._from_alerts(
             [service for service in services if service.name not in seen and service.substrate not in served], at
         )
         blind = {name for observer in self.observers if observer.name in failed for name in observer.substrates}
@@ -177,7 +177,7 @@ class ObservationCollector:
                     self._last.pop(service.name, None)
         return Observation(at, seen, failed, errors, from_alerts, slow)
 
-    def _told_of(self, unseen: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
+    def _from_alerts(self, unseen: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
         """Derive state from alerts for services with no observer, not those whose observer failed.
 
         Raises StoreUnavailable.
@@ -193,13 +193,13 @@ class ObservationCollector:
         return {} if self._published is None else self._published(tx, services)
 
     def _evidence(
-        self, observer: str, asked: Sequence[Service], answers: Mapping[str, ObservedService], at: Micros
+        self, observer: str, services: Sequence[Service], answers: Mapping[str, ObservedService], at: Micros
     ) -> Mapping[str, ObservedService]:
         """Keep results that were requested, are fresh and are dated no later than `at`.
 
         An invalid result proves nothing, so its service stays unobserved.
         """
-        names = {service.name for service in asked}
+        names = {service.name for service in services}
         kept: dict[str, ObservedService] = {}
         for name, observed in answers.items():
             if name in names and observed.name == name and at - self._max_age <= observed.observed_at <= at:

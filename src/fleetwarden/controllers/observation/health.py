@@ -182,10 +182,10 @@ class DependencyHealthMonitor:
         return HealthSnapshot(
             [store, *known, *late, *([] if self._signals is None else [self._signals])],
             now,
-            None if self._envelope is None else self._told(self._envelope, now),
+            None if self._envelope is None else self._injected_health(self._envelope, now),
         )
 
-    def _told(self, envelope: Envelope, now: Micros) -> FleetHealthEvidence:
+    def _injected_health(self, envelope: Envelope, now: Micros) -> FleetHealthEvidence:
         """Call the injected health function, treating an error or stale result as unavailable."""
         try:
             injected = envelope()

@@ -108,7 +108,7 @@ class PlaybookRunner:
             end = inert(known, tx.now(), max_age)
             if end is not None:
                 if end.status == "too_old":
-                    self._tell_of(tx, known, end.reason)
+                    self._notify(tx, known, end.reason)
                 return tx.events.append_log(
                     known.seq, {**line, "outcome": end.status, "reason": end.reason}, status=end.status
                 )
@@ -214,7 +214,7 @@ class PlaybookRunner:
             require_claim(tx, item)
             line: dict[str, JsonValue] = {"playbook": name, "kind": "end", "outcome": end.status, "reason": end.reason}
             if end.status in ("too_old", "failed"):
-                self._tell_of(tx, event, end.reason)
+                self._notify(tx, event, end.reason)
             if end.status in _NOT_WELL and event.event.service is not None:
                 known = tx.events.down_events(event.event.service, 0, limit=OUTAGES_READ)
                 failed = failures_in_a_row(known)[:FAILURES_MAX]
@@ -224,7 +224,7 @@ class PlaybookRunner:
 
         return self._store.transact("playbook_end", run)
 
-    def _tell_of(self, tx: Tx, event: StoredEvent, reason: str) -> None:
+    def _notify(self, tx: Tx, event: StoredEvent, reason: str) -> None:
         """Write a notice about the event. In a storm it is only an error, since the storm has already paged."""
         fleet_event = event.event
         service = self._configuration.current().last_good_fleet.services.get(fleet_event.service or "")

@@ -210,12 +210,12 @@ class PlaybookSteps:
             return shared
         if (refusal := self._refusal(request, service)) is not None:
             return StepOutcome(word="refused", ok=False, detail={"reason": refusal})
-        if (wait := self._held(request, service, seen)) is not None:
+        if (wait := self._deferral(request, service, seen)) is not None:
             return wait
         [admission] = self._gate.admit([request], fence=None, still=still)
         return _answered(admission)
 
-    def _held(self, request: ActionRequest, service: Service, seen: ObservedService) -> Wait | End | None:
+    def _deferral(self, request: ActionRequest, service: Service, seen: ObservedService) -> Wait | End | None:
         """Apply the reconciler's deferrals: dependencies, backoff, recent rejections and freezes."""
         files, file = self._configuration.current(), self._configuration.freeze_file()
         needed = dependencies_of(service, files.last_good_fleet.services)

@@ -275,7 +275,7 @@ class Reconciler:
     def _propose(
         self,
         services: Sequence[Service],
-        look: Observation,
+        observation: Observation,
         unready: Mapping[str, str],
         fence: LeaseFence | None,
         *,
@@ -285,15 +285,15 @@ class Reconciler:
 
         Without a fence this is a preview: nothing is written and the round-robin cursor does not move.
         """
-        needs, standings = self._needs(services, look, unready)
+        needs, standings = self._needs(services, observation, unready)
         configuration = self._configuration.current()
         fleet = {**configuration.fleet.services, **{service.name: service for service in services}}
-        requests, deferrals = self._restraint.sift(needs, fleet, look.seen)
+        requests, deferrals = self._restraint.sift(needs, fleet, observation.seen)
         for name, deferral in deferrals.items():
             standings[name] = ReconcileStatus(
-                code=deferral.code, reason=deferral.reason, kind=deferral.kind, at=look.at, until=deferral.until
+                code=deferral.code, reason=deferral.reason, kind=deferral.kind, at=observation.at, until=deferral.until
             )
-        requests += self._around(needs, deferrals, fleet, look)
+        requests += self._around(needs, deferrals, fleet, observation)
         if fence is None:
             admissions = self._gate.rehearse(requests, most=most)
         else:
@@ -307,7 +307,7 @@ class Reconciler:
                 continue  # the second request of a service whose first one goes ahead
             handled.add(name)
             standings[name] = ReconcileStatus(
-                code=admission.answer.value, reason=admission.reason, kind=admission.request.kind, at=look.at
+                code=admission.answer.value, reason=admission.reason, kind=admission.request.kind, at=observation.at
             )
             if fence is not None and admission.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED):
                 self._after = name
@@ -317,7 +317,7 @@ class Reconciler:
             for service in services
             if service.substrate not in unready and service.mode is not Mode.OBSERVE
         }
-        scaled = self._intents.run(ready, look.seen, fence, most=max(0, most - done))
+        scaled = self._intents.run(ready, observation.seen, fence, most=max(0, most - done))
         for dispatched in scaled:
             if dispatched.service not in handled:
                 standings[dispatched.service] = ReconcileStatus(
@@ -326,13 +326,13 @@ class Reconciler:
                         f"{dispatched.row.id} ({dispatched.row.intent.desired_replicas} replicas): {dispatched.reason}"
                     ),
                     kind=Kind.SCALE,
-                    at=look.at,
+                    at=observation.at,
                     until=dispatched.until,
                 )
         return _Done(standings, admissions, len(deferrals), scaled)
 
     def _needs(
-        self, services: Sequence[Service], look: Observation, unready: Mapping[str, str]
+        self, services: Sequence[Service], observation: Observation, unready: Mapping[str, str]
     ) -> tuple[list[ActionRequest], dict[str, ReconcileStatus]]:
         """Return the needed requests in round-robin order, and the status of services that need none."""
         needs: list[ActionRequest] = []
@@ -340,25 +340,27 @@ class Reconciler:
         ordered = sorted(services, key=lambda entry: (entry.name <= self._after, entry.name))
         for service in ordered:
             if (blind := unready.get(service.substrate)) is not None:
-                standings[service.name] = ReconcileStatus(code="not_ready", reason=blind, at=look.at)
+                standings[service.name] = ReconcileStatus(code="not_ready", reason=blind, at=observation.at)
                 continue
-            observed = look.of(service.name)
+            observed = observation.of(service.name)
             now = converge(service, observed)
             if isinstance(now, NoAction):
-                standings[service.name] = ReconcileStatus(code=now.code, reason=now.reason, at=look.at)
+                standings[service.name] = ReconcileStatus(code=now.code, reason=now.reason, at=observation.at)
                 continue
             assert observed is not None
             request = self._request(now, service, observed)
             if (refusal := self._refusal(request, service)) is not None:
-                standings[service.name] = ReconcileStatus(code="refused", reason=refusal, kind=now.kind, at=look.at)
+                standings[service.name] = ReconcileStatus(
+                    code="refused", reason=refusal, kind=now.kind, at=observation.at
+                )
                 if now.kind is Kind.SCALE:  # a substrate that cannot scale can still repair
-                    needs += self._beside(now, service, observed)
+                    needs += self._fallback_request(now, service, observed)
                 continue
             edited = with_edited_definition(now, service, observed)
             if edited is not None and self._restraint.restart_failed(service.name):
                 needs.append(self._request(edited, service, observed))
             needs.append(request)
-            needs += self._beside(now, service, observed)
+            needs += self._fallback_request(now, service, observed)
         return needs, standings
 
     def _around(
@@ -366,25 +368,27 @@ class Reconciler:
         needs: Sequence[ActionRequest],
         held: Mapping[str, Deferral],
         fleet: Mapping[str, Service],
-        look: Observation,
+        observation: Observation,
     ) -> list[ActionRequest]:
         """For each instance in backoff, propose the next repairable instance of the same service."""
         stuck = [
             need
             for need in needs
-            if need.target in held and held[need.target].code == BACKING_OFF and need.target in look.seen
+            if need.target in held and held[need.target].code == BACKING_OFF and need.target in observation.seen
         ]
         others = [
-            self._request(need, fleet[blocked.target], look.seen[blocked.target])
+            self._request(need, fleet[blocked.target], observation.seen[blocked.target])
             for blocked in stuck
-            for need in other_repairs(blocked, fleet[blocked.target], look.seen[blocked.target])
+            for need in other_repairs(blocked, fleet[blocked.target], observation.seen[blocked.target])
         ]
         first: dict[str, ActionRequest] = {}
-        for request in self._restraint.sift(others, fleet, look.seen)[0]:
+        for request in self._restraint.sift(others, fleet, observation.seen)[0]:
             first.setdefault(request.target, request)
         return list(first.values())
 
-    def _beside(self, need: PlannedAction, service: Service, observed: ObservedService) -> list[ActionRequest]:
+    def _fallback_request(
+        self, need: PlannedAction, service: Service, observed: ObservedService
+    ) -> list[ActionRequest]:
         """Build a fallback request in case the first is not admitted; see `planner.beside`."""
         other = beside(need, service, observed)
         if other is None:

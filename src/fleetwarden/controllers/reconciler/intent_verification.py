@@ -32,7 +32,7 @@ class IntentVerifier:
     def run(self, seen: Mapping[str, ObservedService], fence: LeaseFence) -> int:
         """Apply an observation and return how many intents changed state. Raises Fenced or StoreUnavailable."""
         rows, now = self._store.read(lambda tx: (tx.intents.in_state(*_WATCHED), tx.now()))
-        due = [row for row in rows if _says_something(row, seen.get(row.intent.service), now)]
+        due = [row for row in rows if _has_update(row, seen.get(row.intent.service), now)]
         if not due:
             return 0
 
@@ -80,31 +80,31 @@ class IntentVerifier:
         if first:
             seen = msgspec.structs.replace(seen, observed_at=observed.observed_at)
             if row.state is IntentState.EXECUTED:
-                tx.intents.move(row, IntentState.OBSERVED, note=_words(observed), convergence=seen)
+                tx.intents.move(row, IntentState.OBSERVED, note=_describe(observed), convergence=seen)
                 return 1
             tx.intents.note_convergence(row, seen)
             return 0
         seen = msgspec.structs.replace(seen, verified_at=observed.observed_at)
-        tx.intents.move(row, IntentState.VERIFIED, note=_words(observed), convergence=seen)
+        tx.intents.move(row, IntentState.VERIFIED, note=_describe(observed), convergence=seen)
         return 1
 
     @staticmethod
-    def _never(tx: Tx, row: IntentRow, told: Convergence) -> int:
+    def _never(tx: Tx, row: IntentRow, convergence: Convergence) -> int:
         name, wanted = row.intent.service, row.intent.desired_replicas
-        reason = f"{wanted} ready replicas were not verified by {rfc3339(told.deadline)}"
-        tx.intents.move(row, IntentState.FAILED, note=reason, convergence=told)
+        reason = f"{wanted} ready replicas were not verified by {rfc3339(convergence.deadline)}"
+        tx.intents.move(row, IntentState.FAILED, note=reason, convergence=convergence)
         tx.journal.write(
             topic="notice",
             actor="autoscaler",
             subject=name,
             severity="error",
             summary=f"{name} was scaled to {wanted} and did not reach that count ({row.id}): {reason}",
-            detail={"incident": "not_converged", "intent": row.id, "evidence": dict(told.evidence)},
+            detail={"incident": "not_converged", "intent": row.id, "evidence": dict(convergence.evidence)},
         )
         return 1
 
 
-def _says_something(row: IntentRow, observed: ObservedService | None, now: Micros) -> bool:
+def _has_update(row: IntentRow, observed: ObservedService | None, now: Micros) -> bool:
     """Whether there is a new observation for this intent or its deadline has passed."""
     deadline = row.convergence.deadline
     return _newer(row, observed) or (deadline is not None and now >= deadline)
@@ -152,5 +152,5 @@ def _evidence(observed: ObservedService) -> Mapping[str, JsonValue]:
     }
 
 
-def _words(observed: ObservedService) -> str:
+def _describe(observed: ObservedService) -> str:
     return f"{observed.ready} of {observed.total} ready, observed by {observed.source}"

@@ -118,14 +118,14 @@ class WatchFollowUp:
         )
         if (refusal := self._refusal(request, service)) is not None:
             return self._escalated(watch, refusal)
-        if (blocker := self._held(request)) is not None:
+        if (blocker := self._block_reason(request)) is not None:
             return self._later(
                 watch, HELD_S, f"rollback of {watch.service} to {target.version} is deferred: {blocker}", held=True
             )
         [admission] = self._gate.admit([request], fence=fence)
         return self._answered(watch, target, admission)
 
-    def _held(self, request: ActionRequest) -> str | None:
+    def _block_reason(self, request: ActionRequest) -> str | None:
         """Return any temporary block. It is checked first because a recorded denial would be final for this key."""
         files, file = self._configuration.current(), self._configuration.freeze_file()
         ruling = self._store.read(lambda tx: evaluate_policy(tx, effective_configuration(tx, files), file, request))
@@ -139,10 +139,12 @@ class WatchFollowUp:
         if answer.answer in (AdmissionResult.DENIED, AdmissionResult.REPEATED):
             return self._escalated(watch, f"{description} was not allowed: {answer.reason}")
         if answer.approval is not None:
-            return self._told(watch, "warning", f"{description} waits for approval {answer.approval.id}")
+            return self._result_with_notice(watch, "warning", f"{description} waits for approval {answer.approval.id}")
         if answer.record is None:
-            return self._told(watch, "warning", f"{description} goes ahead (simulated)")
-        return self._told(watch, "warning", f"{description} goes ahead ({answer.record.id})", action=answer.record.seq)
+            return self._result_with_notice(watch, "warning", f"{description} goes ahead (simulated)")
+        return self._result_with_notice(
+            watch, "warning", f"{description} goes ahead ({answer.record.id})", action=answer.record.seq
+        )
 
     def _scale_back(self, watch: DeployWatch, service: Service, seen: ObservedService, fence: LeaseFence) -> Step:
         """Propose the previous replica count as an intent, after the failed change's cooldown."""
@@ -175,7 +177,7 @@ class WatchFollowUp:
         request = request_for(
             need, service, seen, key="", source=Source.DEPLOY_WATCH, by=Source.DEPLOY_WATCH, acting=self._acting
         )
-        if (blocker := self._held(request)) is not None:
+        if (blocker := self._block_reason(request)) is not None:
             return self._later(
                 watch, HELD_S, f"{watch.service} back to {count} replicas is deferred: {blocker}", held=True
             )
@@ -204,7 +206,7 @@ class WatchFollowUp:
         if put.answer in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED, WriteStatus.SAME):
             waits = f", waits for approval {put.approval.id}" if put.approval is not None else ""
             row = "" if put.row is None else f" ({put.row.id})"
-            return self._told(watch, "warning", f"{description} is requested{row}{waits}")
+            return self._result_with_notice(watch, "warning", f"{description} is requested{row}{waits}")
         if put.answer in (WriteStatus.DENIED, WriteStatus.REPEATED, WriteStatus.UNIT, WriteStatus.SUSPENDED):
             return self._escalated(watch, f"{description}: {put.reason}")
         wait = AGAIN_S
@@ -227,9 +229,9 @@ class WatchFollowUp:
         return Step.later(wait_s, why)
 
     def _escalated(self, watch: DeployWatch, why: str, *, severity: str = "critical") -> Step:
-        return self._told(watch, severity, f"no action is taken: {why}")
+        return self._result_with_notice(watch, severity, f"no action is taken: {why}")
 
-    def _told(self, watch: DeployWatch, severity: str, what: str, *, action: int = 0) -> Step:
+    def _result_with_notice(self, watch: DeployWatch, severity: str, what: str, *, action: int = 0) -> Step:
         summary = f"{describe_watch(watch)} failed: {what}"
         return FollowUpResult(after_s=None, note=what, severity=severity, told=summary, action=action)
 

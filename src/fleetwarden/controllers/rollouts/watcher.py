@@ -106,7 +106,7 @@ class DeployWatches:
                 break
             lost = [item for item in items if item.attempts > item.max_attempts]
             for item in lost:  # poison items: earlier holders crashed on them
-                self._put_off(item, "its worker stopped before finishing")
+                self._retry_later(item, "its worker stopped before finishing")
             self._batch([item for item in items if item not in lost] if lost else items, fence)
             done += len(items)
             if len(items) < BATCH_MAX:
@@ -138,7 +138,7 @@ class DeployWatches:
                 return
             if not isinstance(error, FleetError):
                 log.exception("watch step failed", work=items[0].seq)
-            self._put_off(items[0], str(error) or type(error).__name__)
+            self._retry_later(items[0], str(error) or type(error).__name__)
             return
         for item, watch in follow:
             self._follow(item, watch, fence)
@@ -196,7 +196,7 @@ class DeployWatches:
         except StoreUnavailable:
             raise
         except FleetError as error:
-            self._put_off(item, str(error))
+            self._retry_later(item, str(error))
             return
 
         def run(tx: Tx) -> None:
@@ -214,7 +214,7 @@ class DeployWatches:
 
         self._store.transact("watch_followed", run)
 
-    def _put_off(self, item: WorkItem, error: str) -> None:
+    def _retry_later(self, item: WorkItem, error: str) -> None:
         """Retry a failed step later. If it is dead-lettered, end its watch too."""
 
         def run(tx: Tx) -> None:
@@ -259,7 +259,7 @@ class _Batch:
                 follow.append((item, watch))
             elif watch.status is not WatchStatus.RUNNING:
                 self._done(item, watch.status.value, watch.reason)
-            elif (ended := self._one(item, watch)) is not None:
+            elif (ended := self._step_watch(item, watch)) is not None:
                 follow.append((item, ended))
         for (usable, healthy), seqs in self._same.items():
             self._tx.watches.tally(Tally(seqs=tuple(seqs), usable=usable, healthy=healthy))
@@ -267,7 +267,7 @@ class _Batch:
             self._tx.work.again_each(tokens, not_before=due)
         return follow
 
-    def _one(self, item: WorkItem, watch: DeployWatch) -> DeployWatch | None:
+    def _step_watch(self, item: WorkItem, watch: DeployWatch) -> DeployWatch | None:
         """Step a running watch. Return it if it failed and needs a follow-up."""
         service = self._fleet.services.get(watch.service)
         now = self._now
@@ -359,9 +359,9 @@ def _watch_seq(item: WorkItem) -> int | None:
     return seq if type(seq) is int else None
 
 
-def _same(one: Probe, other: Probe) -> bool:
+def _same(probe: Probe, other: Probe) -> bool:
     """Whether two probes are equal apart from their time."""
-    return (one.sight, one.ready, one.total, one.version, one.detail) == (
+    return (probe.sight, probe.ready, probe.total, probe.version, probe.detail) == (
         other.sight,
         other.ready,
         other.total,

@@ -140,14 +140,14 @@ class Loop:
             thread.start()
             self._threads[name] = thread
 
-    def _serve(self, one: Subscription) -> None:
-        event = self._wakes.event(one.name)
+    def _serve(self, subscription: Subscription) -> None:
+        event = self._wakes.event(subscription.name)
         while not self._stop.is_set():
             event.clear()  # before the pass: a wake-up during it is not lost
-            self.tick(one.name)
+            self.tick(subscription.name)
             if not self._stop.is_set():
                 jitter = 1.0 + JITTER * (2.0 * self._ids.fraction() - 1.0)
-                self._clock.wait(event, one.interval_s * jitter)
+                self._clock.wait(event, subscription.interval_s * jitter)
 
     def tick(self, name: str) -> object:
         """Run one pass of a subscription. Raises NotFound.
@@ -182,23 +182,24 @@ class Loop:
             state.took_s = state.last_ended - state.last_begun
         return None
 
-    def _acquire(self, one: Subscription) -> LeaseFence | None:
+    def _acquire(self, subscription: Subscription) -> LeaseFence | None:
         """Acquire the lease, renewing only after a third of its TTL so that idle passes write nothing.
 
         A cached fence may be stale, but the store checks it on every write.
         """
-        ttl = self._ttl if self._heartbeat is not None else max(self._ttl, 2 * one.interval_s)
+        ttl = self._ttl if self._heartbeat is not None else max(self._ttl, 2 * subscription.interval_s)
         now = self._clock.monotonic()
-        known = self._fences.get(one.name)
+        known = self._fences.get(subscription.name)
         if known is not None and now - known[1] < ttl / 3:
             return known[0]
         fence = self._store.transact(
-            "acquire_lease", lambda tx: tx.leases.acquire(one.name, one.shard, self._holder, int(ttl * SECOND))
+            "acquire_lease",
+            lambda tx: tx.leases.acquire(subscription.name, subscription.shard, self._holder, int(ttl * SECOND)),
         )
         if fence is None:
-            self._fences.pop(one.name, None)
+            self._fences.pop(subscription.name, None)
         else:
-            self._fences[one.name] = (fence, now)
+            self._fences[subscription.name] = (fence, now)
         return fence
 
     def watch_over(self) -> list[str]:
@@ -227,18 +228,18 @@ class Loop:
         """
         return self._acquire(self._subscriptions[name])
 
-    def _slow(self, name: str, one: Subscription) -> str:
+    def _slow(self, name: str, subscription: Subscription) -> str:
         """Describe the last completed pass if it overran its interval, else return ""."""
         state = self.states[name]
-        bound = max(one.interval_s, SLOW_MIN_S)
+        bound = max(subscription.interval_s, SLOW_MIN_S)
         return f"its last pass took {state.took_s:.0f} s, more than {bound:.0f} s" if state.took_s > bound else ""
 
-    def _late(self, name: str, one: Subscription) -> str:
+    def _late(self, name: str, subscription: Subscription) -> str:
         state = self.states[name]
         if state.last_begun is None:
             return ""
         since = self._clock.monotonic() - max(state.last_begun, state.last_ended or 0.0)
-        bound = max(LATE_FACTOR * one.interval_s, 30.0)
+        bound = max(LATE_FACTOR * subscription.interval_s, 30.0)
         return f"no pass for {since:.0f} s" if since > bound else ""
 
     def stop(self, timeout_s: float) -> bool:
@@ -258,11 +259,11 @@ class Loop:
     def _release(self) -> None:
         for fence, _ in list(self._fences.values()):
             try:
-                self._store.transact("release_lease", partial(self._give_back, fence))
+                self._store.transact("release_lease", partial(self._release_lease, fence))
             except FleetError as error:
                 log.warning("lease not released", cadence=fence.cadence, error=str(error))
         self._fences.clear()
 
-    def _give_back(self, fence: LeaseFence, tx: Tx) -> None:
+    def _release_lease(self, fence: LeaseFence, tx: Tx) -> None:
         tx.leases.release(fence)
         tx.after_commit(self._wakes.waker(fence.cadence))  # let a standby take over immediately

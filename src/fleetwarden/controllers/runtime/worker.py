@@ -66,10 +66,10 @@ class Worker:
             "claim_work", lambda tx: tx.work.claim(self._holder, sorted(self._handlers), self._lease_us, BATCH_MAX)
         )
         for item in items:
-            self._one(item)
+            self._process(item)
         return len(items)
 
-    def _one(self, item: WorkItem) -> None:
+    def _process(self, item: WorkItem) -> None:
         if item.attempts > item.max_attempts:  # poison item: earlier holders crashed on it
             self._failed(item, "its worker stopped before finishing")
             return

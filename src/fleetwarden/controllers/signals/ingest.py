@@ -141,12 +141,12 @@ def _undeclared(sample: SentSample, definitions: Mapping[str, Definition]) -> st
     return f"{message} is declared in signals.yml; declared: {', '.join(known) + more if known else 'none'}"
 
 
-def _sequence(sample: SentSample, marks: dict[str, int], fitting: set[str], most: int) -> tuple[Rejection, str] | None:
+def _sequence(sample: SentSample, marks: dict[str, int], fitting: set[str], limit: int) -> tuple[Rejection, str] | None:
     if sample.sequence is None:
         return None
     known = marks.get(sample.source)
     if known is None and sample.source not in fitting:
-        return Rejection.GUARD_FULL, f"{most:,} sources are already tracked, which is the limit"
+        return Rejection.GUARD_FULL, f"{limit:,} sources are already tracked, which is the limit"
     if known is not None and sample.sequence <= known:
         return Rejection.REPLAYED, f"sequence {sample.sequence} is not above {known}"
     marks[sample.source] = sample.sequence

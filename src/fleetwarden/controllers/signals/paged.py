@@ -137,9 +137,9 @@ def answers_of(
     }
 
 
-def _ambiguous(pair: Pair, own: Definition, asked: Sequence[tuple[Pair, Definition]], name: str) -> NoSample | None:
+def _ambiguous(pair: Pair, own: Definition, queried: Sequence[tuple[Pair, Definition]], name: str) -> NoSample | None:
     """Return NoSample if another of the service's signals matches the same samples, which carry no signal name."""
-    for other, definition in asked:
+    for other, definition in queried:
         if other != pair and (definition.kind, definition.unit, definition.aggregation) == (
             own.kind,
             own.unit,

@@ -95,17 +95,17 @@ class PushedSignals:
             for page in pages:
                 last = page if page.samples or page.rejections else last
                 if page.cut:
-                    self._go_on_at(page, ordered)
+                    self._resume_at(page, ordered)
                 elif not page.next_cursor:
                     self._from = ""
                 yield page
         except Retryable as error:
             if last is None or error.code != SignalFault.TIMED_OUT:
                 raise
-            self._go_on_at(last, ordered)
+            self._resume_at(last, ordered)
             yield msgspec.structs.replace(last, samples=(), rejections=(), next_cursor="", cut=True)
 
-    def _go_on_at(self, page: SignalPage, ordered: Sequence[str]) -> None:
+    def _resume_at(self, page: SignalPage, ordered: Sequence[str]) -> None:
         """Resume at this page's last service, or at the next one if this read also started there."""
         last = _last(page).service
         self._from = last if last != ordered[0] else ordered[1 % len(ordered)]

@@ -78,12 +78,12 @@ def file_fact(name: str, path: str) -> str:
     return f"last_good_{name}:{hashlib.sha256(path.encode(errors='replace')).hexdigest()[:16]}"
 
 
-def _write(tx: Tx, one: SourceText) -> None:
-    digest = tx.texts.keep(kind=one.kind, name=one.name, body=one.body)
+def _write(tx: Tx, text: SourceText) -> None:
+    digest = tx.texts.keep(kind=text.kind, name=text.name, body=text.body)
     tx.journal.write(
         topic="configuration",
         actor="plane",
-        subject=one.name,
-        summary=f"decisions rest on the {one.kind} {one.name} as of {digest}",
-        detail={"kind": one.kind, "digest": digest},
+        subject=text.name,
+        summary=f"decisions rest on the {text.kind} {text.name} as of {digest}",
+        detail={"kind": text.kind, "digest": digest},
     )

@@ -54,12 +54,12 @@ class PendingScaleApprovals:
         An unchanged result writes nothing. Raises Fenced or StoreUnavailable.
         """
         rows = self._store.read(
-            lambda tx: [candidate for candidate in tx.intents.in_state(*_OPEN) if _is_question(candidate)]
+            lambda tx: [candidate for candidate in tx.intents.in_state(*_OPEN) if _needs_approval(candidate)]
         )
         updates: list[tuple[int, Want, str | None]] = []
         for row in rows:
             before = want_of(row)
-            support, reason = _says(row, table, columns, verdicts)
+            support, reason = _support(row, table, columns, verdicts)
             updated, ended = heard(before, support, reason, at, self._patience)
             if ended is not None or updated != before:
                 updates.append((row.seq, updated, ended))
@@ -97,7 +97,7 @@ def withdraw(tx: Tx, row: IntentRow, why: str) -> bool:
 
 def evidence_gone(tx: Tx, row: IntentRow | None, patience: ApprovalValidity) -> str | None:
     """Return why current load no longer supports the intent's approval. None if it does, or there is no approval."""
-    if row is None or row.approval_seq is None or not _is_question(row):
+    if row is None or row.approval_seq is None or not _needs_approval(row):
         return None
     return unfit(want_of(row), tx.now(), patience)
 
@@ -128,23 +128,23 @@ def want_of(row: IntentRow) -> Want:
     return row.convergence.want or Want(wanted_at=row.intent.created_at)
 
 
-def _is_question(row: IntentRow) -> bool:
+def _needs_approval(row: IntentRow) -> bool:
     """Whether this is an autoscaler intent that is still proposed or that required approval."""
     pending = row.state is IntentState.PROPOSED or row.approval_seq is not None
     return pending and row.intent.operation is IntentOperation.SCALE
 
 
-def _keep(tx: Tx, seq: int, told: Want, ended: str | None) -> int:
+def _keep(tx: Tx, seq: int, want: Want, ended: str | None) -> int:
     row = tx.intents.get(seq)
     if row.state not in _OPEN:
         return 0
     if ended is not None:
         return int(withdraw(tx, row, ended))
-    tx.intents.note_convergence(row, row.convergence.with_want(told))
+    tx.intents.note_convergence(row, row.convergence.with_want(want))
     return 0
 
 
-def _says(row: IntentRow, table: BlockTable, columns: Seen, verdicts: Verdicts) -> tuple[Says, str]:
+def _support(row: IntentRow, table: BlockTable, columns: Seen, verdicts: Verdicts) -> tuple[Says, str]:
     """Classify this tick's support for the intent, with a reason."""
     number = table.index.get(row.intent.service)
     if number is None:

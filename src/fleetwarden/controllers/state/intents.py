@@ -74,7 +74,7 @@ def reject(tx: Tx, row: IntentRow, why: str) -> IntentRow:
             tx.approvals.move(
                 approval.seq, came_from=ApprovalState.GRANTED, to=ApprovalState.VOIDED, note=f"not executed: {why}"
             )
-            _tell(tx, row, f"approval {approval.id} was not executed: {why}")
+            _notify(tx, row, f"approval {approval.id} was not executed: {why}")
         elif approval.status is ApprovalState.PENDING:
             tx.approvals.move(approval.seq, came_from=ApprovalState.PENDING, to=ApprovalState.SUPERSEDED, note=why)
     return tx.intents.move(row, IntentState.REJECTED, note=why)
@@ -117,10 +117,10 @@ def record_ended(tx: Tx, record: OutboxRecord, to: OutboxState, *, deadline_s: f
     convergence = row.convergence
     if state is IntentState.EXECUTED:
         convergence = msgspec.structs.replace(convergence, deadline=tx.now() + int(deadline_s * SECOND))
-    return tx.intents.move(row, state, note=_words(record, to), convergence=convergence)
+    return tx.intents.move(row, state, note=_describe(record, to), convergence=convergence)
 
 
-def _words(record: OutboxRecord, to: OutboxState) -> str:
+def _describe(record: OutboxRecord, to: OutboxState) -> str:
     if to is OutboxState.RECOVERY_PENDING:
         return f"the outcome of {record.id} is unknown"
     return f"{record.id} {to.value}"
@@ -131,7 +131,7 @@ def _drop_authorisation(tx: Tx, row: IntentRow, why: str) -> None:
         tx.outbox.abandon(record.seq, why)
 
 
-def _tell(tx: Tx, row: IntentRow, summary: str) -> None:
+def _notify(tx: Tx, row: IntentRow, summary: str) -> None:
     tx.journal.write(
         topic="notice",
         actor="gate",

@@ -66,7 +66,7 @@ def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override |
     """
     if not request.holds or request.dry_run:
         return None
-    count, state = _asked(request, service)
+    count, state = _values_to_pin(request, service)
     if count is None and state is None:
         return None
     before = next(iter(tx.service_overrides.standing([request.target])), None)
@@ -92,7 +92,7 @@ def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override |
     return override
 
 
-def _asked(request: ActionRequest, service: Service) -> tuple[int | None, DesiredState | None]:
+def _values_to_pin(request: ActionRequest, service: Service) -> tuple[int | None, DesiredState | None]:
     """Return the count and state to pin, each None if not needed."""
     replicas = request.params.get("replicas")
     count = replicas if type(replicas) is int else None

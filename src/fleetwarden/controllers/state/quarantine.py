@@ -34,7 +34,7 @@ class QuarantineState:
         return self._standing.get(service, {})
 
     def forgiven(self, service: str, version: str, since: Micros) -> bool:
-        """Whether a person has cleared that version since then."""
+        """Whether an operator has cleared that version since then."""
         return self._cleared.get((service, version), -1) >= since
 
 

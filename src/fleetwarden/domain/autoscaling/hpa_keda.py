@@ -145,8 +145,8 @@ def _cron(result: Conversion, label: str, node: Node) -> None:
         return
     window = {"hours": f"{start}-{end}", "zone": keys["timezone"].text}
     weekdays = {"days": [_DAYS[day] for day in sorted(days)]} if len(days) < 7 else {}
-    count, most = result.quantity(f"{label}.desiredReplicas", keys["desiredReplicas"]), result.scaling["max"]
-    schedule = {"window": {**window, **weekdays}, "min": min(count, most) if type(most) is int else count}
+    count, limit = result.quantity(f"{label}.desiredReplicas", keys["desiredReplicas"]), result.scaling["max"]
+    schedule = {"window": {**window, **weekdays}, "min": min(count, limit) if type(limit) is int else count}
     result.scaling.setdefault("schedules", []).append(schedule)
 
 

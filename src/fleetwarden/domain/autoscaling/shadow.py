@@ -1,8 +1,8 @@
-"""Shadow: what the autoscaler would have asked for, where another controller writes the count, compared with it.
+"""Compare shadow recommendations with the counts that another controller set.
 
-An evaluation that stays the same is one run with a beginning and an end.  The comparison is open: each verdict was made
-from where the other controller had put the count, so that it says what would have been asked for next, not where a
-fleet of our own would have ended.  Nothing is made up for times without evidence; they are counted as such.
+Equal consecutive evaluations form one run. The comparison is open-loop: each verdict starts from the other controller's
+count, so it shows our next step, not where our own scaling would have ended. Periods without data are counted as such
+and never interpolated.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ from fleetwarden.domain.records import Record
 
 __all__ = ["JUDGED", "UNSEEN", "Comparison", "ShadowRun", "Side", "compare"]
 
-UNSEEN: Final = frozenset({Reason.SKIP_UNOBSERVED.code, Reason.SKIP_UNKNOWN.code})  # not even the count was seen
+UNSEEN: Final = frozenset({Reason.SKIP_UNOBSERVED.code, Reason.SKIP_UNKNOWN.code})  # even the count was unobserved
 JUDGED: Final = frozenset(
-    one.code
-    for one in (
+    reason.code
+    for reason in (
         Reason.SCALE_UP,
         Reason.SCALE_DOWN,
         Reason.AT_TARGET,
@@ -40,10 +40,10 @@ JUDGED: Final = frozenset(
 
 
 class ShadowRun(Record):
-    """Evaluations in a row with one verdict.  `until`: its end, None while it lasts.
+    """Consecutive evaluations with the same verdict. `until` is None while the run is open.
 
-    `current`: replicas that the other controller had asked for; `desired`: what would have been asked for; `raw`: the
-    equation's own answer before any limit; `reason`: a reason's code.
+    `current` is the other controller's count, `desired` our recommendation, `raw` the recommendation before limits, and
+    `reason` a reason code.
     """
 
     service: str
@@ -52,13 +52,15 @@ class ShadowRun(Record):
     desired: int
     raw: int
     reason: str
-    number: int = 0  # 1, 2, … of its service; given by the store
+    number: int = 0  # sequence number per service, assigned by the store
     until: Micros | None = None
 
 
 class Side(Record):
-    """One of the two.  `under_s`: seconds with fewer replicas than the equation asks for; a reversal is an action
-    against the direction of the one before it."""
+    """Figures for one of the two controllers.
+
+    `under_s` is the time with fewer replicas than the raw recommendation. A reversal is a change of direction.
+    """
 
     replica_hours: float = 0.0
     actions: int = 0
@@ -67,8 +69,11 @@ class Side(Record):
 
 
 class Comparison(Record):
-    """`since`, `until`: what is covered; `judged_s`: of it, the seconds with a verdict that rests on evidence;
-    `agreement`: the share of these in which both wanted the same count, None without any."""
+    """The result for the period from `since` to `until`.
+
+    `judged_s` is the time with a verdict based on data. `agreement` is the share of that time in which both controllers
+    wanted the same count, or None if there is none.
+    """
 
     since: Micros | None
     until: Micros | None
@@ -81,17 +86,17 @@ class Comparison(Record):
 
 
 def compare(runs: Sequence[ShadowRun], *, since: Micros, seen: Micros) -> Comparison:
-    """Hold one service's runs (oldest first) against what the other controller did.
+    """Compare one service's runs (oldest first) with the other controller's changes.
 
-    Times before `since` are left out; a run that lasts is known to hold until `seen`.  What was asked for is an action
-    of ours where it is another wish than the one before; a changed count is one of theirs.
+    Time before `since` is ignored, and an open run counts until `seen`. A recommendation that differs from the previous
+    one counts as our action; a changed count is the other controller's.
     """
-    cut = [(one, max(one.at, since), _end(one, seen)) for one in runs]
-    kept = [(one, begin, end) for one, begin, end in cut if end > begin]
-    spans = [(one, seconds(end - begin)) for one, begin, end in kept]
-    judged = [(one, span) for one, span in spans if one.reason in JUDGED]
+    cut = [(run, max(run.at, since), _end(run, seen)) for run in runs]
+    kept = [(run, begin, end) for run, begin, end in cut if end > begin]
+    spans = [(run, seconds(end - begin)) for run, begin, end in kept]
+    judged = [(run, span) for run, span in spans if run.reason in JUDGED]
     judged_s = sum(span for _, span in judged)
-    agreed_s = sum(span for one, span in judged if one.desired == one.current)
+    agreed_s = sum(span for run, span in judged if run.desired == run.current)
     return Comparison(
         since=min((begin for _, begin, _ in kept), default=None),
         until=max((end for _, _, end in kept), default=None),
@@ -99,14 +104,14 @@ def compare(runs: Sequence[ShadowRun], *, since: Micros, seen: Micros) -> Compar
         unjudged_s=sum(span for _, span in spans) - judged_s,
         agreement=agreed_s / judged_s if judged_s else None,
         ours=_side(
-            _wishes(one for one, _ in judged),
-            hours=sum(one.desired * span for one, span in judged) / 3600.0,
-            under_s=sum(span for one, span in judged if one.raw > one.desired),
+            _recommended_changes(run for run, _ in judged),
+            hours=sum(run.desired * span for run, span in judged) / 3600.0,
+            under_s=sum(span for run, span in judged if run.raw > run.desired),
         ),
         theirs=_side(
-            _moves(one.current for one, _ in spans if one.reason not in UNSEEN),
-            hours=sum(one.current * span for one, span in judged) / 3600.0,
-            under_s=sum(span for one, span in judged if one.raw > one.current),
+            _moves(run.current for run, _ in spans if run.reason not in UNSEEN),
+            hours=sum(run.current * span for run, span in judged) / 3600.0,
+            under_s=sum(span for run, span in judged if run.raw > run.current),
         ),
         runs=len(kept),
     )
@@ -122,19 +127,19 @@ def _side(moves: Sequence[int], *, hours: float, under_s: float) -> Side:
 
 
 def _moves(counts: Iterable[int]) -> list[int]:
-    """The changes of a count, signed."""
+    """Return the signed changes of a count."""
     listed = list(counts)
     return [after - before for before, after in pairwise(listed) if after != before]
 
 
-def _wishes(runs: Iterable[ShadowRun]) -> list[int]:
-    """The wishes for another count, signed; one that stands through several runs is one wish."""
+def _recommended_changes(runs: Iterable[ShadowRun]) -> list[int]:
+    """Return the signed recommended changes. One that persists over several runs counts once."""
     found: list[int] = []
     standing: int | None = None
-    for one in runs:
-        if one.desired == one.current:
+    for run in runs:
+        if run.desired == run.current:
             standing = None
-        elif one.desired != standing:
-            found.append(one.desired - one.current)
-            standing = one.desired
+        elif run.desired != standing:
+            found.append(run.desired - run.current)
+            standing = run.desired
     return found

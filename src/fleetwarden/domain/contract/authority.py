@@ -272,11 +272,11 @@ def _writers(catalogue: Catalogue) -> list[ContractProblem]:
             writer_names = ", ".join(sorted(writer.controller for writer in writers)) or "nobody"
             reason = f"exactly one controller may write its replicas, found {len(writers)} ({writer_names})"
             found.append(_problem("writers", subject, reason, [unit.name]))
-        found += _strangers(unit, known)
+        found += _mismatched_registrations(unit, known)
     return found
 
 
-def _strangers(unit: ScaleUnit, known: Sequence[ControllerRegistration]) -> list[ContractProblem]:
+def _mismatched_registrations(unit: ScaleUnit, known: Sequence[ControllerRegistration]) -> list[ContractProblem]:
     """Registrations that contradict the unit's own controller mode."""
     delegate = _DELEGATES.get(unit.controller_mode)
     mode = RegistrationMode.NATIVE if delegate is None else RegistrationMode.DELEGATED

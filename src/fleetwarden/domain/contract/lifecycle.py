@@ -34,13 +34,13 @@ SCHEMA_VERSION = "1"
 FAILURE_CODES = frozenset(
     {
         "refused",  # the substrate rejected or failed the call
-        "not_called",  # the call was never begun
+        "not_called",  # the call never started
         "conflict",  # the substrate's object had changed
         "timed_out",
         "exception",
         "unknown",  # the outcome is not known
         "not_converged",  # executed but never verified
-        "settled_failed",  # settled by evidence or by a person
+        "settled_failed",  # settled by observation or by an operator
     }
 )
 _TERMINAL_FAILURES = frozenset({"failed", "recovery_pending"})

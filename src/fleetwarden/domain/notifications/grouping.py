@@ -150,17 +150,17 @@ def _flushed(kept: list[Delivery], subject: str, now: Micros) -> dict[int, Deliv
     return found
 
 
-def _untried(one: Delivery) -> bool:
-    return one.state == DeliveryState.WAITING and one.attempts == 0
+def _untried(delivery: Delivery) -> bool:
+    return delivery.state == DeliveryState.WAITING and delivery.attempts == 0
 
 
-def _place(kept: Sequence[Delivery], one: RoutedNotice) -> int | None:
+def _place(kept: Sequence[Delivery], notice: RoutedNotice) -> int | None:
     """Find the waiting message to merge this notice into. Critical and non-critical ones never mix."""
-    critical = one.severity == CRITICAL
+    critical = notice.severity == CRITICAL
     for place, delivery in enumerate(kept):
         if (
             _untried(delivery)
-            and (delivery.kind, delivery.subject) == (one.kind, one.subject)
+            and (delivery.kind, delivery.subject) == (notice.kind, notice.subject)
             and delivery.critical == critical
         ):
             return place
@@ -174,47 +174,47 @@ def _rest(kept: Sequence[Delivery], critical: bool) -> int | None:
     return None
 
 
-def _due(kept: Sequence[Delivery], one: RoutedNotice, now: Micros) -> Micros:
+def _due(kept: Sequence[Delivery], notice: RoutedNotice, now: Micros) -> Micros:
     """Return the send time. A critical notice is immediate, but a repeat waits for the end of the window."""
-    if one.severity != CRITICAL:
+    if notice.severity != CRITICAL:
         return now + WINDOW
     same = [
         delivery.at
         for delivery in kept
-        if delivery.critical and (delivery.kind, delivery.subject) == (one.kind, one.subject)
+        if delivery.critical and (delivery.kind, delivery.subject) == (notice.kind, notice.subject)
     ]
     return max([now, *(at + WINDOW for at in same)])
 
 
-def _message(target: str, one: RoutedNotice, kind: str, subject: str, due: Micros, now: Micros) -> Delivery:
+def _message(target: str, notice: RoutedNotice, kind: str, subject: str, due: Micros, now: Micros) -> Delivery:
     return Delivery(
         at=now,
         target=target,
         kind=kind,
         subject=subject,
-        severity=one.severity,
-        lines=(Line(at=one.at, summary=one.summary),),
+        severity=notice.severity,
+        lines=(Line(at=notice.at, summary=notice.summary),),
         count=1,
-        first_entry=one.entry,
-        last_entry=one.entry,
+        first_entry=notice.entry,
+        last_entry=notice.entry,
         not_before=due,
     )
 
 
-def _joined(message: Delivery, one: RoutedNotice) -> Delivery:
+def _joined(message: Delivery, notice: RoutedNotice) -> Delivery:
     lines = list(message.lines)
     for place, line in enumerate(lines):
-        if line.summary == one.summary:
+        if line.summary == notice.summary:
             lines[place] = msgspec.structs.replace(line, count=line.count + 1)
             break
     else:
         if len(lines) < LINES_MAX:
-            lines.append(Line(at=one.at, summary=one.summary))
-    worst = min(message.severity, one.severity, key=_WORST_FIRST.index)
+            lines.append(Line(at=notice.at, summary=notice.summary))
+    worst = min(message.severity, notice.severity, key=_WORST_FIRST.index)
     return msgspec.structs.replace(
         message,
         lines=tuple(lines),
         count=message.count + 1,
-        last_entry=max(message.last_entry, one.entry),
+        last_entry=max(message.last_entry, notice.entry),
         severity=worst,
     )

@@ -169,20 +169,20 @@ def _step_problem(step: PlaybookStep) -> str | None:
     return None
 
 
-def asked_problem(asked: Any, taken: Sequence[Entry]) -> str | None:
+def asked_problem(result: Any, taken: Sequence[Entry]) -> str | None:
     """Validate a Python playbook's next step, given the steps already `taken`."""
-    if isinstance(asked, End):
-        status, reason = (str(value) if isinstance(value, str) else "" for value in msgspec.structs.astuple(asked))
-        known = _STATUS.fullmatch(status) is not None and status != "running" and reason == asked.reason
+    if isinstance(result, End):
+        status, reason = (str(value) if isinstance(value, str) else "" for value in msgspec.structs.astuple(result))
+        known = _STATUS.fullmatch(status) is not None and status != "running" and reason == result.reason
         return None if known else "ends with an invalid status, or a reason that is not text"
-    if not isinstance(asked, PlaybookStep):
-        return f"returned {type(asked).__name__}, and not a PlaybookStep or an End"
+    if not isinstance(result, PlaybookStep):
+        return f"returned {type(result).__name__}, and not a PlaybookStep or an End"
     if len(taken) >= TAKEN_MAX:
         return f"has taken {TAKEN_MAX} steps, which is the limit"
     once = (StepKind.DECIDE, StepKind.ACT, StepKind.WATCH)
-    if asked.kind in once and any(entry.get("kind") == asked.kind for entry in taken):
-        return f"tries to {asked.kind} twice: a playbook may request only one action"
-    return _step_problem(asked)
+    if result.kind in once and any(entry.get("kind") == result.kind for entry in taken):
+        return f"tries to {result.kind} twice: a playbook may request only one action"
+    return _step_problem(result)
 
 
 def _step(found: Findings, node: Node) -> PlaybookStep | None:
@@ -207,7 +207,7 @@ def _step(found: Findings, node: Node) -> PlaybookStep | None:
     if step.kind not in _TOLD:
         found.problem(value, f"{kind}: takes no arguments; write it as a single word")
         return None
-    return _told(found, step, value)
+    return _message_step(found, step, value)
 
 
 def _plain(kind: StepKind) -> PlaybookStep:
@@ -215,7 +215,7 @@ def _plain(kind: StepKind) -> PlaybookStep:
     return PlaybookStep(kind=kind, when=When.FAILED if kind is StepKind.ESCALATE else When.ALWAYS)
 
 
-def _told(found: Findings, step: PlaybookStep, node: Node) -> PlaybookStep | None:
+def _message_step(found: Findings, step: PlaybookStep, node: Node) -> PlaybookStep | None:
     name = step.kind.value
     if not node.mapping:
         found.problem(node, f"{name}: {described(node)}, expected a mapping such as {{text: …, when: failed}}")

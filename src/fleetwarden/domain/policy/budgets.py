@@ -102,9 +102,9 @@ class BlastRadius(Record):
 
 
 class RateUse(Record, gc=False):
-    """How much of a rate limit is used.  `used` counts up to the limit; `next_slot_at` is set where it is full.
+    """Usage of a rate limit. `used` is capped at the limit.
 
-    `next_slot_at` is None for a limit of 0, which no waiting opens.
+    `next_slot_at` is set when the limit is reached, except for a limit of 0, which never frees a slot.
     """
 
     limit: RateLimit

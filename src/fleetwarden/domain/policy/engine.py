@@ -228,7 +228,7 @@ class _Walk:
         self._bind()
         rule_text, where = self.decider.words, self.decider.where
         if self.tier is FORBIDDEN:
-            reason = f"denied by {where}: {self._asked()} is forbidden; only another rule allows it"
+            reason = f"denied by {where}: {self._describe_request()} is forbidden; only another rule allows it"
             return _Answer(True, reason, rule_text, where)
         if self.tier is APPROVAL_REQUIRED:
             by = f"no rule matches, and by the {where}" if rule_text == DEFAULTS else f"by {where}"
@@ -236,11 +236,13 @@ class _Walk:
         if validation.is_irreversible(self.request) or self.situation.irreversible:
             self.tier = APPROVAL_REQUIRED
             marked = f" ({self.situation.irreversible})" if self.situation.irreversible else ""
-            reason = f"{self._asked()} cannot be undone{marked}, so it requires approval, whatever {where} says"
+            reason = (
+                f"{self._describe_request()} cannot be undone{marked}, so it requires approval, whatever {where} says"
+            )
             return _Answer(False, reason, "irreversible actions require approval", BUILT_IN)
         return None
 
-    def _asked(self) -> str:
+    def _describe_request(self) -> str:
         return f"{self.request.kind} on {self.request.target}"
 
     def _bind(self) -> None:
@@ -275,7 +277,7 @@ class _Walk:
             return None
         limit = use.limit
         if limit.max == 0:
-            reason = f"denied, no {self._asked()} is allowed at any time (max 0, {bound.rate_where})"
+            reason = f"denied, no {self._describe_request()} is allowed at any time (max 0, {bound.rate_where})"
         else:
             opens = f"the next slot opens {_at(use.next_slot_at)}"
             reason = (

@@ -148,7 +148,7 @@ def _limits(policy: Policy, rule: Rule | None, *, observing: bool) -> dict[str, 
     return limits
 
 
-def _compared(one: Verdict, other: Verdict) -> str:
+def _compared(verdict: Verdict, other: Verdict) -> str:
     order = list(Verdict)
-    place = order.index(one) - order.index(other)
+    place = order.index(verdict) - order.index(other)
     return "looser" if place < 0 else "stricter" if place > 0 else "same"

@@ -43,7 +43,7 @@ class ExternalState(StrEnum):
     REJECTED = "rejected"
     EXPIRED = "expired"  # not approved in time, or granted and not claimed in time
     SUPERSEDED = "superseded"  # another request took its place
-    VOIDED = "voided"  # granted, and forbidden by now
+    VOIDED = "voided"  # granted, but now forbidden
     LAPSED = "lapsed"  # allowed, and not claimed in time
 
 
@@ -103,7 +103,7 @@ def stage_of(
     if decision.verdict is Verdict.DENY:
         return Stage(state=ExternalState.DENIED, reason=decision.reason)
     if approval is not None:
-        return _asked(approval, now)
+        return _approval_stage(approval, now)
     if decision.verdict is Verdict.QUEUE_APPROVAL:
         return Stage(state=ExternalState.DENIED, reason="approval was required, but none was requested")
     until = decision.at + limits.start_us
@@ -114,7 +114,7 @@ def stage_of(
     return Stage(state=ExternalState.AUTHORISED, reason=decision.reason, until=until)
 
 
-def _asked(approval: ActionApproval, now: Micros) -> Stage:
+def _approval_stage(approval: ActionApproval, now: Micros) -> Stage:
     open_still = approval.status in (ApprovalState.PENDING, ApprovalState.GRANTED)
     if open_still and now >= approval.expires_at:
         message = f"{approval.id} expired at {rfc3339(approval.expires_at)}"

@@ -120,7 +120,7 @@ def _warn_idle_blocks(node: Node, rule: Rule, findings: Findings) -> None:
         )
 
 
-class _Held(Record):
+class _Limit(Record):
     """A limit's location, description and maximum."""
 
     where: str
@@ -134,8 +134,8 @@ def throttle_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
     A block can request one step per cooldown, so a lower rate limit denies some. A blast radius below the number of
     services that scale under it requires approval for the excess.
     """
-    slow: dict[_Held, set[str]] = {}
-    wide: dict[_Held, set[str]] = {}
+    slow: dict[_Limit, set[str]] = {}
+    wide: dict[_Limit, set[str]] = {}
     for service in fleet.services.values():
         for direction in ("up", "down") if service.scaling is not None else ():
             rule = deciding_rule(policy, (), _scale_request(service, direction))
@@ -143,11 +143,11 @@ def throttle_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
                 continue  # no automatic action to throttle
             rate, place = _rate(policy, rule)
             if rate.max < rate.window_s / max(_cooldown_s(service, direction), SHORTEST_STEP_S):
-                limit = _Held(where=place, said=f"rate_limit {rate.max} per {rate.window_s} s", most=rate.max)
+                limit = _Limit(where=place, said=f"rate_limit {rate.max} per {rate.window_s} s", most=rate.max)
                 slow.setdefault(limit, set()).add(service.name)
             blast, place = _blast(policy, rule)
             text = f"blast_radius {blast.max_targets} targets per {blast.window_s} s"
-            wide.setdefault(_Held(where=place, said=text, most=blast.max_targets), set()).add(service.name)
+            wide.setdefault(_Limit(where=place, said=text, most=blast.max_targets), set()).add(service.name)
     found = [
         _problem(limit, f"allows fewer steps than the cooldown of {_named(names)} permits: the rest are denied")
         for limit, names in slow.items()
@@ -207,7 +207,7 @@ def _named(names: Iterable[str]) -> str:
     return ", ".join(ordered[:NAMED]) + more
 
 
-def _problem(held: _Held, what: str) -> Problem:
+def _problem(held: _Limit, what: str) -> Problem:
     return _at(held.where, f"{held.said} {what}")
 
 

@@ -265,23 +265,23 @@ def _blocks(parts: Mapping[str, Node], findings: Findings) -> _Blocks:
     return rate, blast, window
 
 
-def _limit(findings: Findings, name: str, node: Node, most: str) -> tuple[int, int] | None:
-    """The two figures of a limit block, `most` and window_s."""
-    example = f"{{{most}: 3, window_s: 3600}}"
+def _limit(findings: Findings, name: str, node: Node, max_key: str) -> tuple[int, int] | None:
+    """The two figures of a limit block, `max_key` and window_s."""
+    example = f"{{{max_key}: 3, window_s: 3600}}"
     if not node.mapping:
         if node.value is None or node.value is False:
             findings.problem(node, f"{name}: a limit cannot be switched off, write a larger one, such as {example}")
         else:
             findings.problem(node, f"{name}: {quoted(node)} is not a valid limit, write one such as {example}")
         return None
-    parts = findings.keys(node, (most, "window_s"))
+    parts = findings.keys(node, (max_key, "window_s"))
     written = {key.value for key, _ in node.pairs() if isinstance(key.value, str)}
-    for key in (most, "window_s"):
+    for key in (max_key, "window_s"):
         if key not in written:
             findings.problem(node, f"{name} has no {key}; both are needed, such as {example}")
     figures = [
         whole(findings, f"{name}.{key}", parts[key], low, high)
-        for key, low, high in ((most, 0, MAX_USES), ("window_s", 1, MAX_WINDOW_S))
+        for key, low, high in ((max_key, 0, MAX_USES), ("window_s", 1, MAX_WINDOW_S))
         if key in parts
     ]
     count, window_s = figures if len(figures) == 2 else (None, None)

@@ -58,7 +58,7 @@ class Rule:
         put(self, "kind_glob", Glob(self.kind))
         put(self, "target_glob", Glob(self.target))
         put(self, "selectors", sum(map(bool, (self.group, self.source, self.substrate, self.direction))))
-        put(self, "words", _words(self))
+        put(self, "words", _describe(self))
 
     @property
     def specificity(self) -> Specificity:
@@ -222,7 +222,7 @@ def best(rules: Sequence[Rule], request: ActionRequest) -> Rule | None:
     return matching[0] if matching else None
 
 
-def _words(rule: Rule) -> str:
+def _describe(rule: Rule) -> str:
     parts = [f"{rule.kind} {rule.target}"]
     selectors = ("group", "source", "substrate", "direction")
     parts += [f"{name} {getattr(rule, name)}" for name in selectors if getattr(rule, name)]

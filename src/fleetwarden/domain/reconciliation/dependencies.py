@@ -62,15 +62,15 @@ def refuse_unknown(findings: Findings, node: Node, known: Iterable[str]) -> bool
 def refuse_cycles(needs: Mapping[str, Sequence[str]]) -> dict[str, tuple[str, str]]:
     """Map each service in a dependency cycle to its next dependency and a description of the cycle."""
     refused: dict[str, tuple[str, str]] = {}
-    for cycle in _rings(needs):
+    for cycle in _cycles(needs):
         members = frozenset(cycle)
-        description = _words(_way_round(min(cycle), members, needs))
+        description = _describe_cycle(_shortest_cycle(min(cycle), members, needs))
         for name in cycle:
             refused[name] = (next(dependency for dependency in needs[name] if dependency in members), description)
     return refused
 
 
-def _rings(needs: Mapping[str, Sequence[str]]) -> list[list[str]]:
+def _cycles(needs: Mapping[str, Sequence[str]]) -> list[list[str]]:
     """Find the strongly connected components that contain a cycle (iterative Tarjan's algorithm)."""
     order: dict[str, int] = {}
     low: dict[str, int] = {}
@@ -123,7 +123,7 @@ def _unwound(stack: list[str], on_stack: set[str], name: str) -> list[str]:
             return component
 
 
-def _way_round(start: str, members: frozenset[str], needs: Mapping[str, Sequence[str]]) -> list[str]:
+def _shortest_cycle(start: str, members: frozenset[str], needs: Mapping[str, Sequence[str]]) -> list[str]:
     """Return the shortest cycle through `start`."""
     parents: dict[str, str] = {}
     ahead = [start]
@@ -140,7 +140,7 @@ def _way_round(start: str, members: frozenset[str], needs: Mapping[str, Sequence
     raise AssertionError(f"{start} is not in a dependency cycle")
 
 
-def _words(way: Sequence[str]) -> str:
+def _describe_cycle(way: Sequence[str]) -> str:
     if len(way) <= _RING_SHOWN_MAX + 1:
         return " → ".join(way)
     return " → ".join([*way[:_RING_SHOWN_MAX], f"… {len(way) - 1 - _RING_SHOWN_MAX} more", way[-1]])
@@ -166,7 +166,7 @@ def holds_up(
     if request.kind not in _HELD and not (request.kind == Kind.SCALE and request.direction == "up"):
         return None
     for name in service.depends_on:
-        if (reason := _not_there(fleet.get(name), seen.get(name), repaired.get(name))) is not None:
+        if (reason := _unavailable_reason(fleet.get(name), seen.get(name), repaired.get(name))) is not None:
             return f"it depends on {name}, {reason}"
     return None
 
@@ -182,7 +182,9 @@ def dependants_to_stop(fleet: Mapping[str, Service], seen: Mapping[str, Observed
     }
 
 
-def _not_there(service: Service | None, observed: ObservedService | None, record: OutboxRecord | None) -> str | None:
+def _unavailable_reason(
+    service: Service | None, observed: ObservedService | None, record: OutboxRecord | None
+) -> str | None:
     if service is None:
         return "whose own entry in the registry is rejected"
     if record is not None:

@@ -149,7 +149,7 @@ def layered(service: Service, override: Override | None, changes: Sequence[Forei
         sources.append(f"{change.field} {'adopted' if change.status is ForeignState.ADOPTED else 'held'} ({change.id})")
     held = [change for change in changes if change.status is ForeignState.HELD]
     if held:
-        new["held"] = _held(service.name, held[-1])
+        new["held"] = _describe_hold(service.name, held[-1])
     if any(change.pauses for change in held):
         new["paused"] = _paused(service.name, held)
     return msgspec.structs.replace(service, **new, source=", ".join(sources)) if override or changes else service
@@ -172,7 +172,7 @@ def _set_by(change: ForeignChange, *, follows_load: bool) -> Mapping[str, Any]:
     return {} if follows_load else {"replicas": int(change.after), "count_wish": origin}
 
 
-def _held(name: str, change: ForeignChange) -> str:
+def _describe_hold(name: str, change: ForeignChange) -> str:
     until = "" if change.hold_until is None else f" until {rfc3339(change.hold_until)}"
     return f"{change.words} ({change.id}), held{until}; {_commands(name)}"
 
@@ -199,7 +199,7 @@ def asked_for(service: Service, change: Change) -> bool:
 def baseline_of(service: Service, observed: ObservedService, before: Baseline | None) -> Baseline:
     """Update the baseline from an observation, keeping fields that it does not report."""
     old = before or Baseline(service=service.name)
-    if not _tells(observed):
+    if not _reveals_state(observed):
         return old
     stopped = observed.presence is Presence.STOPPED_BY_OTHER
     return Baseline(
@@ -213,7 +213,7 @@ def baseline_of(service: Service, observed: ObservedService, before: Baseline | 
 
 def changes_since(baseline: Baseline, observed: ObservedService) -> Sequence[Change]:
     """Return the differences from the baseline. Fields unknown on either side are ignored."""
-    if not _tells(observed) or observed.observed_at <= baseline.at:
+    if not _reveals_state(observed) or observed.observed_at <= baseline.at:
         return ()
     if observed.presence is Presence.STOPPED_BY_OTHER:
         if baseline.stopped is not False:
@@ -227,7 +227,7 @@ def changes_since(baseline: Baseline, observed: ObservedService) -> Sequence[Cha
     return found
 
 
-def _tells(observed: ObservedService) -> bool:
+def _reveals_state(observed: ObservedService) -> bool:
     """Whether the observation reveals the substrate's configured state."""
     return observed.status is not ServiceStatus.UNKNOWN and observed.presence in (
         Presence.STARTED,

@@ -89,19 +89,19 @@ def _seen(record: OutboxRecord, observed: ObservedService, capabilities: Capabil
 
 
 def _added(
-    record: OutboxRecord, observed: ObservedService, made: Sequence[ObservedInstance], wanted: int, told: str
+    record: OutboxRecord, observed: ObservedService, made: Sequence[ObservedInstance], wanted: int, detail: str
 ) -> tuple[bool | None, bool, str]:
     """Judge a start: every slot must hold an instance that it created or that was already running."""
     if observed.total < wanted:
-        return False, True, told
+        return False, True, detail
     lived = {
         instance.get("identity")
         for instance in record.request.evidence.facts.get("instances", ())
         if instance.get("status") != InstanceStatus.DOWN
     }
     if all(instance in made or instance.identity in lived for instance in observed.instances):
-        return True, False, f"{told}, the others ran before"
-    return None, True, f"{told}, and it is unknown whether the others needed it"
+        return True, False, f"{detail}, the others ran before"
+    return None, True, f"{detail}, and it is unknown whether the others needed it"
 
 
 def _stopped(record: OutboxRecord, observed: ObservedService) -> tuple[bool, bool, str]:
@@ -171,8 +171,8 @@ def _identities_before(record: OutboxRecord) -> frozenset[str] | None:
     return frozenset(str(instance.get("identity", "")) for instance in listed if isinstance(instance, Mapping))
 
 
-def _made_by(one: ObservedInstance, record: OutboxRecord, before: frozenset[str]) -> bool:
+def _made_by(instance: ObservedInstance, record: OutboxRecord, before: frozenset[str]) -> bool:
     """Whether this action started the instance. A slot without an identity was only planned."""
-    if one.key:
-        return one.key == record.key and bool(one.identity)
-    return bool(one.identity) and one.identity not in before
+    if instance.key:
+        return instance.key == record.key and bool(instance.identity)
+    return bool(instance.identity) and instance.identity not in before

@@ -56,11 +56,11 @@ def contract_of(
     for problem in check(catalogue):
         for name in problem.units:
             pinned.setdefault(name, f"{problem.about}: {problem.reason}")
-        found.warnings.append(_told(problem, keys, services))
+        found.warnings.append(_to_problem(problem, keys, services))
     return catalogue, pinned
 
 
-def _told(problem: ContractProblem, keys: Mapping[str, Node], services: Mapping[str, Service]) -> Problem:
+def _to_problem(problem: ContractProblem, keys: Mapping[str, Node], services: Mapping[str, Service]) -> Problem:
     kind, _, name = problem.about.partition(" ")
     node = keys.get(f"{kind}s")
     if kind == "unit" and (service := services.get(name)) is not None:

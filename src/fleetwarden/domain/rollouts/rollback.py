@@ -121,16 +121,16 @@ def way_back(
 
 
 def _unfit(
-    one: DeployWatch,
+    watch: DeployWatch,
     service: Service,
     running: Collection[str],
     quarantined: Collection[str],
     complete: Mapping[str, bool],
 ) -> str:
     """Return why this version is not a valid rollback target, or ""."""
-    version = one.version
-    if one.status is WatchStatus.FAILED:
-        return f"{version} failed watch {one.id}"
+    version = watch.version
+    if watch.status is WatchStatus.FAILED:
+        return f"{version} failed watch {watch.id}"
     if version in quarantined:
         return f"{version} is in quarantine"
     if set(running) == {version}:
@@ -142,7 +142,7 @@ def _unfit(
     if _irreversible(service, version):
         return f"{version} is marked irreversible"
     now = versions.definition(service, version)
-    if one.definition and now and one.definition != now:
+    if watch.definition and now and watch.definition != now:
         return f"{version} has a different definition than when it passed"
     return ""
 

@@ -161,6 +161,6 @@ def older_definition(service: Service, observed: ObservedService) -> str | None:
     return f"{which} runs an older definition; restart to apply what is declared now"
 
 
-def _is_older(service: Service, one: ObservedInstance) -> bool:
-    alive = one.status in (InstanceStatus.UP, InstanceStatus.STARTING)
-    return alive and one.definition != definition(service, one.version)
+def _is_older(service: Service, instance: ObservedInstance) -> bool:
+    alive = instance.status in (InstanceStatus.UP, InstanceStatus.STARTING)
+    return alive and instance.definition != definition(service, instance.version)

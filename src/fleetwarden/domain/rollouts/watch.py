@@ -161,9 +161,9 @@ class Quarantine(Record):
         )
 
 
-def with_probe(probes: tuple[Probe, ...], one: Probe) -> tuple[Probe, ...]:
+def with_probe(probes: tuple[Probe, ...], probe: Probe) -> tuple[Probe, ...]:
     """Append a probe, dropping the middle ones beyond PROBES_MAX."""
-    new = (*probes, one)
+    new = (*probes, probe)
     return new if len(new) <= PROBES_MAX else (*new[:FIRST_KEPT], *new[len(new) - PROBES_MAX + FIRST_KEPT :])
 
 
@@ -183,7 +183,7 @@ def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: 
         return Probe(at=at, sight=Sight.BLIND, detail="no observation")
     if observed.observed_at <= watch.settled:
         return Probe(at=at, sight=Sight.BLIND, detail="observed before the action finished")
-    result, detail = _sight(watch, observed)
+    result, detail = _classify(watch, observed)
     if result is Sight.DOWN and observed.observed_at < watch.grace_until:
         result = Sight.EARLY
     return Probe(
@@ -196,7 +196,7 @@ def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: 
     )
 
 
-def _sight(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str]:
+def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str]:
     if observed.status is ServiceStatus.UNKNOWN:
         return Sight.BLIND, observed.detail or "its state is unknown"
     if observed.presence is not Presence.STARTED:
@@ -222,8 +222,8 @@ def _sight(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str]:
     return Sight.DEGRADED, observed.detail or f"{observed.ready} of {observed.total} ready"
 
 
-def _of_replica(watch: DeployWatch, one: ObservedInstance | None) -> tuple[Sight, str]:
-    if one is None:
+def _of_replica(watch: DeployWatch, instance: ObservedInstance | None) -> tuple[Sight, str]:
+    if instance is None:
         return Sight.AWAY, f"replica {watch.replica} is gone"
     results = {
         InstanceStatus.UP: Sight.HEALTHY,
@@ -231,7 +231,7 @@ def _of_replica(watch: DeployWatch, one: ObservedInstance | None) -> tuple[Sight
         InstanceStatus.STARTING: Sight.DEGRADED,
         InstanceStatus.UNKNOWN: Sight.BLIND,
     }
-    return results[one.status], one.detail
+    return results[instance.status], instance.detail
 
 
 def _of_version(watch: DeployWatch, observed: ObservedService) -> Sequence[ObservedInstance]:

@@ -127,7 +127,7 @@ def read_signals_file(node: Node, *, digest: str = "", default_url: str = "") ->
     return SignalsDocument(sources=sources, definitions=definitions, keys=attestation, caps=caps, digest=digest)
 
 
-def _mapping(found: Findings, node: Node | None, what: str, most: int) -> tuple[tuple[Node, Node], ...]:
+def _mapping(found: Findings, node: Node | None, what: str, limit: int) -> tuple[tuple[Node, Node], ...]:
     if node is None or node.value is None:
         return ()
     if not node.mapping:
@@ -147,8 +147,8 @@ def _mapping(found: Findings, node: Node | None, what: str, most: int) -> tuple[
         else:
             pairs.append((key, value))
         seen.add(name)
-    if len(pairs) > most:
-        found.problem(node, f"{what}: {len(pairs)} entries, at most {most} are allowed")
+    if len(pairs) > limit:
+        found.problem(node, f"{what}: {len(pairs)} entries, at most {limit} are allowed")
     return tuple(pairs)
 
 
@@ -271,7 +271,7 @@ def _definition(own: Findings, name: str, node: Node, sources: Mapping[str, Sour
     if "max_age_s" in keys:
         age = number(own, f"{path}.max_age_s", keys["max_age_s"], 1, AGE_MAX_S) or AGE_MAX_S
     services = _services(own, path, keys.get("services"))
-    source, query, by, age_of = _asking(own, path, node, keys, sources)
+    source, query, by, age_of = _query_fields(own, path, node, keys, sources)
     vary = _vary(own, path, keys.get("series_vary"), source)
     scope = choices.get("scope") or SignalScope.SERVICE.value
     if not own.problems and choices["aggregation"] == Aggregation.PER_REPLICA.value and source != PUSHED and not by:
@@ -324,7 +324,7 @@ def _services(own: Findings, about: str, node: Node | None) -> tuple[str, ...]:
     return tuple(dict.fromkeys(names))
 
 
-def _asking(
+def _query_fields(
     own: Findings, about: str, node: Node, keys: Mapping[str, Node], sources: Mapping[str, SourceSpec]
 ) -> tuple[str, str, str, str]:
     """Parse a definition's source, query, label and age selector."""

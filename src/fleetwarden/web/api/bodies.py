@@ -113,12 +113,12 @@ def _refuse_unkeepable(value: JsonValue) -> None:
             raise Malformed(problem)
 
 
-def _problem_of_scalar(one: JsonValue) -> str | None:
-    if isinstance(one, str):
-        return problem_of_text(one)
-    if isinstance(one, float) and not math.isfinite(one):
+def _problem_of_scalar(value: JsonValue) -> str | None:
+    if isinstance(value, str):
+        return problem_of_text(value)
+    if isinstance(value, float) and not math.isfinite(value):
         return "the body contains a number that is too large"
-    if isinstance(one, int) and abs(one) > WHOLE_MAX:
+    if isinstance(value, int) and abs(value) > WHOLE_MAX:
         return "the body contains an integer beyond 64 bits"
     return None
 

@@ -106,7 +106,7 @@ class EventDesk:
         for waiting in batch:
             try:
                 authenticate = partial(self._caller, waiting.given, known)
-                ticket, leads = self._plane.events.submit(authenticate, waiting.delivery, told=self._tell)
+                ticket, leads = self._plane.events.submit(authenticate, waiting.delivery, told=self._deliver)
             except BaseException as error:  # noqa: BLE001 -- handed over to the request, whatever it is
                 waiting.error = error
                 self._settled.append(waiting)
@@ -115,7 +115,7 @@ class EventDesk:
             ticket.done.add_done_callback(partial(self._settle, waiting))
         if lead:
             self._threads.submit(self._plane.events.admission.lead)
-        self._tell()
+        self._deliver()
 
     def _caller(self, given: str, known: dict[str, Caller | FleetError]) -> Caller:
         found = known.get(given)
@@ -129,13 +129,13 @@ class EventDesk:
             raise found
         return found
 
-    def _settle(self, one: _Waiting, done: Future[Sequence[Receipt]]) -> None:
-        one.error = done.exception()
-        if one.error is None:
-            one.receipts = done.result()
-        self._settled.append(one)
+    def _settle(self, waiting: _Waiting, done: Future[Sequence[Receipt]]) -> None:
+        waiting.error = done.exception()
+        if waiting.error is None:
+            waiting.receipts = done.result()
+        self._settled.append(waiting)
 
-    def _tell(self) -> None:
+    def _deliver(self) -> None:
         """Deliver finished results with one callback per event loop."""
         found: dict[asyncio.AbstractEventLoop, list[_Waiting]] = {}
         with suppress(IndexError):

@@ -178,10 +178,10 @@ async def _act(request: Request, act: Act) -> Response:
     form = await form_of(request)
     if not session.sent_form(form.get("form_secret", "")):
         return _foreign_form()
-    return await run_in_threadpool(_told_act, request, session, form, act)
+    return await run_in_threadpool(_action_response, request, session, form, act)
 
 
-def _told_act(request: Request, session: Session, form: dict[str, str], act: Act) -> Response:
+def _action_response(request: Request, session: Session, form: dict[str, str], act: Act) -> Response:
     try:
         message, good = act(request, caller_of(request, session), form), True
     except Unauthenticated:

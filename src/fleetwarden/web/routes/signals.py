@@ -137,28 +137,28 @@ def push_signals(caller: AnyCaller, plane: Plane, body: Annotated[PushedBatch, j
     return answer({"accepted": len(samples)}, status=202)
 
 
-def _sample(one: PushedSample) -> SentSample:
+def _sample(pushed: PushedSample) -> SentSample:
     """Raises ValueError naming the field."""
-    if one.kind not in list(SignalKind):
+    if pushed.kind not in list(SignalKind):
         raise ValueError(f"kind: none of {', '.join(SignalKind)}")
-    if one.aggregation not in list(Aggregation):
+    if pushed.aggregation not in list(Aggregation):
         raise ValueError(f"aggregation: none of {', '.join(Aggregation)}")
-    attestation = one.attestation
+    attestation = pushed.attestation
     return SentSample(
-        source=one.source,
-        service=one.service,
-        kind=SignalKind(one.kind),
-        value=float(one.value),
-        aggregation=Aggregation(one.aggregation),
-        unit=one.unit,
-        sampled_at=_time("sampled_at", one.sampled_at),
-        event_at=_time("event_at", one.event_at),
-        tenant=one.tenant,
-        scale_unit=one.scale_unit,
-        freshness_s=float(one.freshness_s),
-        confidence=float(one.confidence),
-        evidence=tuple(one.evidence),
-        sequence=_whole(one.sequence),
+        source=pushed.source,
+        service=pushed.service,
+        kind=SignalKind(pushed.kind),
+        value=float(pushed.value),
+        aggregation=Aggregation(pushed.aggregation),
+        unit=pushed.unit,
+        sampled_at=_time("sampled_at", pushed.sampled_at),
+        event_at=_time("event_at", pushed.event_at),
+        tenant=pushed.tenant,
+        scale_unit=pushed.scale_unit,
+        freshness_s=float(pushed.freshness_s),
+        confidence=float(pushed.confidence),
+        evidence=tuple(pushed.evidence),
+        sequence=_whole(pushed.sequence),
         attestation=None
         if attestation is None
         else Attestation(key_id=attestation.key_id, signature=attestation.signature),

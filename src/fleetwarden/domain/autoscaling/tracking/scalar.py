@@ -162,7 +162,7 @@ class ScalarTracker:
 
     def consume(self) -> None:
         """Reset the streak after a change was applied."""
-        self._begin_anew()
+        self._reset_fresh()
 
     def floor(self, now: Micros) -> int:
         """The minimum count at this time, schedules included."""
@@ -181,19 +181,19 @@ class ScalarTracker:
         status = seen.status
         clear = has_new and seen.reason is None and (status is Words.UP or status is Words.DEGRADED)
         if not clear or self._warmup_us > seen.youngest_us or (direction < 0 and (missing or unqueried)):
-            skip_reason = self._standing(seen, found, direction)
+            skip_reason = self._skip_reason(seen, found, direction)
             if skip_reason is not None:
                 if skip_reason in _KEEP:
                     self._fresh = measured or self._fresh
                 else:
-                    self._begin_anew()
+                    self._reset_fresh()
                 desired, skip_reason = self._into_bounds(seen, low, skip_reason)
                 return desired, replicas if usable else current, skip_reason
         if direction == 0:
             if proposed < replicas and proposed == current < self._high:
                 self._fresh = measured or self._fresh
                 return current, replicas, Reason.NO_NEWS
-            self._begin_anew()
+            self._reset_fresh()
             return current, replicas, self._still(current, stabilized, found, low)
         outside = current < low or current > self._high
         if self._behaved and current and not self._low <= current <= self._high:
@@ -241,7 +241,7 @@ class ScalarTracker:
         if measured is not None:
             self._fresh = self._none_fresh if grows else measured
 
-    def _begin_anew(self) -> None:
+    def _reset_fresh(self) -> None:
         self.streak = self.count = 0
         self._fresh = self._none_fresh
 
@@ -334,7 +334,7 @@ class ScalarTracker:
         self._highs.join(place)
         self._lows.join(place)
 
-    def _standing(self, seen: TickInput, found: _Recommended, direction: int) -> Reason | None:
+    def _skip_reason(self, seen: TickInput, found: _Recommended, direction: int) -> Reason | None:
         """Return a reason to skip: one set beforehand, or lack of evidence for this direction."""
         _, _, usable, has_new, used, missing, unqueried, _, mixed = found
         if seen.reason is not None:

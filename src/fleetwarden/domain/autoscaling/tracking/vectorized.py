@@ -159,7 +159,7 @@ def _decide(
     bounded = np.minimum(np.maximum(held, low), table.high)
     outside = (current < low) | (current > table.high)
     direction = (bounded > current).view(np.int8) - (bounded < current).view(np.int8)
-    reason = _standing(seen, found)
+    reason = _skip_reasons(seen, found)
     evaluated = reason == OPEN
     up, down = direction > 0, direction < 0
     measured = memory.fresh | ((seen.fault == 0) & ~seen.again)
@@ -241,7 +241,7 @@ def _into_bounds(
     bounded[rows] = np.where(moves | first, np.where(below, low[rows], table.high[rows]), bounded[rows])
 
 
-def _standing(seen: Seen, found: _Recommended) -> np.ndarray[tuple[int, ...], np.dtype[np.uint8]]:
+def _skip_reasons(seen: Seen, found: _Recommended) -> np.ndarray[tuple[int, ...], np.dtype[np.uint8]]:
     """Return the skip reasons: preset ones, unusable service states and missing signals."""
     reason = seen.reason.copy()
     _set(reason, seen.status == Words.UNOBSERVED, Reason.SKIP_UNOBSERVED)
