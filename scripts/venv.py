@@ -1,9 +1,8 @@
-"""Makes the virtual environment that `make` uses, and leaves it alone when nothing has changed.
+"""Create the virtual environment for `make`, or reuse it if nothing has changed.
 
-It runs on the standard library alone, before anything is installed. What is in the environment is exactly what the
-hashed lock names, plus this checkout in editable form. A stamp inside it holds a digest of everything that decided its
-content; while it matches, a second call costs a few milliseconds. uv is used where it is on PATH, because it is several
-times faster, and never needed.
+This runs before anything is installed, so it uses only the standard library. The environment contains exactly the
+hashed lock, plus this checkout in editable form. A stamp holds a digest of all inputs; while it matches, a call takes a
+few milliseconds. uv is optional, and is used if on PATH because it is several times faster.
 """
 
 from __future__ import annotations
@@ -54,14 +53,14 @@ def main() -> int:
 
 @contextlib.contextmanager
 def only_one(venv: Path) -> Iterator[None]:
-    """Two calls of make in one checkout take turns; the kernel frees the lock however the first one ends."""
+    """Serialise concurrent make runs in one checkout. The kernel releases the lock when its holder exits."""
     with venv.with_name(venv.name + ".lock").open("w") as handle:
         fcntl.flock(handle, fcntl.LOCK_EX)
         yield
 
 
 def digest(content: str) -> str:
-    """Of everything that decides what the environment holds; of pyproject.toml not what only tools read."""
+    """Return a digest of the environment's inputs, without the tool sections of pyproject.toml."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
     decisive = {key: project.get(key) for key in ("build-system", "project", "dependency-groups")}
     decisive["hatch"] = project["tool"]["hatch"]
@@ -72,7 +71,7 @@ def digest(content: str) -> str:
 
 
 def is_current(venv: Path, content: str) -> bool:
-    """Whether the stamp says so; an environment with everything also serves who only wants to run."""
+    """Whether the stamp matches. A dev environment also satisfies the runtime one."""
     try:
         stamp = json.loads((venv / STAMP).read_text())
     except (OSError, ValueError):
@@ -101,12 +100,12 @@ def install(venv: Path, content: str) -> None:
             run(*pip, "install", "--quiet", "--no-deps", "--require-hashes", "--requirement", only_pip.name)
         run(*pip, "install", "--no-compile", *options)
         run(*pip, "install", *editable)
-    # A file that does not compile (a template of some package) is no reason to fail.
+    # A file that does not compile, such as a package's template, is not an error.
     subprocess.run([str(python), "-m", "compileall", "-qq", "-j", "0", str(venv / "lib")], check=False)
 
 
 def installed_by_uv(uv: str, venv: Path, options: list[str], editable: list[str]) -> bool:
-    """Whether uv did it. Its package index may be set up differently from pip's, so a failure is no verdict."""
+    """Try to install with uv. Its index may be configured differently from pip's, so a failure is not final."""
     os.environ.setdefault("UV_PYTHON_DOWNLOADS", "never")
     os.environ.setdefault("UV_NO_PROGRESS", "1")
     python = venv / "bin" / "python"
@@ -129,7 +128,7 @@ def pin_of(name: str, lock: Path) -> str:
 
 
 def run(*command: str) -> None:
-    """Run to the end; any failure raises."""
+    """Run a command, and raise if it fails."""
     subprocess.run(command, check=True, cwd=ROOT, stdin=subprocess.DEVNULL)
 
 

@@ -1,6 +1,6 @@
-"""A private Prometheus with one rule, and a private Alertmanager that tells a webhook, for tests.
+"""A private Prometheus with one rule, and a private Alertmanager that calls a webhook.
 
-The real servers, on loopback ports, with folders of their own; both are gone when their test ends.
+Both are real servers on loopback ports with their own folders, and are stopped after the test.
 """
 
 from __future__ import annotations

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 
 DEPTH = os.environ.get("FLEETWARDEN_TEST_DEPTH", "quick")
 
-# No deadline and no too_slow: nothing here is judged by the wall clock, the machine may be busy. Runs repeat exactly,
-# so that a red run can be had again; `explore` looks for new examples and prints how to replay what it finds.
+# No deadline and no too_slow check, since the machine may be busy. Runs are deterministic, so a failure can be
+# reproduced; `explore` searches for new examples and prints how to replay them.
 _UNHURRIED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True, derandomize=True)
 settings.register_profile("quick", _UNHURRIED, max_examples=50)
 settings.register_profile("full", _UNHURRIED, max_examples=150)
@@ -112,7 +112,7 @@ def kube(kubernetes_cluster, tmp_path):
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Name the tests that were skipped for want of a component, and checks that failed before the tests began."""
+    """List the tests that were skipped for a missing component, and checks that failed before the tests started."""
     skipped: dict[str, list[str]] = {}
     for report in terminalreporter.stats.get("skipped", []):
         reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else ""

@@ -24,7 +24,7 @@ PATIENCE_S = 60.0
 
 
 def eventually(holds: Callable[[], bool], what: str = "it did not happen") -> None:
-    """Wait for what real servers bring about in their own time."""
+    """Poll until a condition on the real servers holds."""
     until = time.monotonic() + PATIENCE_S
     while not holds():
         assert time.monotonic() < until, what
@@ -60,7 +60,7 @@ class Exporter:
                 self.wfile.write(body)
 
             def log_message(self, *_: object) -> None:
-                """Quiet."""
+                """Suppress request logging."""
 
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.port = int(self._server.server_address[1])

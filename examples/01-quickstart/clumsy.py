@@ -1,6 +1,6 @@
-"""A clumsy service: accepts connections and crashes now and then, so that there is something to repair.
+"""A service that accepts connections and crashes periodically, to demonstrate restarts.
 
-It lives for 60 to 180 seconds.  CLUMSY_LIFE_S=5 makes it crash after about five.
+It runs for 60 to 180 seconds. CLUMSY_LIFE_S=5 makes it crash after about five.
 """
 
 import argparse

@@ -1,9 +1,8 @@
-"""A load generator: puts waves of jobs into the worker's queue, and tells the plane how many wait there.
+"""A load generator: adds bursts of jobs to the worker's queue, and pushes the queue length to the plane.
 
-Each wave is `--jobs` jobs within ten seconds, then it is quiet until `--every` seconds are over.  How many jobs wait
-is pushed every two seconds with a token that may do nothing else (role ingest).  Where the plane answers, and that
-token, it asks of the `fleetwarden` command (FLEETWARDEN names another): so nothing is ever sent to a stranger who
-listens on the plane's port.
+Every `--every` seconds it adds `--jobs` jobs within ten seconds. The queue length is pushed every two seconds, with a
+token that has only the ingest role. The plane's address and the token come from the `fleetwarden` command (override it
+with FLEETWARDEN), so nothing is sent to an unrelated process on the plane's port.
 """
 
 import argparse
@@ -30,7 +29,7 @@ FLEETWARDEN = os.environ.get("FLEETWARDEN", "fleetwarden")
 
 
 def ask(*words: str) -> str:
-    """One answer of the `fleetwarden` command about this fleet.  Raises OSError with what it said."""
+    """Run a `fleetwarden` command for this fleet and return its result. Raises OSError with its error output."""
     asked = [FLEETWARDEN, *words, "--config", str(HERE)]
     done = subprocess.run(asked, check=False, capture_output=True, text=True, timeout=30)
     if done.returncode:
@@ -39,14 +38,14 @@ def ask(*words: str) -> str:
 
 
 class Plane:
-    """The plane of this fleet: where it answers, and a token that may do nothing but push."""
+    """A client for this fleet's plane, with an ingest-only token."""
 
     def __init__(self) -> None:
         self.url = ""
         self.token = KEPT.read_text().strip() if KEPT.exists() else ""
 
     def push(self, sample: dict) -> None:
-        """Tell it one sample.  Raises OSError: then the address, or the token, is asked for again next time."""
+        """Push one sample. Raises OSError, after which the address or token is looked up again."""
         try:
             self.url = self.url or ask("status", "--address")
             self.token = self.token or self._made()
@@ -80,7 +79,7 @@ class Plane:
 
 
 def sample_of(waiting: int) -> dict:
-    """How many jobs wait, as the plane wants to be told."""
+    """Return the queue length as a sample."""
     return {
         "source": NAME,
         "service": "worker",
@@ -93,7 +92,7 @@ def sample_of(waiting: int) -> dict:
 
 
 def put_job() -> None:
-    """One job, whole or not at all."""
+    """Add one job atomically."""
     name = uuid.uuid4().hex
     draft = QUEUE / f".{name}"
     draft.write_text(json.dumps({"job": name}))
@@ -123,7 +122,10 @@ def main() -> None:
             waiting = len(list(QUEUE.glob("*.json")))
             try:
                 plane.push(sample_of(waiting))
-            except (OSError, subprocess.TimeoutExpired) as error:  # the plane starts, or ends: again in two seconds
+            except (
+                OSError,
+                subprocess.TimeoutExpired,
+            ) as error:  # the plane is starting or stopping: retry in two seconds
                 print(f"{waiting} jobs wait, and the plane was not told: {error}", flush=True)
         time.sleep(0.2)
 

@@ -1,10 +1,10 @@
-"""A small web service: shows itself, answers its health check, and puts jobs into the worker's queue.
+"""A small web service: serves a health check and metrics, and adds jobs to the worker's queue.
 
 GET /           a line about this replica
-GET /healthz    200 while it is well, 503 once it is broken
+GET /healthz    200 while healthy, 503 once it is broken
 GET /metrics    the same for Prometheus
 GET /jobs?n=5   put n jobs into the queue
-POST /break     it is broken from now on, until it is started again
+POST /break     fail the health check until the next restart
 """
 
 import argparse
@@ -23,7 +23,7 @@ QUEUE = Path(__file__).parent / "data" / "queue"
 
 
 def queued(asked: str) -> int:
-    """Put so many jobs into the queue, 1000 at most; returns how many."""
+    """Add up to 1000 jobs to the queue, and return the number added."""
     jobs = min(int(asked), 1000) if asked.isdigit() else 1
     for _ in range(jobs):
         name = uuid.uuid4().hex

@@ -1,7 +1,7 @@
-"""A worker: takes jobs from the queue one by one.  `--check` says whether it still takes them (its health check).
+"""A worker that processes queued jobs one at a time. `--check` is its health check.
 
-The heartbeat file is touched on every round; a check that finds it older than ten seconds fails.  With `--port` it
-tells a Prometheus how many jobs wait.
+Each iteration touches a heartbeat file, and the check fails if that is older than ten seconds. With `--port` it exports
+the queue length for Prometheus.
 """
 
 import argparse
@@ -34,7 +34,7 @@ def take(replica: str) -> None:
 
 
 def serve_metrics(port: int) -> None:
-    """Answer scrapes in the background."""
+    """Serve metrics in the background."""
     from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer  # here, so that `--check` stays quick
 
     class Metrics(BaseHTTPRequestHandler):
@@ -45,7 +45,7 @@ def serve_metrics(port: int) -> None:
             self.wfile.write(f"# TYPE jobs_waiting gauge\njobs_waiting {len(list(QUEUE.glob('*.json')))}\n".encode())
 
         def log_message(self, *_: object) -> None:
-            """Scrapes are not worth a line."""
+            """Suppress request logging."""
 
     threading.Thread(target=ThreadingHTTPServer(("127.0.0.1", port), Metrics).serve_forever, daemon=True).start()
 

@@ -30,7 +30,7 @@ def heartbeat(status, url, number=4):
 
 
 @pytest.mark.parametrize("body", [{"name": "web", "status": "🔴 Down"}, json.dumps(heartbeat(0, "a"))])
-def test_a_kuma_template(send, body):
+def test_a_templated_kuma_body_is_parsed(send, body):
     [event] = send(body, "uptime-kuma")
     assert (event.source, event.severity, event.service) == ("uptime-kuma", "critical", "web")
 
@@ -53,7 +53,7 @@ def test_generic_senders_do_not_close_each_others_alerts(send):
     ("labels", "service"),
     [({"service": "web", "cluster": "test"}, None), ({"service": "web"}, "web"), ({"container.name": "web"}, "web")],
 )
-def test_matching(send, labels, service):
+def test_alerts_are_matched_to_services_by_label(send, labels, service):
     text = "a\xa0b\u202fc\u3000👩\u200d🚒"
     [event] = send(
         {"version": "4", "alerts": [{"status": "firing", "labels": labels, "annotations": {"summary": text}}]}

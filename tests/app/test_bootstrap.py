@@ -1,4 +1,4 @@
-"""The composition root as a deployment uses it: parts injected, passes run by hand."""
+"""The composition root with injected components and manually run passes."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ POLICY = "version: 1\nrules:\n  - {kind: '*_service', target: '*', tier: auto_no
 
 
 class Heard:
-    """A notifier that remembers, and can refuse."""
+    """A notifier that records messages and can fail."""
 
     name = "heard"
 
@@ -80,7 +80,7 @@ def test_injected_parts_serve_services_without_a_substrate_block(world: tuple[Pl
 
 
 @pytest.mark.req("PLB-5")
-def test_notices_are_told_from_the_journal_and_again_after_a_notifier_failed(
+def test_notices_are_delivered_from_the_journal_and_retried_after_a_failure(
     world: tuple[Plane, FakeSubstrate, Heard],
 ) -> None:
     plane, _, heard = world
@@ -96,7 +96,7 @@ def test_notices_are_told_from_the_journal_and_again_after_a_notifier_failed(
 
 
 @pytest.mark.req("RUN-3")
-def test_every_operation_asks_for_its_role(world: tuple[Plane, FakeSubstrate, Heard]) -> None:
+def test_every_operation_requires_its_role(world: tuple[Plane, FakeSubstrate, Heard]) -> None:
     plane = world[0]
     me = local_admin()
     made = plane.administration.create_token(me, name="eve", roles=("viewer",), person="eve", for_s=None)
@@ -114,7 +114,7 @@ def test_every_operation_asks_for_its_role(world: tuple[Plane, FakeSubstrate, He
 
 
 @pytest.mark.req("ORC-1", "REC-14", "ACT-2")
-def test_status_names_what_makes_the_picture_other_than_it_seems(folder: Path) -> None:
+def test_status_warns_about_dry_run_and_disabled_controllers(folder: Path) -> None:
     (folder / "fleet.yml").write_text(
         "version: 1\nservices:\n  - name: web\n    scaling: {min: 1, max: 3, signal: cpu, target: 50}\n"
     )
@@ -167,7 +167,7 @@ def test_freezes_with_long_reasons_cannot_stop_a_pass(world: tuple[Plane, FakeSu
 
 
 @pytest.mark.req("RUN-16")
-def test_a_pass_by_hand_has_the_name_of_its_work_and_one_that_does_not_run_is_named(
+def test_a_manual_pass_is_selected_by_name_and_a_disabled_one_is_refused(
     world: tuple[Plane, FakeSubstrate, Heard],
 ) -> None:
     plane, _, _ = world
@@ -184,7 +184,7 @@ def test_a_pass_by_hand_has_the_name_of_its_work_and_one_that_does_not_run_is_na
 
 
 @pytest.mark.req("HLT-1", "REC-1")
-def test_without_a_reconciler_nothing_is_proposed_and_health_still_tells_of_a_broken_registry(folder: Path) -> None:
+def test_without_a_reconciler_nothing_is_proposed_and_health_still_reports_a_broken_registry(folder: Path) -> None:
     (folder / "fleet.yml").write_text("services: [")
     fake = FakeSubstrate(FakeClock())
     wiring.set_fleet_observer(fake)

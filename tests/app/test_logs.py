@@ -1,4 +1,4 @@
-"""Logs are JSON lines in a file of the owner's, and no secret gets into them."""
+"""Logs are JSON lines in an owner-only file, with secrets redacted."""
 
 from __future__ import annotations
 
@@ -43,14 +43,14 @@ def test_a_line_is_json_with_time_level_and_values(log_file: Path) -> None:
     assert (second["event"], second["level"]) == ("disk is slow", "warning")
 
 
-def test_a_logger_that_was_made_before_logging_began_logs_too(log_file: Path) -> None:
+def test_a_logger_created_before_configuration_also_logs(log_file: Path) -> None:
     from fleetwarden.controllers.runtime import scheduler
 
     scheduler.log.error("pass failed", tick="x")
     assert entries(log_file)[-1]["tick"] == "x"
 
 
-def test_the_level_of_the_settings_counts(tmp_path: Path, log_file: Path) -> None:
+def test_the_configured_level_applies(tmp_path: Path, log_file: Path) -> None:
     structlog.get_logger("here").debug("noise")
     assert entries(log_file) == []
 
@@ -64,7 +64,7 @@ def test_a_trace_is_part_of_its_line(log_file: Path) -> None:
     assert "ValueError: fw_***" in entry["exception"]
 
 
-def test_the_file_is_its_owners_also_after_it_was_rotated(log_file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_file_stays_owner_only_after_rotation(log_file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     handler = next(one for one in logging.getLogger().handlers if isinstance(one, logs._OwnersFile))
     handler.maxBytes = 200
     for number in range(10):
@@ -98,7 +98,7 @@ def test_no_secret_gets_into_the_log(log_file: Path, values: dict[str, Any], hid
     assert SECRET not in text
 
 
-def test_words_that_only_sound_like_secrets_stay(log_file: Path) -> None:
+def test_keys_that_only_resemble_secrets_are_not_redacted(log_file: Path) -> None:
     structlog.get_logger("here").info(
         "tokens counted", tokens_total=3, rule="restart_service", url="http://127.0.0.1:8800/x"
     )

@@ -1,4 +1,4 @@
-"""The layers: import-linter's contracts, and the rule for the domain as an allowlist, which is stronger."""
+"""Layering: import-linter's contracts, and a stricter import allowlist for the domain."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_the_import_contracts_hold() -> None:
 
 @pytest.mark.req("CON-2")
 @pytest.mark.slow
-def test_each_contract_notices_what_it_forbids(tmp_path: Path) -> None:
+def test_each_contract_detects_a_forbidden_import(tmp_path: Path) -> None:
     """All faults are planted at once in a copy; each contract then has to be reported as broken."""
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
     assert {contract["id"] for contract in contracts} == set(PLANTED)
@@ -71,7 +71,7 @@ def test_each_contract_notices_what_it_forbids(tmp_path: Path) -> None:
     assert kept == [], found.stdout
 
 
-def test_the_domain_imports_only_what_cannot_touch_the_world() -> None:
+def test_the_domain_imports_only_modules_without_io() -> None:
     allowed = (set(sys.stdlib_module_names) - NOT_FOR_THE_DOMAIN) | ALSO_FOR_THE_DOMAIN
     found = []
     for path in modules():

@@ -1,4 +1,4 @@
-"""What is shipped for running a plane elsewhere: the unit, the container recipe and the Compose file hold together."""
+"""The systemd unit, the Containerfile and the Compose file are valid and consistent."""
 
 from __future__ import annotations
 
@@ -47,12 +47,12 @@ def instructions() -> list[tuple[str, str]]:
 
 
 @pytest.mark.req("RUN-15")
-def test_stopping_the_unit_leaves_the_services_alone_and_a_mistake_is_not_tried_again() -> None:
+def test_the_unit_keeps_services_running_on_stop_and_does_not_restart_on_a_configuration_error() -> None:
     service = unit()
     assert service["KillMode"] == ["process"]
     assert service["OOMPolicy"] == ["continue"]
     assert service["RestartPreventExitStatus"] == ["2"]
-    assert int(service["TimeoutStopSec"][0]) > 30  # what a plane takes to let calls end
+    assert int(service["TimeoutStopSec"][0]) > 30  # the plane's grace period for calls in flight
     assert service["User"] != ["root"]
     assert service["StateDirectoryMode"] == ["0700"]
     names = [one.partition("=")[0] for one in service["Environment"]]
@@ -61,7 +61,7 @@ def test_stopping_the_unit_leaves_the_services_alone_and_a_mistake_is_not_tried_
 
 @pytest.mark.req("RUN-15")
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd-analyze is not installed")
-def test_systemd_finds_nothing_wrong_with_the_unit(tmp_path: Path) -> None:
+def test_systemd_analyze_accepts_the_unit(tmp_path: Path) -> None:
     program = Path(sys.executable).parent / "fleetwarden"
     text = UNIT.read_text(encoding="utf-8").replace("/opt/fleetwarden/bin/fleetwarden", str(program))
     assert str(program) in text
@@ -72,11 +72,11 @@ def test_systemd_finds_nothing_wrong_with_the_unit(tmp_path: Path) -> None:
     assert told == []
     (tmp_path / UNIT.name).write_text(text.replace("KillMode=process", "KillMode=proces"))
     wrong = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert "kill mode" in wrong.stdout + wrong.stderr  # it does look
+    assert "kill mode" in wrong.stdout + wrong.stderr  # proves that the check can fail
 
 
 @pytest.mark.req("RUN-15")
-def test_the_image_is_built_from_pinned_parts_and_runs_as_nobody_in_particular() -> None:
+def test_the_image_is_pinned_and_runs_as_a_non_root_user() -> None:
     steps = instructions()
     bases = [rest for word, rest in steps if word == "ARG" and rest.startswith("PYTHON=")]
     assert len(bases) == 1
@@ -94,7 +94,7 @@ def test_the_image_is_built_from_pinned_parts_and_runs_as_nobody_in_particular()
 
 
 @pytest.mark.req("RUN-15")
-def test_everything_that_the_image_is_built_from_is_there_and_let_in() -> None:
+def test_every_build_input_exists_and_is_in_the_build_context() -> None:
     let_in = {line[1:] for line in (DEPLOY / "Containerfile.dockerignore").read_text().splitlines() if line[:1] == "!"}
     copied = [
         name
@@ -127,7 +127,7 @@ def test_the_compose_file_pins_its_images_and_keeps_secrets_in_files() -> None:
 
 
 @pytest.mark.req("RUN-15", "RUN-14")
-def test_the_plane_in_compose_answers_its_proxy_only_and_knows_all_its_settings() -> None:
+def test_the_compose_plane_accepts_only_its_proxy_and_uses_only_known_settings() -> None:
     read = compose()
     plane, proxy = read["services"]["plane"], read["services"]["proxy"]
     assert set(plane["environment"]) <= set(ALIASES)
@@ -142,7 +142,7 @@ def test_the_plane_in_compose_answers_its_proxy_only_and_knows_all_its_settings(
 
 
 @pytest.mark.req("RUN-15")
-def test_every_file_for_deployment_has_its_page() -> None:
+def test_every_deployment_file_is_documented() -> None:
     pages = "\n".join(page.read_text(encoding="utf-8") for page in (ROOT / "docs" / "how-to").glob("*.md"))
     for file in DEPLOY.iterdir():
         if file.is_file() and file.suffix != ".dockerignore":

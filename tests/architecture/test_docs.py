@@ -1,4 +1,4 @@
-"""The documentation is complete and not stale: what the program has is described, and what is described exists."""
+"""The docs cover every setting, command, route and metric, and refer only to things that exist."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ def documented() -> str:
 
 
 def is_documented(name: str) -> bool:
-    """Whether it stands there as a whole word."""
+    """Whether the name appears in the docs as a whole word."""
     return re.search(rf"(?<![\w-]){re.escape(name)}(?![\w-])", documented()) is not None
 
 
 def load(module: str) -> Any:
-    """The module, or a skip while it has not been written. A module that is there but broken fails."""
+    """Import the module, or skip the test if it does not exist. A broken module fails the test."""
     try:
         found = importlib.import_module(module)
     except ModuleNotFoundError as missing:
@@ -59,7 +59,7 @@ def test_every_setting_is_documented() -> None:
 
 
 def command_names(command: Any, words: tuple[str, ...] = ()) -> Iterator[str]:
-    """Every command of a click tree, as typed; hidden ones are not promised to anybody."""
+    """Yield every visible command of a click tree, as typed."""
     children = getattr(command, "commands", None)
     if children is None:
         yield " ".join(words)
@@ -129,7 +129,7 @@ def routes() -> Iterator[str]:
 
 
 def without_names(path: str) -> str:
-    """`/approvals/{id}` and `/approvals/{approval_id:path}` are the same place."""
+    """Strip parameter names, so that `/approvals/{id}` equals `/approvals/{approval_id:path}`."""
     return re.sub(r"\{[^}]*\}", "{}", path)
 
 
@@ -176,7 +176,7 @@ def test_links_and_their_anchors_resolve() -> None:
     assert broken == []
 
 
-def test_every_decision_is_listed_and_says_what_was_turned_down() -> None:
+def test_every_decision_record_is_listed_and_has_all_sections() -> None:
     folder = ROOT / "docs" / "decisions"
     listed = (folder / "README.md").read_text(encoding="utf-8")
     records = sorted(folder.glob("[0-9]*.md"))

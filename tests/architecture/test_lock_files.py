@@ -37,7 +37,7 @@ def test_every_pin_has_a_hash(lock: str) -> None:
     assert [entry.split("\n")[0] for entry in pins if "--hash=sha256:" not in entry] == []
 
 
-def test_the_locks_hold_what_pyproject_asks_for_and_agree() -> None:
+def test_the_lock_files_satisfy_pyproject_and_agree_with_each_other() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"]
     runtime, everything = pinned(LOCKS[0]), pinned(LOCKS[1])

@@ -1,4 +1,4 @@
-"""The wheel: it builds without a network, and holds the data files beside the code."""
+"""The wheel builds offline and includes the package's data files."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def test_the_wheel_holds_everything_under_the_package(tmp_path: Path) -> None:
+def test_the_wheel_contains_every_package_file(tmp_path: Path) -> None:
     """YAML, templates, static files and migrations are read at run time, so an install needs them all."""
     build = [sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", str(tmp_path)]
     built = subprocess.run(build, cwd=ROOT, capture_output=True, text=True, check=False)

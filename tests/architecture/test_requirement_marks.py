@@ -1,4 +1,4 @@
-"""Marks that say which requirement a test proves: well formed, and on tests only."""
+"""Requirement marks are well formed, and requirement ids appear only in tests."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ REQUIREMENT = re.compile(r"[A-Z0-9]+-\d+")
 
 
 def marks() -> Iterator[tuple[str, list[ast.expr], list[ast.keyword]]]:
-    """Every call of pytest.mark.req in the tests: where, and with what."""
+    """Yield the location and arguments of every `pytest.mark.req` call."""
     for path in sorted((ROOT / "tests").rglob("*.py")):
         for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
             if isinstance(node, ast.Call) and ast.unparse(node.func).endswith("mark.req"):

@@ -1,4 +1,4 @@
-"""The scripts behind `make`: the environment is rebuilt when, and only when, something that decided it has changed."""
+"""The scripts behind `make` rebuild the environment exactly when its inputs change."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ ROOT = Path(__file__).resolve().parents[2]
 
 @pytest.fixture
 def environment(tmp_path: Path) -> Path:
-    """A folder that looks like one: a python in it, and no stamp."""
+    """A fake environment with a python executable and no stamp."""
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "python").touch()
     return tmp_path
 
 
 def stamp(environment: Path, content: str) -> None:
-    """As the script leaves it after a complete install."""
+    """Write the stamp of a complete install."""
     made = {"content": content, "digest": venv.digest(content)}
     (environment / venv.STAMP).write_text(json.dumps(made))
 
@@ -43,7 +43,7 @@ def test_a_stamped_environment_is_reused_until_a_lock_changes(
     assert not venv.is_current(environment, "runtime")
 
 
-def test_an_environment_for_tests_also_serves_to_run_but_not_the_reverse(environment: Path) -> None:
+def test_a_dev_environment_satisfies_runtime_but_not_the_reverse(environment: Path) -> None:
     stamp(environment, "dev")
     assert venv.is_current(environment, "runtime")
     stamp(environment, "runtime")
@@ -57,7 +57,7 @@ def test_a_pin_is_taken_from_the_lock_with_all_its_hashes() -> None:
     assert entry.count("==") == 1
 
 
-def test_a_python_that_will_not_do_is_refused_with_what_would() -> None:
+def test_an_unsuitable_python_is_refused_with_the_requirement() -> None:
     found = subprocess.run(
         [ROOT / "scripts" / "find-python"],
         env={"PATH": "/usr/bin:/bin", "PYTHON": "no-such-python"},
@@ -70,7 +70,7 @@ def test_a_python_that_will_not_do_is_refused_with_what_would() -> None:
     assert "no-such-python" in found.stderr
 
 
-def test_every_component_says_how_to_get_it() -> None:
+def test_every_component_has_install_instructions() -> None:
     for name, component in components.COMPONENTS.items():
         assert component.name == name
         assert all(package in component.how_to_get for package in component.packages)

@@ -1,4 +1,4 @@
-"""Style that can be checked is checked: sizes, names, injected time, docstrings, nothing of anybody's machine."""
+"""Style checks: function size, module names and docstrings, injected clocks, and no machine-specific paths."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ type_of_function = (ast.FunctionDef, ast.AsyncFunctionDef)
 
 
 def name_of(path: Path) -> str:
-    """As a person would write it."""
+    """Return the path relative to the repository root."""
     return path.relative_to(ROOT).as_posix()
 
 
@@ -31,7 +31,7 @@ def modules() -> list[Path]:
 
 @cache
 def parsed(path: Path) -> ast.Module:
-    """The module's tree; a file that does not parse fails whichever test asks first."""
+    """Parse a module. A syntax error fails the first test that reads it."""
     return ast.parse(path.read_text(encoding="utf-8"), filename=name_of(path))
 
 
@@ -53,7 +53,7 @@ def code_lines(path: Path) -> frozenset[int]:
 
 
 def tracked_texts() -> Iterator[tuple[str, str]]:
-    """Name and text of every tracked text file that is ours (vendored files keep their own words)."""
+    """Yield the name and text of every tracked text file, except vendored ones."""
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, text=True, check=False)
     if listed.returncode != 0:
         pytest.skip("not a git checkout: there is no list of tracked files")
@@ -78,12 +78,12 @@ def test_a_function_stays_below_70_lines_of_code() -> None:
     assert long == {}
 
 
-def test_every_module_says_why_it_exists() -> None:
+def test_every_module_has_a_docstring() -> None:
     silent = [name_of(path) for path in modules() if not (ast.get_docstring(parsed(path)) or "").strip()]
     assert silent == []
 
 
-def test_no_module_has_a_name_that_says_nothing() -> None:
+def test_no_module_has_a_vague_name() -> None:
     vague = [
         name_of(path)
         for path in (*modules(), *(folder for folder in PACKAGE.rglob("*") if folder.is_dir()))
@@ -93,7 +93,7 @@ def test_no_module_has_a_name_that_says_nothing() -> None:
 
 
 def calls_of_the_machine(tree: ast.Module) -> Iterator[tuple[int, str]]:
-    """Where a module reads the clock, makes an id or rolls a die by itself, whatever it calls the import."""
+    """Find direct uses of the clock, id generation and randomness, under any import alias."""
     forbidden = {
         "datetime.now", "datetime.utcnow", "datetime.today", "date.today", "datetime.datetime.now",
         "datetime.datetime.utcnow", "datetime.datetime.today", "datetime.date.today",
@@ -114,7 +114,7 @@ def calls_of_the_machine(tree: ast.Module) -> Iterator[tuple[int, str]]:
                 yield node.lineno, full
 
 
-def test_time_ids_and_chance_are_injected_everywhere_but_in_app_and_adapters() -> None:
+def test_time_ids_and_randomness_are_injected_outside_app_and_adapters() -> None:
     own_machine = ("app", "adapters")
     found = [
         f"{name_of(path)}:{line} {what}"
@@ -137,16 +137,16 @@ def test_time_ids_and_chance_are_injected_everywhere_but_in_app_and_adapters() -
         "import secrets\nsecrets.token_hex()",
     ],
 )
-def test_the_search_for_clocks_and_dice_finds_each_of_them(source: str) -> None:
+def test_the_check_finds_direct_clocks_and_randomness(source: str) -> None:
     assert list(calls_of_the_machine(ast.parse(source)))
 
 
-def test_the_search_for_clocks_and_dice_leaves_injected_ones_alone() -> None:
+def test_the_check_ignores_injected_clocks() -> None:
     source = "import time\ndef pass_(clock, ids):\n    return clock.now(), clock.monotonic(), ids.new(), time.strftime"
     assert list(calls_of_the_machine(ast.parse(source))) == []
 
 
-def test_nothing_is_left_for_later_in_the_code() -> None:
+def test_the_code_has_no_unfinished_work_markers() -> None:
     pattern = re.compile(r"\b(TO" r"DO|FIX" r"ME|XX" r"X)\b")
     found = [
         f"{name}:{number}"
@@ -158,7 +158,7 @@ def test_nothing_is_left_for_later_in_the_code() -> None:
     assert found == []
 
 
-def test_no_path_of_somebodys_machine_is_tracked() -> None:
+def test_no_machine_specific_path_is_tracked() -> None:
     homes = re.compile(r"(?<![\w./~-])/(?:home|Users)/[a-z][\w-]*/|(?<![\w./~-])/root/|/site-packages/")
     found = [
         f"{name}:{number}"

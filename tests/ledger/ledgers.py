@@ -1,4 +1,4 @@
-"""A small ledger with something of every kind in it."""
+"""Builds a small ledger with rows of every kind."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def execution(tx: Tx, target: str) -> None:
 
 
 def happenings(tx: Tx) -> None:
-    """Something of every kind."""
+    """Write rows of every kind."""
     execution(tx, "web")
     granted = records.file_approval(tx, records.request("db"), needed=2)
     tx.approvals.vote(granted.seq, records.vote("bea"))

@@ -1,7 +1,6 @@
-"""Ways to tamper with an export, each by somebody who knows how it is made.
+"""Mutations of an export by an attacker who knows its format.
 
-Whoever tampers may compute digests, roots and seals again as far as they like, and counts the items right.  Only the
-key of the checkpoints is out of reach.
+The attacker may recompute digests, roots, seals and the item count, but does not have the checkpoint key.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ def root(entries: Items) -> str:
 
 
 def another(value: Any, random: Random) -> Any:
-    """A different value of the same kind, or of none."""
+    """Return a different value, of the same type or not."""
     if value is None:
         return random.choice([0, 1, ""])
     if isinstance(value, int):
@@ -56,7 +55,7 @@ def digested(entry: Item) -> Item:
 
 
 def resealed(items: Items, *, chain: bool) -> Items:
-    """Every seal made to fit the rows before it; `chain`: and the seal before it."""
+    """Recompute every seal from its rows and, with `chain`, from the previous seal."""
     done: Items = []
     group: Items = []
     before: Mapping[str, Any] | None = None
@@ -78,7 +77,7 @@ def resealed(items: Items, *, chain: bool) -> Items:
 
 
 def numbered(items: Items) -> Items:
-    """Positions counted again from 1."""
+    """Renumber the positions from 1."""
     position, done = 0, []
     for one in items:
         if one["type"] == "entry":
@@ -160,7 +159,7 @@ def change_seal(items: Items, random: Random) -> Items:
 
 
 def forge(items: Items, random: Random) -> Items:
-    """A row that never was, among those that were."""
+    """Insert a forged row among the real ones."""
     at = random.choice(places(items, "entry"))
     row = {**items[at]["row"], "seq": 10_000 + random.randrange(1000)}
     fresh = digested({**items[at], "ref": row["seq"], "row": row})
@@ -205,7 +204,7 @@ COVERED_UP = (change_row_and_digest, back_date, drop, duplicate, swap_rows, cut_
 
 
 def covering(mutation: Callable[[Items, Random], Items]) -> Callable[[Items, Random], Items]:
-    """The same, with positions, roots and seals made to fit, and in half of the cases the whole chain."""
+    """Wrap a mutation to recompute positions, roots and seals, and in half of the cases the whole chain."""
 
     def covered(items: Items, random: Random) -> Items:
         return resealed(numbered(mutation(items, random)), chain=random.random() < 0.5)
@@ -218,7 +217,7 @@ MUTATIONS = (*PLAIN, *map(covering, COVERED_UP))
 
 
 def tampered(items: Items, random: Random) -> tuple[str, Items]:
-    """One mutation, with its name; the last item counts right."""
+    """Apply one mutation and return it with its name. The item count is corrected."""
     while True:
         mutation = random.choice(MUTATIONS)
         changed = mutation(items, random)

@@ -1,7 +1,7 @@
-"""The offline verifier over many changed copies of one export, without reading the same again and again.
+"""Incremental verification of many mutated copies of one export.
 
-What a copy has in common with the original up to its first change is read once; and reading ends at the first fault,
-because nothing takes a fault back.  Whoever uses this compares it with whole readings on a sample.
+The prefix that a copy shares with the original is verified once, and verification stops at the first fault. Callers
+compare the result with full verification on a sample.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ __all__ = ["Replay", "verified"]
 
 
 def verified(items: Iterable[Any], key: bytes | None) -> Report:
-    """One whole reading, from the first item to the last."""
+    """Verify all items, from first to last."""
     verifier = Verifier(key)
     for item in items:
         verifier.take(item)
@@ -24,7 +24,7 @@ def verified(items: Iterable[Any], key: bytes | None) -> Report:
 
 
 class Replay:
-    """Remembers a verifier at each place of `items`, just before it takes that item."""
+    """Snapshots a verifier before each of `items`."""
 
     def __init__(self, items: Sequence[Any], key: bytes | None) -> None:
         self._items = items
@@ -35,7 +35,7 @@ class Replay:
             verifier.take(item)
 
     def sound(self, changed: Sequence[Any]) -> bool:
-        """What `verified(changed, key).sound` is."""
+        """Return the equivalent of `verified(changed, key).sound`."""
         pairs = enumerate(zip(self._items, changed, strict=False))
         shared = min(len(self._items), len(changed)) - 1
         first = next((at for at, (one, other) in pairs if one is not other and one != other), shared)
@@ -50,7 +50,7 @@ class Replay:
 
 
 def _forked(verifier: Verifier) -> Verifier:
-    """One that goes on alone.  Items are never changed, so they may be shared; what holds them may not."""
+    """Copy a verifier. Items are immutable and shared; their containers are copied."""
     fork = copy.copy(verifier)
     for name, value in _held(verifier):
         setattr(fork, name, value)

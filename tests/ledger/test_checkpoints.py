@@ -1,4 +1,4 @@
-"""Checkpoints: signed every hour while something is sealed, with a key for its owner only, and never half a line."""
+"""Checkpoints are signed hourly after new seals, with an owner-only key, and survive partial writes."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_the_signature_is_of_the_seal_and_key_and_file_are_for_their_owner_only(
         assert stat.S_IMODE(file.stat().st_mode) == 0o600
 
 
-def test_a_plane_that_starts_again_goes_on_with_the_same_key(world):
+def test_a_restarted_plane_reuses_its_key(world):
     world.decide()
     key = world.checkpoints.key_file.read_bytes()
     world.clock.advance(HOUR_S)
@@ -84,7 +84,7 @@ def test_a_plane_that_starts_again_goes_on_with_the_same_key(world):
     assert world.checkpoints.key_file.read_bytes() == key
 
 
-def test_a_line_that_a_crash_cut_off_is_taken_away(world):
+def test_a_line_truncated_by_a_crash_is_removed(world):
     world.decide()
     with world.checkpoints.file.open("ab") as opened:
         opened.write(b'{"at":18000')
@@ -95,7 +95,7 @@ def test_a_line_that_a_crash_cut_off_is_taken_away(world):
 
 
 @pytest.mark.parametrize(("content", "mode"), [(b"x" * 64, 0o640), (b"", 0o600)])
-def test_a_key_that_proves_nothing_is_refused_and_sealing_goes_on(world, content, mode):
+def test_an_insecure_key_is_refused_and_sealing_continues(world, content, mode):
     world.folder.mkdir()
     world.checkpoints.key_file.write_bytes(content)
     world.checkpoints.key_file.chmod(mode)
@@ -105,7 +105,7 @@ def test_a_key_that_proves_nothing_is_refused_and_sealing_goes_on(world, content
     assert world.numbers() == []
 
 
-def test_a_file_that_cannot_be_written_is_told_and_tried_again(world):
+def test_an_unwritable_file_is_reported_and_retried(world):
     world.checkpoints.file.parent.mkdir()
     world.checkpoints.file.mkdir()
     with pytest.raises(StoreUnavailable, match="ledger-checkpoints"):
@@ -115,7 +115,7 @@ def test_a_file_that_cannot_be_written_is_told_and_tried_again(world):
     assert world.numbers() == [1]
 
 
-def test_what_was_signed_of_a_replaced_ledger_can_be_set_aside(world, tmp_path):
+def test_the_checkpoints_of_a_replaced_ledger_can_be_archived(world, tmp_path):
     world.decide()
     world.checkpoints.set_aside(tmp_path / "aside.jsonl")
     assert world.numbers() == []

@@ -1,4 +1,4 @@
-"""Whatever is done to sealed rows is found, and what is not sealed is named exactly."""
+"""The verifier detects any change to sealed rows, and lists the unsealed ones."""
 
 from __future__ import annotations
 
@@ -50,7 +50,9 @@ def key(folder: Path, items: object) -> bytes:
     return (folder / "ledger.key").read_bytes().strip()
 
 
-def test_an_honest_ledger_is_sound_and_its_tail_is_named(items: list[dict[str, Any]], key: bytes) -> None:
+def test_an_untouched_ledger_verifies_and_its_unsealed_tail_is_reported(
+    items: list[dict[str, Any]], key: bytes
+) -> None:
     report = verified(items, key)
     assert report.told == []
     assert report.seals > 3
@@ -60,8 +62,8 @@ def test_an_honest_ledger_is_sound_and_its_tail_is_named(items: list[dict[str, A
     assert (report.checkpoints, report.unsigned, report.texts) == (1, 0, 1)
 
 
-def test_every_random_mutation_of_what_is_sealed_is_found(items: list[dict[str, Any]], key: bytes) -> None:
-    """Most of them by what the change leaves to read; every so often a whole reading has to say the same."""
+def test_every_random_mutation_of_sealed_rows_is_detected(items: list[dict[str, Any]], key: bytes) -> None:
+    """Most are verified incrementally; a sample is cross-checked by full verification."""
     random, missed, tried, replay = Random(20_261_202), [], Counter[str](), Replay(items, key)
     assert replay.sound(items)
     for round_ in range(ROUNDS):
@@ -83,7 +85,7 @@ FORGED = """
 
 
 def edits(connection: sqlite3.Connection, random: Random) -> str:
-    """One statement of somebody who can write the file."""
+    """Generate one SQL statement of an attacker with write access to the file."""
     [last] = connection.execute("SELECT max(last) FROM seals").fetchone()
     kind, ref, position = random.choice(
         connection.execute("SELECT kind, ref, position FROM ledger WHERE position <= ?", [last]).fetchall()
@@ -117,7 +119,7 @@ def edits(connection: sqlite3.Connection, random: Random) -> str:
 
 
 def found_by_the_product(file: Path, folder: Path, key: bytes) -> bool:
-    """It says so, or does not even take the file: a number that was given out is given out again."""
+    """Whether the product reports the edit, or refuses the file because a sequence number was reused."""
     try:
         store = open_store(str(file), FakeClock())
     except Conflict as refusal:
@@ -149,9 +151,7 @@ def test_every_edit_of_the_database_file_is_found_by_the_verifier_and_by_the_pro
     assert missed == []
 
 
-def test_the_verifier_is_one_file_that_needs_nothing_of_ours(
-    items: list[dict[str, Any]], folder: Path, tmp_path: Path
-) -> None:
+def test_the_verifier_is_a_standalone_file(items: list[dict[str, Any]], folder: Path, tmp_path: Path) -> None:
     alone = shutil.copy(VERIFIER, tmp_path / "ledger_verifier.py")
     export = tmp_path / "export.jsonl"
     export.write_bytes(b"".join(canonical_json(one) + b"\n" for one in items))
@@ -181,8 +181,8 @@ def test_checkpoints_signed_with_another_key_are_found(items: list[dict[str, Any
     assert verified(items, None).unsigned == 1
 
 
-def test_a_replay_finds_what_a_whole_reading_finds_sound_or_not(items: list[dict[str, Any]], key: bytes) -> None:
-    """Also where the key is missing, so that some changes are not to be found."""
+def test_incremental_and_full_verification_agree(items: list[dict[str, Any]], key: bytes) -> None:
+    """Also without the key, when some changes are undetectable."""
     random, said = Random(3), Counter[bool]()
     bare = [one for one in items if one["type"] not in ("checkpoint", "state", "tail")]
     bare[-1] = {"type": "end", "items": len(bare)}

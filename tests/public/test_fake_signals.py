@@ -1,4 +1,4 @@
-"""The test kit's signals: a copy of what they are given, from any thread, and nothing is ever 0 for want of a value."""
+"""`FakeSignals` copies its input, is thread-safe, and never reports a missing value as 0."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def value(signals: FakeSignals, pair: Pair) -> float | SampleFault:
 
 
 @pytest.mark.req("ORC-6")
-def test_what_was_given_is_copied_and_what_was_not_is_an_error() -> None:
+def test_values_are_copied_and_an_unset_signal_is_an_error() -> None:
     own = {("web", "q"): 5.0}
     signals = FakeSignals(own)
     provider: ScalingSignalProvider = signals
@@ -34,7 +34,7 @@ def test_what_was_given_is_copied_and_what_was_not_is_an_error() -> None:
 
 
 @pytest.mark.req("ORC-6")
-def test_values_ages_errors_and_failures_are_set_and_taken_back() -> None:
+def test_values_ages_errors_and_failures_can_be_set_and_cleared() -> None:
     signals = FakeSignals()
     signals.set("web", "q", 3, age_s=40)
     found = signals.signal_values([WEB], AT)[WEB]
@@ -52,7 +52,7 @@ def test_values_ages_errors_and_failures_are_set_and_taken_back() -> None:
 
 
 @pytest.mark.req("ORC-6")
-def test_threads_may_set_and_ask_at_once() -> None:
+def test_threads_can_set_and_read_concurrently() -> None:
     signals = FakeSignals()
     names = [f"s{number}" for number in range(8)]
 

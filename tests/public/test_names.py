@@ -1,4 +1,4 @@
-"""The public modules, used as a user would: each name is there, and does what its docstring says."""
+"""The public modules export their names and behave as documented."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ NAMES = {
 
 @pytest.mark.req("RUN-16")
 @pytest.mark.parametrize(("module", "name"), [(module, name) for module, names in NAMES.items() for name in names])
-def test_every_name_is_there_and_says_what_it_is(module: str, name: str) -> None:
+def test_every_public_name_exists_and_is_documented(module: str, name: str) -> None:
     found = getattr(import_module(f"fleetwarden.{module}"), name)
     assert name in import_module(f"fleetwarden.{module}").__all__
     assert (found.__doc__ or "").strip()
 
 
 class Constant:
-    """A provider of one's own: every service has 45 items to do."""
+    """A custom provider that reports 45 items for every service."""
 
     name = "constant"
 
@@ -65,7 +65,7 @@ class Constant:
 
 
 @pytest.mark.req("RUN-16", "SGP-2", "ASC-1")
-def test_a_provider_of_ones_own_drives_a_tick_by_hand(tmp_path: Path) -> None:
+def test_a_custom_provider_drives_a_manual_tick(tmp_path: Path) -> None:
     (tmp_path / "fleet.yml").write_text(
         "version: 1\nservices: [{name: web, scaling: {min: 1, max: 6, signal: q, target: 10, scale_up_step: 9}}]\n"
     )
@@ -115,7 +115,7 @@ def test_a_catalogue_is_checked_as_a_whole() -> None:
 
 
 class Pager:
-    """A notifier of one's own that fails at its second notice."""
+    """A custom notifier that fails on its second notice."""
 
     name = "pager"
 
@@ -130,11 +130,11 @@ class Pager:
 
 
 @pytest.mark.req("RUN-16")
-def test_a_notice_of_ones_own_goes_where_a_planes_notices_go() -> None:
+def test_a_custom_notice_uses_the_default_notifier() -> None:
     pager = Pager()
     told = notify.Notice(severity="warning", subject="shop", summary="the till is open")
     try:
-        assert notify.send_notification(told)  # to the log, while nothing was set
+        assert notify.send_notification(told)  # logged, since no notifier is set
         notify.set_default_notifier(pager)
         assert notify.send_notification(told)
         assert not notify.send_notification(told)  # a delivery that fails raises nothing

@@ -1,4 +1,4 @@
-"""The public, pure question: plain values in, plain values out, and never a guess."""
+"""`fleetwarden.policy`: pure evaluation on plain values, where invalid input is denied."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def row(kind: str, target: str, verdict: str = "allow", at: Any = NOON, **more: 
 
 
 def sequence(policy: Any, *requests: tuple[str, str]) -> list[str]:
-    """The verdicts on requests that come one after the other, each seeing the ledger of those before."""
+    """Return the verdicts on consecutive requests, each evaluated against the ledger of the earlier ones."""
     ledger: list[dict[str, Any]] = []
     for kind, target in requests:
         answer = evaluate(policy, {"kind": kind, "target": target}, ledger=ledger, now=NOON)
@@ -33,7 +33,7 @@ def sequence(policy: Any, *requests: tuple[str, str]) -> list[str]:
 
 
 @pytest.mark.req("POL-5")
-def test_the_answer_is_json_and_names_rule_source_and_numbers() -> None:
+def test_the_result_is_json_and_names_rule_source_and_numbers() -> None:
     answer = evaluate(AUTO, RESTART, ledger=[row("restart_service", "web", at="2026-12-02T11:59:00Z")], now=NOON)
     assert json.loads(json.dumps(answer)) == answer
     assert answer["verdict"] == "allow"
@@ -53,7 +53,7 @@ def test_a_rate_limit_of_one_allows_once() -> None:
 
 
 @pytest.mark.req("POL-3", "POL-19")
-def test_an_automatic_default_keeps_the_shipped_limits() -> None:
+def test_an_automatic_default_keeps_the_built_in_limits() -> None:
     verdicts = sequence({"defaults": {"tier": "auto"}, "rules": []}, *(("r", f"t{number}") for number in range(5)))
     assert verdicts == ["allow", "allow", "allow", "queue_approval", "queue_approval"]
 
@@ -85,7 +85,7 @@ def test_queued_and_denied_rows_use_no_budget(verdict: str) -> None:
         7,
     ],
 )
-def test_under_a_policy_that_is_none_the_shipped_one_decides_and_the_answer_says_why(policy: Any) -> None:
+def test_an_invalid_policy_falls_back_to_the_built_in_one_and_reports_the_error(policy: Any) -> None:
     answer = evaluate(policy, RESTART, now=NOON)
     assert (answer["verdict"], answer["source"]) == ("queue_approval", "shipped default")
     assert answer["policy_digest"] == SHIPPED.digest
@@ -133,7 +133,9 @@ def test_group_and_substrate_come_from_the_fleet_and_not_from_the_request() -> N
     claimed = {"kind": "restart_service", "target": "db", "group": "web", "substrate": "process"}
     assert evaluate(policy, claimed, fleet=fleet, now=NOON)["verdict"] == "queue_approval"
     assert evaluate(policy, claimed, fleet={"db": {}}, now=NOON)["verdict"] == "queue_approval"
-    assert evaluate(policy, claimed, now=NOON)["verdict"] == "allow"  # nothing is known of it: as it is told
+    assert (
+        evaluate(policy, claimed, now=NOON)["verdict"] == "allow"
+    )  # not in the fleet, so the request's values are used
 
 
 @pytest.mark.req("POL-5")
@@ -146,7 +148,9 @@ def test_group_and_substrate_come_from_the_fleet_and_not_from_the_request() -> N
         ({"replicas": 3}, {}),
     ],
 )
-def test_the_direction_of_a_scale_is_found_from_what_is_known(params: dict[str, Any], more: dict[str, Any]) -> None:
+def test_the_direction_of_a_scale_is_derived_from_the_current_count(
+    params: dict[str, Any], more: dict[str, Any]
+) -> None:
     policy = {"rules": [{"kind": "scale_service", "direction": "up", "tier": "auto"}]}
     fleet = {"web": {"replicas": 2}}
     request = {"kind": "scale_service", "target": "web", "params": params, **more}
@@ -156,7 +160,7 @@ def test_the_direction_of_a_scale_is_found_from_what_is_known(params: dict[str, 
 
 
 @pytest.mark.req("POL-3")
-def test_times_may_be_of_any_zone_and_without_one_are_utc() -> None:
+def test_times_accept_any_zone_and_default_to_utc() -> None:
     one = AUTO.replace("auto}", "auto, rate_limit: {max: 1, window_s: 60}}")
     east = timezone(timedelta(hours=2))
     for at in (
@@ -190,13 +194,13 @@ def test_times_may_be_of_any_zone_and_without_one_are_utc() -> None:
         {"now": None},
     ],
 )
-def test_what_cannot_be_read_beside_the_request_is_a_denial(given_: dict[str, Any]) -> None:
+def test_an_unreadable_context_is_a_denial(given_: dict[str, Any]) -> None:
     answer = evaluate(AUTO, RESTART, **({"now": NOON} | given_))
     assert (answer["verdict"], answer["code"]) == ("deny", "error")
 
 
 @pytest.mark.req("POL-4", "POL-12")
-def test_overrides_and_freezes_can_be_tried() -> None:
+def test_overrides_and_freezes_are_evaluated() -> None:
     forbidding = {"id": "stop", "kind": "*", "tier": "forbidden", "scope": "action_policy"}
     answer = evaluate(AUTO, RESTART, overrides=[forbidding], now=NOON)
     assert (answer["verdict"], answer["source"]) == ("deny", "override:stop")
@@ -216,7 +220,7 @@ def test_overrides_and_freezes_can_be_tried() -> None:
         ("22:00-04:00", "04:00", "queue_approval"),
     ],
 )
-def test_the_clock_that_is_given_is_the_only_one(window: str | None, clock: str, verdict: str) -> None:
+def test_only_the_given_time_is_used(window: str | None, clock: str, verdict: str) -> None:
     rule = {"kind": "restart_service", "tier": "auto"} | ({"maintenance_window": window} if window else {})
     now = NOON.replace(hour=int(clock[:2]), minute=int(clock[3:]))
     assert evaluate({"rules": [rule]}, RESTART, now=now)["verdict"] == verdict
@@ -236,9 +240,7 @@ JSON = st.recursive(
     ledger=JSON | st.lists(st.fixed_dictionaries({"kind": JSON, "target": JSON, "verdict": JSON, "at": JSON})),
     fleet=JSON,
 )
-def test_no_values_make_it_raise_and_none_of_them_is_allowed(
-    policy: Any, request: Any, ledger: Any, fleet: Any
-) -> None:
+def test_arbitrary_values_never_raise_and_are_never_allowed(policy: Any, request: Any, ledger: Any, fleet: Any) -> None:
     answer = evaluate(policy, request, ledger=ledger, fleet=fleet, now=NOON)
     assert answer["verdict"] in {"deny", "queue_approval"}
 

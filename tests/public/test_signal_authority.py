@@ -1,4 +1,4 @@
-"""`fleetwarden.signal_authority` as a user would use it: a source of one's own, read, projected, and scaled on."""
+"""`fleetwarden.signal_authority`: read a custom source, summarise it and scale on it."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def signed(one: authority.SentSample, secret: bytes = SECRET) -> authority.SentS
 
 
 class Meter:
-    """A remote catalogue of some samples, three to a page at most."""
+    """A remote source with at most three samples per page."""
 
     name = "meter"
     remote = True
@@ -82,7 +82,7 @@ def asked(*names: str) -> list[signals.Pair]:
 
 
 @pytest.mark.req("RUN-16", "SIG-2", "SIG-6", "SIG-7")
-def test_a_remote_catalogue_is_read_attested_and_summed_up(keyed: authority.KeyedAuthenticator) -> None:
+def test_a_remote_source_is_read_attested_and_summarised(keyed: authority.KeyedAuthenticator) -> None:
     meter = Meter(*[signed(sample(f"s{number}", number)) for number in range(7)], sample("s7", 7.0))
     reader = authority.SignalReader(meter, authenticator=keyed, monotonic=time.monotonic)
     query = authority.SignalQuery(text="everything that waits", window_start=NOW - 60_000_000, window_end=NOW)
@@ -107,7 +107,7 @@ def test_the_fixture_authenticator_is_for_this_process_only() -> None:
 
 
 @pytest.mark.req("RUN-16", "SIG-4", "SIG-5")
-def test_a_provider_over_pages_answers_each_pair_with_its_newest_or_a_reason(
+def test_a_paged_provider_returns_the_newest_sample_or_a_reason_for_each_pair(
     keyed: authority.KeyedAuthenticator,
 ) -> None:
     old = NOW - 200_000_000
@@ -133,7 +133,7 @@ def test_a_provider_over_pages_answers_each_pair_with_its_newest_or_a_reason(
         "api": signals.SampleFault.STALE,
         "cron": signals.SampleFault.UNTRUSTED,
         "mail": signals.SampleFault.NEGATIVE,
-        "bulk": signals.SampleFault.MISSING,  # another unit is another signal's
+        "bulk": signals.SampleFault.MISSING,  # a different unit belongs to a different signal
         "idle": signals.SampleFault.MISSING,
         "other": signals.SampleFault.UNDEFINED,
     }
@@ -141,7 +141,7 @@ def test_a_provider_over_pages_answers_each_pair_with_its_newest_or_a_reason(
 
 
 @pytest.mark.req("SIG-2", "SIG-9")
-def test_a_provider_that_was_cut_short_says_nothing_of_what_it_did_not_come_to(
+def test_a_truncated_read_reports_no_data_for_unread_pairs(
     keyed: authority.KeyedAuthenticator,
 ) -> None:
     meter = Meter(*[signed(sample(name, 1.0)) for name in ("a", "b", "c", "d")])
@@ -160,7 +160,7 @@ class Liar(Meter):
 
 
 @pytest.mark.req("SIG-4")
-def test_an_answer_to_another_query_answers_nothing(keyed: authority.KeyedAuthenticator) -> None:
+def test_a_response_to_another_query_is_rejected(keyed: authority.KeyedAuthenticator) -> None:
     provider = authority.PagedSignals(Liar(), {"waiting": definition()}, authenticator=keyed, monotonic=time.monotonic)
     with pytest.raises(Refused) as refused:
         provider.signal_values(asked("web"), NOW)

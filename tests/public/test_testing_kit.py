@@ -1,4 +1,4 @@
-"""The public test kit keeps the promises of the ports that it stands in for."""
+"""The public test kit satisfies the contracts of the ports that it fakes."""
 
 from __future__ import annotations
 
@@ -44,8 +44,8 @@ def told(substrate: FakeSubstrate) -> list[str]:
     return [line.what for line in substrate.log]
 
 
-def test_the_fakes_have_the_faces_of_their_ports() -> None:
-    """The type checker compares the methods; this shows what a checker of types cannot: which services they serve."""
+def test_the_fakes_implement_their_ports() -> None:
+    """mypy checks the methods; this checks which services each fake serves."""
     clock: Clock = FakeClock()
     ids: IdSource = FakeIds()
     files: ConfigurationSource = FakeConfiguration()
@@ -58,7 +58,7 @@ def test_the_fakes_have_the_faces_of_their_ports() -> None:
     assert actuator.refusal(request, a_service("web", process=True)) is None
 
 
-def test_a_step_of_the_clock_moves_the_time_and_no_duration() -> None:
+def test_a_clock_step_changes_wall_time_but_not_monotonic_time() -> None:
     clock = FakeClock()
     began = clock.now()
     clock.advance(1.5)
@@ -67,7 +67,7 @@ def test_a_step_of_the_clock_moves_the_time_and_no_duration() -> None:
     assert clock.monotonic() == 1.5
 
 
-def test_waiting_lets_the_time_pass_unless_the_event_is_set() -> None:
+def test_waiting_advances_the_clock_unless_the_event_is_set() -> None:
     clock, event = FakeClock(), Event()
     assert not clock.wait(event, 10)
     assert clock.monotonic() == 10
@@ -90,7 +90,7 @@ def test_ids_are_unique_repeatable_and_16_hex_digits() -> None:
     assert all(0 <= one.fraction() < 1 for _ in range(50))
 
 
-def test_what_is_declared_holds_from_the_next_look_on() -> None:
+def test_a_declaration_applies_from_the_next_read() -> None:
     files = FakeConfiguration()
     files.declare(policy=a_policy(Tier.FORBIDDEN))
     files.declare_service(WEB)
@@ -100,7 +100,7 @@ def test_what_is_declared_holds_from_the_next_look_on() -> None:
     assert not files.refresh()
 
 
-def test_a_fleet_that_cannot_be_read_leaves_the_last_good_one_on_show() -> None:
+def test_an_unreadable_fleet_keeps_the_last_good_one_visible() -> None:
     files = FakeConfiguration()
     good = files.current().fleet
     files.declare(fleet=a_fleet(error="fleet.yml:3 is no mapping"))
@@ -108,7 +108,7 @@ def test_a_fleet_that_cannot_be_read_leaves_the_last_good_one_on_show() -> None:
     assert files.current().last_good_fleet == good
 
 
-def test_a_restart_makes_every_instance_anew_under_its_key() -> None:
+def test_a_restart_replaces_every_instance_under_its_key() -> None:
     clock = FakeClock()
     substrate = FakeSubstrate(clock)
     substrate.boot("web", 2)
@@ -121,7 +121,7 @@ def test_a_restart_makes_every_instance_anew_under_its_key() -> None:
     assert told(substrate) == ["called", "touched", "touched", "landed", "answered"]
 
 
-def test_kinds_do_what_they_say() -> None:
+def test_each_action_kind_has_its_effect() -> None:
     clock = FakeClock()
     substrate = FakeSubstrate(clock)
     assert substrate.presence("web") is Presence.NEVER_STARTED
@@ -158,7 +158,7 @@ def test_a_refusal_changes_nothing() -> None:
     assert "touched" not in told(substrate)
 
 
-def test_a_lost_answer_leaves_the_outcome_unknown_though_it_was_done() -> None:
+def test_a_lost_response_leaves_an_applied_action_unknown() -> None:
     clock = FakeClock()
     substrate = FakeSubstrate(clock, deliver=lambda _: Delivery(answer=Answer.LOST))
     substrate.boot("web", 1)
@@ -189,7 +189,7 @@ def test_nothing_lands_later_than_the_declared_lateness(lateness_s: float) -> No
     assert substrate.on_its_way == []
 
 
-def test_a_doubled_delivery_does_it_again_under_the_same_key() -> None:
+def test_a_duplicate_delivery_repeats_the_action_under_the_same_key() -> None:
     clock = FakeClock()
     substrate = FakeSubstrate(
         clock, lateness_s=30, acknowledged_is_final=False, deliver=lambda _: Delivery(doubled_s=10)
@@ -202,7 +202,7 @@ def test_a_doubled_delivery_does_it_again_under_the_same_key() -> None:
     assert told(substrate).count("landed") == 2
 
 
-def test_a_reported_failure_is_one_that_stays() -> None:
+def test_a_reported_failure_is_permanent() -> None:
     clock = FakeClock()
     substrate = FakeSubstrate(
         clock, lateness_s=30, acknowledged_is_final=False, deliver=lambda _: Delivery(doubled_s=10)
@@ -218,7 +218,7 @@ def test_an_acknowledgement_that_is_final_is_not_delivered_twice() -> None:
         substrate.actuate(call(clock))
 
 
-def test_an_effect_that_stops_part_of_the_way_says_so() -> None:
+def test_a_partial_effect_is_reported() -> None:
     clock = FakeClock()
     substrate = FakeSubstrate(clock, deliver=lambda _: Delivery(instances=1))
     substrate.boot("web", 2)
@@ -227,7 +227,7 @@ def test_an_effect_that_stops_part_of_the_way_says_so() -> None:
     assert told(substrate) == ["called", "touched", "cut", "answered"]
 
 
-def test_nothing_is_begun_at_or_after_the_deadline() -> None:
+def test_nothing_starts_at_or_after_the_deadline() -> None:
     clock = FakeClock()
     late = call(clock)
     substrate = FakeSubstrate(clock)
@@ -252,7 +252,7 @@ def test_a_caller_may_die_between_two_instances() -> None:
     assert told(substrate) == ["called", "touched"]
 
 
-def test_what_cannot_be_seen_is_absent_or_unknown_and_never_down() -> None:
+def test_an_unobservable_service_is_absent_or_unknown_and_never_down() -> None:
     clock = FakeClock()
     substrate = FakeSubstrate(clock)
     substrate.boot("web", 2)
@@ -275,7 +275,7 @@ def test_a_slow_start_is_starting_and_then_up() -> None:
     assert substrate.observe([WEB], 1)["web"].status is ServiceStatus.UP
 
 
-def test_instances_crash_come_back_sicken_and_heal() -> None:
+def test_instances_crash_restart_become_unhealthy_and_recover() -> None:
     substrate = FakeSubstrate(FakeClock())
     substrate.boot("web", 1, key="k0")
     assert substrate.crash("web", 0)
@@ -289,7 +289,7 @@ def test_instances_crash_come_back_sicken_and_heal() -> None:
     assert substrate.instances("web") == {0: True}
 
 
-def test_observations_are_what_convergence_takes_them_for() -> None:
+def test_observations_satisfy_the_convergence_check() -> None:
     down = an_observation(WEB, at=1, instances=[an_instance(0), an_instance(1, InstanceStatus.DOWN)])
     need = converge(WEB, down)
     assert isinstance(need, PlannedAction)

@@ -1,4 +1,4 @@
-"""Parts that a deployment puts in by import."""
+"""`fleetwarden.wiring`: components that a deployment injects before the plane is built."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def clean() -> Iterator[None]:
 
 
 @pytest.mark.req("ACT-2", "OBS-2")
-def test_what_is_set_is_there_for_the_next_plane_and_replaces_its_predecessor() -> None:
+def test_an_injected_component_applies_to_the_next_plane_and_replaces_the_previous_one() -> None:
     first, second = FakeSubstrate(FakeClock()), FakeSubstrate(FakeClock())
     for one in (first, second):
         wiring.set_fleet_actuator(one)
@@ -34,7 +34,7 @@ def test_what_is_set_is_there_for_the_next_plane_and_replaces_its_predecessor() 
 
 
 @pytest.mark.req("ACT-1", "OBS-1")
-def test_a_part_that_lacks_something_is_refused_by_name() -> None:
+def test_an_incomplete_component_is_refused_naming_the_missing_member() -> None:
     with pytest.raises(Misconfigured, match="observe"):
         wiring.set_fleet_observer(object())  # type: ignore[arg-type]
     with pytest.raises(Misconfigured, match="actuate"):
@@ -43,7 +43,7 @@ def test_a_part_that_lacks_something_is_refused_by_name() -> None:
         wiring.set_default_notifier(object())  # type: ignore[arg-type]
 
 
-def test_each_setter_is_exported_beside_its_protocol():
+def test_each_setter_is_exported_with_its_protocol():
     assert actuation.set_fleet_actuator is wiring.set_fleet_actuator
     assert observation.set_fleet_observer is wiring.set_fleet_observer
     assert signals.set_scaling_signal_provider is wiring.set_scaling_signal_provider

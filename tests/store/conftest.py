@@ -1,4 +1,4 @@
-"""One suite, two databases: every test that asks for `database` or `store` runs on SQLite and on PostgreSQL."""
+"""Fixtures that run every test using `database` or `store` on both SQLite and PostgreSQL."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Database:
         return store
 
     def lapse(self) -> None:
-        """Let at least two milliseconds pass by the store's time: SQLite's is ours to move, a server's is its own."""
+        """Let at least two milliseconds of store time pass: by the fake clock on SQLite, by waiting on PostgreSQL."""
         if self.dialect == "sqlite":
             self.clock.advance(60)
         else:
@@ -67,7 +67,7 @@ def store(database: Database) -> SqliteStore | PostgresqlStore:
 
 @pytest.fixture
 def sqlite(tmp_path: Path) -> Iterator[Database]:
-    """Only SQLite, for what is only true there."""
+    """SQLite only, for SQLite-specific behaviour."""
     opened = Database("sqlite", f"sqlite:///{tmp_path / 'fleet.db'}")
     yield opened
     opened.close()

@@ -1,4 +1,4 @@
-"""A store that cannot do what everything rests on is refused at start."""
+"""A store that lacks a required capability is refused at startup."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Wrapped:
 
 
 @pytest.mark.req("AUT-17")
-def test_our_own_stores_keep_their_promises_and_the_rehearsal_leaves_nothing(store):
+def test_the_built_in_stores_pass_the_capability_check_which_leaves_no_rows(store):
     assert require_capabilities(store) is store
     for rows in (
         store.read(lambda tx: tx.decisions.list(Page())),
@@ -43,7 +43,7 @@ def test_our_own_stores_keep_their_promises_and_the_rehearsal_leaves_nothing(sto
 
 @pytest.mark.req("AUT-17")
 @pytest.mark.parametrize("impostor", [object(), {}, None])
-def test_what_is_no_store_is_refused_naming_what_it_lacks(impostor):
+def test_an_object_that_is_not_a_store_is_refused_naming_what_it_lacks(impostor):
     with pytest.raises(Misconfigured, match="lacks transact, read, health, close"):
         require_capabilities(impostor)
 
@@ -137,7 +137,7 @@ def test_a_store_that_swallows_errors_is_refused(store):
 
 
 @pytest.mark.req("AUT-17")
-def test_a_store_that_breaks_is_refused_and_one_that_is_away_is_only_away(store):
+def test_a_broken_store_is_refused_and_an_unreachable_one_is_unavailable(store):
     class Breaks(Wrapped):
         def __init__(self, store, error):
             super().__init__(store)

@@ -1,4 +1,4 @@
-"""A process is killed in the middle of its work; what it was told is there."""
+"""Every transaction that was acknowledged before a SIGKILL is durable."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nothing is cut: what does not fit is refused by name, and its transaction with it."""
+"""Oversized values are never truncated: they are refused by name, and roll back their transaction."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_a_value_over_its_limit_is_refused_by_name_and_the_transaction_with_it(s
     assert store.read(lambda tx: tx.journal.list(Page())) == []
 
 
-def test_what_just_fits_comes_back_whole(store):
+def test_a_value_at_its_limit_is_stored_whole(store):
     reason, blob = "r" * TEXT_BYTES_MAX, "b" * (JSON_BYTES_MAX - 500)
     written = store.transact("fits", lambda tx: decide(tx, request(params={"blob": blob}), reason=reason))
     assert store.read(lambda tx: tx.decisions.get(written.seq)) == written
@@ -57,7 +57,7 @@ def test_what_just_fits_comes_back_whole(store):
 
 @pytest.mark.req("POL-6")
 def test_the_evidence_of_many_services_is_kept_whole(store):
-    """Thirty services once were enough to have the evidence of a decision cut in its middle."""
+    """The evidence of a decision over thirty services must not be truncated."""
     facts = {f"service-{number}": {"status": "down", "since": number, "pids": [number] * 8} for number in range(500)}
     written = store.transact("decide", lambda tx: decide(tx, numbers=facts))
     assert store.read(lambda tx: tx.decisions.get(written.seq)).numbers == facts
@@ -88,7 +88,7 @@ def test_a_row_that_cannot_be_read_is_an_error_and_never_left_out(store, databas
 
 
 def damage(database, *statements):
-    """Write behind the store's back."""
+    """Write directly to the database, bypassing the store."""
     connection: Any
     if database.dialect == "sqlite":
         connection = sqlite3.connect(database.url.removeprefix("sqlite:///"), isolation_level=None)

@@ -142,7 +142,7 @@ def test_on_sqlite_no_large_table_is_scanned(sqlite, query):
         scans = [step for step in steps if re.match(r"SCAN (\w+)", step) and not step.startswith("SCAN CONSTANT")]
         full = [step for step in scans if step.split()[1] in LARGE and "USING" not in step]
         assert full == [], steps
-        # The walks that are no search: along an index that holds nothing but what is open.
+        # Allowed scans: partial indexes that contain only open rows.
         along = [step for step in scans if step.split()[1] in LARGE]
         assert all(any(one in step for one in OPEN) for step in along), steps
 
@@ -210,7 +210,7 @@ def test_a_budget_query_reads_the_window_and_not_the_ledger(sqlite):
 
 @pytest.mark.req("PRO-3")
 @pytest.mark.parametrize("name", ["open of each", "rebuild"])
-def test_what_is_asked_of_some_targets_is_searched_by_target(sqlite, name):
+def test_per_target_queries_use_the_target_index(sqlite, name):
     store = sqlite.open()
     [(statement, values)] = asked(store, QUERIES[name])
     plan = store._connection.execute(f"EXPLAIN QUERY PLAN {statement.sqlite.text}", values).fetchall()
@@ -220,8 +220,8 @@ def test_what_is_asked_of_some_targets_is_searched_by_target(sqlite, name):
 
 
 @pytest.mark.req("AUT-16", "POL-6")
-def test_looking_for_a_lost_execution_reads_the_span_of_its_target_and_not_all_that_was_ever_done(sqlite):
-    """Every admission does so.  Counted as above."""
+def test_the_search_for_a_lost_execution_reads_only_its_target_and_period(sqlite):
+    """Every admission runs this search. Counted as above."""
     store = sqlite.open()
 
     def act(many, target="web"):

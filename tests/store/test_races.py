@@ -1,4 +1,4 @@
-"""Threads against each other: whatever the order, exactly one wins."""
+"""Concurrent transactions: in any order, exactly one wins."""
 
 from __future__ import annotations
 
@@ -109,13 +109,13 @@ def test_every_due_item_goes_to_exactly_one_claimant(store):
 
 
 @pytest.mark.req("RUN-2")
-def test_many_who_enqueue_one_key_make_one_item(store):
+def test_concurrent_enqueues_of_one_key_create_one_item(store):
     ends = race(store, *[lambda tx: tx.work.enqueue(WorkDraft(kind="drain", key="a", payload={}))] * 6)
     assert len({item.seq for item in ends}) == 1
 
 
 @pytest.mark.req("RUN-1")
-def test_one_of_many_takes_a_lapsed_lease(store, database):
+def test_one_of_many_takes_an_expired_lease(store, database):
     store.transact("acquire", lambda tx: tx.leases.acquire("tick", "0", "gone", 1_000))
     database.lapse()
     takers = [lambda tx, name=name: tx.leases.acquire("tick", "0", name, LONG) for name in "abcdef"]
@@ -124,7 +124,7 @@ def test_one_of_many_takes_a_lapsed_lease(store, database):
 
 
 @pytest.mark.req("POL-7")
-def test_one_approval_is_filed_by_many(store):
+def test_concurrent_requests_file_one_approval(store):
     ends = race(store, *[file_approval] * 6)
     assert [type(end) for end in errors(ends)] == [Conflict] * 5
     assert len(store.read(lambda tx: tx.approvals.list(Page()))) == 1
@@ -171,7 +171,7 @@ def test_a_fence_and_the_expiry_of_its_approval_never_both_succeed(store, attemp
 
 @pytest.mark.req("AUT-20", "RUN-1")
 def test_a_takeover_waits_for_a_write_under_the_fence_or_the_write_is_refused(store, database):
-    """At READ COMMITTED a fence that is only read lets the writer commit beside the takeover."""
+    """At READ COMMITTED, a fence that is only read would let the writer commit concurrently with the takeover."""
     fence = store.transact("acquire", lambda tx: tx.leases.acquire("tick", "0", "old", 1_000))
     database.lapse()
     checked, taken = threading.Event(), threading.Event()
@@ -231,7 +231,7 @@ def test_many_writers_and_readers_agree_in_the_end(store):
 
 
 def interleaved(store, first, second):
-    """Run `first` and hold its transaction open while `second` tries; what became of each, and in which order."""
+    """Hold `first`'s transaction open while `second` runs. Return both results and their order."""
     inside, tried, order = threading.Event(), threading.Event(), []
 
     def holding(tx):
@@ -258,7 +258,7 @@ def interleaved(store, first, second):
 
 
 @pytest.mark.req("AUT-20")
-def test_a_record_that_a_write_transaction_has_read_stays_as_it_is_until_its_end(store):
+def test_a_record_read_in_a_write_transaction_is_locked_until_it_ends(store):
     record = store.transact("prepare", prepare)
     order, _ = interleaved(store, lambda tx: tx.outbox.get(record.seq), lambda tx: start(tx, record))
     assert order == ["first", "second"]

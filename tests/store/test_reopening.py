@@ -1,4 +1,4 @@
-"""Opening a SQLite file that a dead plane left: its leases are void at once, its tokens are not given out again."""
+"""Reopening a dead plane's SQLite file voids its leases at once, and never reuses its tokens."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def held(store):
 
 
 @pytest.mark.req("RUN-2", "RUN-5")
-def test_what_an_earlier_owner_held_is_free_when_the_file_is_opened(sqlite):
+def test_leases_of_an_earlier_owner_are_free_when_the_file_is_opened(sqlite):
     fence, item = held(sqlite.open())
     sqlite.close()
     store = sqlite.open()
@@ -39,7 +39,7 @@ def test_what_an_earlier_owner_held_is_free_when_the_file_is_opened(sqlite):
 
 @pytest.mark.req("RUN-2")
 @pytest.mark.needs("postgresql")
-def test_on_a_server_another_plane_may_live_so_nothing_is_voided(server):
+def test_on_postgresql_nothing_is_voided_because_another_plane_may_be_alive(server):
     fence, item = held(server.open())
     store = server.open()
     assert store.transact("lease", lambda tx: tx.leases.acquire("tick", "0", "next plane", LONG)) is None

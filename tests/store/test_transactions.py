@@ -1,4 +1,4 @@
-"""What a transaction promises, on both databases."""
+"""Transaction guarantees, on both databases."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def test_a_read_transaction_sees_one_state_throughout(store):
     assert len(summaries(store)) == 2
 
 
-def test_what_was_registered_runs_after_the_commit_in_its_order(store):
+def test_after_commit_hooks_run_in_order(store):
     heard: list[Any] = []
 
     def run(tx):
@@ -109,12 +109,12 @@ def test_what_was_registered_runs_after_the_commit_in_its_order(store):
     assert heard == [1, "second"]
 
 
-def test_what_was_registered_may_transact(store):
+def test_an_after_commit_hook_may_transact(store):
     store.transact("write", lambda tx: tx.after_commit(lambda: store.transact("after", write)))
     assert summaries(store) == ["x"]
 
 
-def test_what_was_registered_does_not_run_without_a_commit(store):
+def test_after_commit_hooks_do_not_run_on_rollback(store):
     heard = []
 
     def run(tx):
@@ -160,7 +160,7 @@ def run_twice(tx):
 
 
 @pytest.mark.req("POL-6")
-def test_the_admission_lock_comes_before_the_time(store):
+def test_the_admission_lock_must_be_taken_before_reading_the_time(store):
     def late(tx):
         tx.now()
         tx.lock_admission(exclusive=True)
@@ -169,7 +169,7 @@ def test_the_admission_lock_comes_before_the_time(store):
         store.transact("late", late)
 
 
-def test_the_admission_lock_may_be_asked_for_again_but_not_raised(store):
+def test_the_admission_lock_is_reentrant_but_cannot_be_upgraded(store):
     def run(tx):
         tx.lock_admission(exclusive=True)
         tx.lock_admission(exclusive=True)
@@ -231,7 +231,7 @@ def test_a_closed_store_is_unavailable_and_never_empty(store):
     store.close()
 
 
-def test_health_says_that_it_answers(store, database):
+def test_health_reports_a_responsive_store(store, database):
     health = store.health()
     assert (health.dialect, health.reachable, health.detail) == (database.dialect, True, "")
     assert (health.wal_bytes is not None) == (database.dialect == "sqlite")

@@ -1,4 +1,4 @@
-"""A process that writes until it is killed: eight threads, each printing the number of every entry once it is told.
+"""A process that writes on eight threads until it is killed, printing each entry's number after its commit.
 
 python -m tests.store.writer_process URL
 """

@@ -1,8 +1,7 @@
-"""The auditor: reads what is left after the crashes and says what is wrong with it.
+"""The crash auditor: checks invariants on the state that remains after the crashes.
 
-It shares no code with the product.  The ledger comes from plain SQL through a plain driver; what really happened comes
-from the kernel and from notes that the services wrote themselves.  Each rule is a short, obvious function over those
-facts and returns sentences; no sentence means that nothing was found.
+It shares no code with the product. It reads the ledger with plain SQL, and the ground truth from the kernel and from
+logs that the services wrote. Each rule is a short function of those facts that yields violations.
 """
 
 from __future__ import annotations
@@ -51,13 +50,20 @@ ALLOWED = ("allow", "allow_notify")
 
 @dataclass(frozen=True)
 class Facts:
-    """`tables`: every row of the ledger, ordered.  `starts`: what each service noted, in order.  `living`: what runs.
-    `lost`: what the test killed itself.  `told`: the notices that people got.
-    `declared`: how many of each service have to live (None: any number).
-    `uses`: what the product counts against its budgets.  `persons`: records that a person settled or has yet to settle.
-    `deeds`: what other systems did under a claim.  `kept`: watches and intents as they were after each death.
-    `watch_window_s`: how long each watch of the story lasts; None: nobody carries watches on in it.  `alerts`: how many
-    outages monitoring told of.
+    """The evidence for an audit.
+
+    - `tables`: every row of the ledger, ordered.
+    - `starts`: the starts that services logged, in order.
+    - `living`: the running processes.
+    - `lost`: the processes that the test killed.
+    - `told`: the delivered notifications.
+    - `declared`: the required replica count of each service (None: any).
+    - `uses`: the product's own budget usage.
+    - `persons`: records that an operator settled or must settle.
+    - `deeds`: what external systems did under a claim.
+    - `kept`: watches and intents after each kill.
+    - `watch_window_s`: the duration of each watch, or None if the scenario does not run watches.
+    - `alerts`: the number of outages that monitoring reported.
     """
 
     tables: Mapping[str, Sequence[Row]]
@@ -83,7 +89,7 @@ class Facts:
 
 
 def gather(world: World, declared: Mapping[str, int], **more: Any) -> Facts:
-    """Everything that there is to know about a world."""
+    """Collect the facts of a world."""
     world.settle()
     tables = {}
     for name in TABLES:
@@ -105,7 +111,7 @@ def gather(world: World, declared: Mapping[str, int], **more: Any) -> Facts:
 
 
 def audit(facts: Facts) -> list[str]:
-    """Everything that is wrong, each with the rule that it breaks."""
+    """Return all violations, each with its rule."""
     return [f"{name}: {wrong}" for name, rule in RULES.items() for wrong in rule(facts)]
 
 
@@ -189,7 +195,7 @@ def nothing_was_lost_or_made_up(facts: Facts) -> Iterator[str]:
     """A success has its whole effect, a failure none, `partial` says so."""
     for record in facts.tables["outbox"]:
         if record["settled_by"] not in ("", "evidence"):
-            continue  # a person's word
+            continue  # settled by an operator
         started, asked = sum(1 for start in facts.starts if start[2] == record["key"]), _asked(record)
         code = (record["outcome"] or {}).get("code", "")
         if record["state"] == "succeeded" and started != asked:
@@ -208,14 +214,14 @@ def the_fleet_is_as_declared(facts: Facts) -> Iterator[str]:
         if service not in facts.declared:
             yield f"{service}#{index} runs and is not declared"
         if record is None:
-            continue  # named by another rule
+            continue  # reported by another rule
         code = (record["outcome"] or {}).get("code", "")
         if record["seq"] not in facts.persons and record["state"] != "succeeded" and code != "partial":
             yield f"{service}#{index} runs by {_shown(record)}"
 
 
 def nobody_died_without_an_action(facts: Facts) -> Iterator[str]:
-    """Whatever ended was killed by the test, or by a later action that was asked to end just that."""
+    """Every process that ended was killed by the test, or by a later action that targeted it."""
     for start in (Counter(facts.starts) - Counter(facts.living)).elements():
         service, index, key = start
         began = facts.by_key[key]["seq"] if key in facts.by_key else 0
@@ -335,7 +341,7 @@ def each_restart_is_watched_once(facts: Facts) -> Iterator[str]:
 
 
 def each_rollout_is_in_the_history_of_versions(facts: Facts) -> Iterator[str]:
-    """Once, as complete or not; and what did nothing is not in it."""
+    """Each rollout is recorded once, as complete or not, unless it had no effect."""
     rows = {row["action_seq"]: row for row in facts.tables["ran_versions"]}
     for record in facts.tables["outbox"]:
         if record["kind"] not in ROLLOUTS:
@@ -349,7 +355,7 @@ def each_rollout_is_in_the_history_of_versions(facts: Facts) -> Iterator[str]:
 
 
 def no_budget_slot_leaks(facts: Facts) -> Iterator[str]:
-    """A slot that is used belongs to an action that was called; the product counts just those."""
+    """A used budget slot belongs to an action that was called, and the product counts exactly those."""
     records = {row["decision_seq"] for row in facts.tables["outbox"]}
     for decision in facts.tables["decisions"]:
         if decision["verdict"] in ALLOWED and decision["kind"] in ACTUATED and decision["seq"] not in records:
@@ -367,7 +373,7 @@ def no_budget_slot_leaks(facts: Facts) -> Iterator[str]:
 
 
 def every_notice_reaches_people(facts: Facts) -> Iterator[str]:
-    """At least once each: a crash may tell one twice, never not at all."""
+    """Each notification is delivered at least once; a crash may duplicate it."""
     told = Counter(facts.told)
     written = Counter(row["summary"] for row in facts.tables["journal"] if row["topic"] == "notice")
     for summary, count in written.items():

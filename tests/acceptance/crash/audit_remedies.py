@@ -1,6 +1,6 @@
-"""The auditor's rules about what follows an alert, a deploy, a load and another system's request.
+"""Auditor rules for playbooks, deploy watches, scale intents and external actions.
 
-As everywhere in the auditor, nothing of the product is used here: rows of plain SQL, and notes that others made.
+Like the rest of the auditor, they use only plain SQL and the services' own logs.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ def each_alert_is_answered_once(facts: Facts) -> Iterator[str]:
 
 
 def one_restart_answers_one_loss(facts: Facts) -> Iterator[str]:
-    """Where only alerts repair: as many restarts that came to something as replicas were lost."""
+    """If only alerts trigger repairs, the number of effective restarts equals the number of lost replicas."""
     if not facts.alerts:
         return
     lost = Counter(service for service, _, _ in facts.lost)
@@ -57,7 +57,7 @@ def one_restart_answers_one_loss(facts: Facts) -> Iterator[str]:
 
 
 def a_window_never_moves(facts: Facts) -> Iterator[str]:
-    """A watch lasts from its action for as long as it was to last, whoever carries it on, and ends no earlier well."""
+    """A watch keeps its original window across planes, and does not succeed before the window ends."""
     watches = {row["seq"]: row for row in facts.tables["deploy_watches"]}
     for kept in facts.kept:
         for before in kept["deploy_watches"]:
@@ -79,7 +79,7 @@ def a_window_never_moves(facts: Facts) -> Iterator[str]:
 
 
 def a_failed_version_is_rolled_back_once(facts: Facts) -> Iterator[str]:
-    """A deploy whose watch failed: one quarantine, and one rollback that was decided and carried out."""
+    """A deploy with a failed watch has one quarantine and one executed rollback."""
     for service in {row["service"] for row in facts.tables["deploy_watches"]}:
         failed = {
             row["version"]
@@ -103,7 +103,7 @@ def a_failed_version_is_rolled_back_once(facts: Facts) -> Iterator[str]:
 
 
 def another_system_acts_once(facts: Facts) -> Iterator[str]:
-    """What was authorised is claimed once, done once, and its end written once."""
+    """An authorised external action is claimed, executed and recorded once."""
     outside = [row for row in facts.tables["outbox"] if row["request"]["source"] == "api"]
     done = Counter(f"{row['kind']} {row['target']}" for row in outside)
     if done != Counter(facts.deeds) or any(count > 1 for count in done.values()):
@@ -114,7 +114,7 @@ def another_system_acts_once(facts: Facts) -> Iterator[str]:
 
 
 def a_count_has_one_revision(facts: Facts) -> Iterator[str]:
-    """Revisions without a gap; a new one only after the one before came to nothing; the last one verified."""
+    """Revisions have no gaps, a new one follows only a failed one, and the last is verified."""
     by_service: dict[str, list[dict[str, Any]]] = {}
     for row in facts.tables["intents"]:
         by_service.setdefault(row["service"], []).append(row)
@@ -146,7 +146,7 @@ def _one_action_for_each(facts: Facts, service: str, rows: Sequence[dict[str, An
 
 
 def no_notice_is_written_twice(facts: Facts) -> Iterator[str]:
-    """A death may tell people again what they were told, once for each death; it never writes a second notice."""
+    """Each kill may duplicate the delivery of a notification, but never its journal entry."""
     written = Counter(row["summary"] for row in facts.tables["journal"] if row["topic"] == "notice")
     for summary, count in written.items():
         if count > 1:
@@ -157,7 +157,7 @@ def no_notice_is_written_twice(facts: Facts) -> Iterator[str]:
 
 
 def lost_rollbacks(records: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Those that a death prevented: never begun, or found afterwards not to have been done."""
+    """Return the actions that a kill prevented: never started, or later found to have had no effect."""
     return [
         row
         for row in records

@@ -23,7 +23,7 @@ def plane_server() -> Iterator[Server]:
 
 @pytest.fixture(scope="session")
 def emptied() -> list[PostgresqlDatabase]:
-    """Schemas of this worker whose worlds are gone."""
+    """This worker's schemas that are free for reuse."""
     return []
 
 
@@ -39,7 +39,7 @@ def postgresql_url(request: pytest.FixtureRequest) -> str:
 def make_world(
     request: pytest.FixtureRequest, tmp_path: Path, plane_server: Server, emptied: list[PostgresqlDatabase]
 ) -> Iterator[MakeWorld]:
-    """`make_world("sqlite" | "postgresql", **settings)`; what it started is ended with the test."""
+    """`make_world("sqlite" | "postgresql", **settings)`; its processes are stopped after the test."""
     with ExitStack() as stack:
 
         def make(kind: str, **settings: str) -> World:

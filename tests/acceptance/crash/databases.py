@@ -1,10 +1,10 @@
-"""The two databases of the matrix, as plain drivers see them.
+"""The two databases of the crash matrix, accessed through plain drivers.
 
-On PostgreSQL every rule reads the server's clock.  To let a horizon pass without waiting for it, each world has a
-schema with a `clock_timestamp` of its own that adds what `test_clock` says; it is found first because the connection's
-search path names `pg_catalog` last.  The product's SQL is unchanged; the runner checks that its time really followed.
+On PostgreSQL every rule reads the server's clock. To pass a horizon without waiting, each world has a schema with its
+own `clock_timestamp`, which adds the offset in `test_clock`. It takes precedence because the search path lists
+`pg_catalog` last. The product's SQL is unchanged, and the runner checks that the store's time followed.
 
-Making the tables costs as much as running a plane, so a schema whose world is gone is emptied, and serves the next one.
+Creating the tables costs as much as running a plane, so schemas are emptied and reused.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _AS_NEW = """
 
 
 class SqliteDatabase:
-    """A file that the plane makes."""
+    """A SQLite file, created by the plane."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -59,17 +59,14 @@ class SqliteDatabase:
                 raise
 
     def advance(self, seconds: float) -> None:
-        """Nothing: here the plane's own clock is the time."""
+        """Do nothing: SQLite uses the plane's clock."""
 
     def let_go(self) -> None:
-        """Nothing: the file goes with its folder."""
+        """Do nothing: the file is deleted with its folder."""
 
 
 class PostgresqlDatabase:
-    """A schema of a real database, which the plane fills, with a clock that can be moved forward.
-
-    `spare` is where it waits, empty, for the next world that wants one.
-    """
+    """A PostgreSQL schema with a clock that can be advanced. `spare` is the pool of empty schemas for reuse."""
 
     def __init__(self, server_url: str, spare: list[PostgresqlDatabase]) -> None:
         self._spare = spare
@@ -86,12 +83,12 @@ class PostgresqlDatabase:
                 return []
 
     def advance(self, seconds: float) -> None:
-        """Move the server's clock, as far as this schema is concerned."""
+        """Advance the server's clock for this schema."""
         with psycopg.connect(self.url, autocommit=True) as connection:
             connection.execute("UPDATE test_clock SET seconds = seconds + %s", [seconds])
 
     def let_go(self) -> None:
-        """Nobody uses it any more.  With tables: no rows, numbers from the start, the clock right."""
+        """Release the schema: empty its tables, and reset its sequences and clock."""
         if not self.rows("SELECT 1 FROM facts LIMIT 1"):
             return
         deletes = "; ".join(f'DELETE FROM "{table.name}"' for table in reversed(METADATA.sorted_tables))

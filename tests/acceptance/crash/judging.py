@@ -1,4 +1,4 @@
-"""What a test of the matrix says when the auditor has something to say."""
+"""Assertions on the auditor's findings."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ __all__ = ["checked"]
 
 
 def checked(world: World, scenario: Scenario) -> None:
-    """The auditor has nothing to say."""
+    """Assert that the auditor finds no violations."""
     found = audit(gather(world, scenario.declared, **scenario.facts))
     if found:
         passed = "\n".join(" ".join(world.trace(run + 1)) for run in range(world.runs))

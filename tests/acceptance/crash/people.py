@@ -1,6 +1,6 @@
-"""What people, monitoring and other systems do to the plane of a plan, each written so that doing it again is harmless.
+"""Idempotent client steps: what operators, monitoring and external systems send to the plane.
 
-Whoever got no answer because the plane died asks again, with the same key, as a careful client does.
+A client that got no response because the plane died retries with the same key.
 """
 
 from __future__ import annotations
@@ -27,25 +27,25 @@ OUTSIDE = "merge_promotion"
 
 
 class People:
-    """Verbs of a plan.  `deeds` in the folder is what other systems note when they really act: one line for each."""
+    """The client steps of a plan. External systems append a line to the file `deeds` for each real action."""
 
     plane: Plane
     folder: Path
 
     def do_ask(self, kind: str, target: str, **params: Any) -> None:
-        """A person asks for an action of ours."""
+        """An operator proposes a built-in action."""
         key = f"{kind} {target}"
         self.plane.proposing.propose(PERSON, kind=kind, target=target, params=params, reason="go on", key=key)
 
     def do_take_over(self) -> None:
-        """A person who is asked asks for it instead, which a plane without a reconciler carries out at once."""
+        """An operator responds to an escalation by proposing the action, which the plane executes at once."""
         for approval in self.plane.store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING)):
             self.plane.approving.answer(PERSON, approval.id, decision="denied", reason="I do it myself")
             request = approval.request
             self.do_ask(request.kind, request.target, **request.params)
 
     def do_alert(self, service: str, starts_at: str) -> None:
-        """Monitoring says that a service is down, and says it again until it is answered."""
+        """Monitoring reports a service as down, and retries until it is acknowledged."""
         body = {
             "service": service,
             "status": "down",
@@ -57,12 +57,12 @@ class People:
         self.plane.events.take(PERSON, Delivery(body=json.dumps(body).encode(), name="generic"))
 
     def do_load(self, service: str, value: float) -> None:
-        """From now on the service says what it has to carry, and goes on saying it as time passes."""
+        """Set the service's load, which is pushed again whenever time passes."""
         (self.folder / "load").write_text(json.dumps([service, value]), encoding="utf-8")
         self.report_load()
 
     def report_load(self) -> None:
-        """One fresh sample, where a load is said."""
+        """Push a fresh sample for each service that has a load."""
         file = self.folder / "load"
         if not file.exists():
             return
@@ -79,13 +79,13 @@ class People:
         rejected = self.plane.signals.push(PERSON, [sample])
         assert not rejected, [msgspec.to_builtins(one) for one in rejected]
 
-    # --- another system's own action, from asking to its result
+    # --- an external action, from proposal to result
 
     def do_outside_ask(self, target: str) -> None:
         self._outside(target)
 
     def do_outside_claim(self, target: str) -> None:
-        """Claim it; who finds that it was claimed in its own name has got the claim whose answer was lost."""
+        """Claim the action. An existing claim in our own name means that the response was lost."""
         told = self._outside(target)
         if told["state"] == "authorised":
             self.plane.remedies.outside.claim(PIPELINE, told["action_id"])
@@ -98,7 +98,7 @@ class People:
             deeds.write(f"{OUTSIDE} {target}\n")
 
     def do_outside_result(self, target: str) -> None:
-        """Say how it ended; who is told that it was said already has said it before."""
+        """Report the result. A conflict means that it was already reported."""
         told = self._outside(target)
         try:
             self.plane.remedies.outside.report(PIPELINE, told["action_id"], ok=True, detail="merged")

@@ -1,7 +1,7 @@
-"""The real processes of one test world, as the kernel tells them; nothing here is the product's.
+"""The processes of one test world, read from the kernel without using the product.
 
-Everything that a world starts inherits `CRASH_WORLD=<name>`, so that a test finds and ends exactly its own processes,
-also those that carry no marker of the product.
+Every process of a world inherits `CRASH_WORLD=<name>`, so that a test finds and kills exactly its own, including those
+without the product's marker.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Instance:
 
     @property
     def start(self) -> tuple[str, int, str]:
-        """What it was started as, as its own log names it."""
+        """Return its identity as written in its start log."""
         return self.service, self.index, self.key
 
 
@@ -47,7 +47,7 @@ def instances(world: str) -> list[Instance]:
 
 
 def end_all(world: str) -> None:
-    """End every process of the world, marked or not, and see it gone."""
+    """Kill every process of the world, marked or not, and wait for them to exit."""
     pids = [pid for pid, _ in _of_world(world)]
     for pid in pids:
         try:
@@ -59,8 +59,10 @@ def end_all(world: str) -> None:
 
 
 def lose(world: str, service: str, index: int, noted: Path) -> None:
-    """kill -9 of one instance, with a note that it was the test's doing.  Not before it has noted its own start in the
-    file `starts` beside: a plane counts it as soon as it lives, the auditor only then."""
+    """Kill one instance with SIGKILL, and record that the test did it.
+
+    This waits until the instance has logged its start in `starts`: the plane counts it earlier than the auditor.
+    """
     for one in instances(world):
         if (one.service, one.index) == (service, index):
             _wait_noted(one, noted.with_name("starts"))
@@ -80,7 +82,7 @@ def _wait_noted(one: Instance, starts: Path) -> None:
 
 
 def _wait_gone(pid: int) -> None:
-    """Until the process has ended (a zombie has)."""
+    """Wait until the process has exited or is a zombie."""
     until = time.monotonic() + PATIENCE_S
     while _lives(pid):
         if time.monotonic() > until:
@@ -103,7 +105,7 @@ def _of_world(world: str) -> Iterator[tuple[int, dict[str, str]]]:
             continue
         try:
             body = (entry / "environ").read_bytes()
-        except OSError:  # it ended in between, or is not ours to read
+        except OSError:  # it exited meanwhile, or belongs to another user
             continue
         pairs = body.decode("utf-8", "surrogateescape").split("\0")
         if needle in pairs:

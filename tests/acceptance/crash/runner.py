@@ -1,12 +1,11 @@
-"""The real plane in a process of its own, driven through a list of steps, killed at the place that the plan names.
+"""Runs the real plane in its own process through a list of steps, and kills it at the plan's kill point.
 
-    python -m tests.acceptance.crash.runner            plans as lines of JSON on stdin, one process forked for each
-    python -m tests.acceptance.crash.runner PLAN.json  one plan in this very process
+    python -m tests.acceptance.crash.runner            plans as JSON lines on stdin, each in a forked process
+    python -m tests.acceptance.crash.runner PLAN.json  one plan in this process
 
-The plane is composed as the product composes it; only what has a seam (store, actuator, spawner, signaller, slot files,
-clock) has a decorator in front.  Passes are run by hand, one after the other, so that a kill point is the same place in
-every run; with `threads` in the plan the plane runs as `up` runs it.  A plan that was interrupted is taken up again at
-the step in which the plane died: what people do is written so that doing it again is harmless.
+The plane is composed as in the product, with decorators around the store, actuator, spawner, signaller, slot files and
+clock.  Passes run manually and in sequence, so that a kill point is the same in every run; with `threads` in the plan,
+the plane runs as under `up`.  An interrupted plan resumes at the step of the kill, so client steps are idempotent.
 """
 
 from __future__ import annotations
@@ -54,7 +53,7 @@ from tests.acceptance.crash.seams import (
     Steps,
 )
 
-LOOKS = ("observation", "host_observer")  # where no reconciler looks
+LOOKS = ("observation", "host_observer")  # for plans without a reconciler
 TICKS = ("configuration", *LOOKS, "fleet_reconciler", "worker", "action_executor", "notifier")
 WATCHES = "deploy_watch"
 LED = ("fleet_reconciler", "action_executor")  # passes that wait for the lease of a dead plane
@@ -72,7 +71,7 @@ Json = dict[str, Any]
 
 
 class ShiftedClock(SystemClock):
-    """This machine's clock, moved forward by hand: waiting for a horizon costs no time."""
+    """This machine's clock with a manual offset, so that a horizon passes without waiting."""
 
     def __init__(self, offset: Path) -> None:
         self._file = offset
@@ -90,7 +89,7 @@ class ShiftedClock(SystemClock):
 
 
 class NotedNotifier:
-    """Tells people by writing it down."""
+    """A notifier that appends to a file."""
 
     name = "noted"
 
@@ -104,7 +103,7 @@ class NotedNotifier:
 
 
 class Driver(People):
-    """One plane and what people do to it.  `also`: passes that a story has besides the usual ones, which come first."""
+    """One plane and its clients. `also` lists the scenario's extra passes, which run first."""
 
     def __init__(self, plan: Json) -> None:
         self.plan = plan
@@ -133,7 +132,7 @@ class Driver(People):
         return made
 
     def run(self) -> None:
-        """All steps from `from` on; the number of the step that has begun is written down before it begins."""
+        """Run the steps from `from` on, recording each step's number before it starts."""
         for number, (verb, *arguments) in enumerate(self.plan["steps"]):
             if number >= self.plan["from"]:
                 self._begin(number)
@@ -152,7 +151,7 @@ class Driver(People):
         self.steps.armed = True
 
     def do_settle(self, patience_s: float = 240.0, *also: str) -> None:
-        """Run until nothing changes any more; if something waits for time, let time pass."""
+        """Run until nothing changes, advancing the clock if something is waiting for it."""
         self.also = also
         if self.plan["threads"]:
             self._settled_by_threads()
@@ -172,7 +171,7 @@ class Driver(People):
         self._calls_ended()
 
     def do_look(self) -> None:
-        """See the fleet once, where no reconciler does."""
+        """Observe the fleet once, for plans without a reconciler."""
         for name in LOOKS:
             if name in self.plane.loop.states:
                 self.do_tick(name)
@@ -188,7 +187,7 @@ class Driver(People):
         assert passed >= seconds * 1_000_000, "the store's time did not follow: it is read some other way by now"
 
     def do_write(self, name: str, text: str) -> None:
-        """Somebody edits a file of the configuration folder."""
+        """Edit a file of the configuration folder."""
         (Path(self.plan["config"]) / name).write_text(text, encoding="utf-8")
 
     def do_remove(self, name: str) -> None:
@@ -203,19 +202,19 @@ class Driver(People):
         processes.lose(self.plan["world"], service, index, self.folder / "lost")
 
     def do_sicken(self, index: int) -> None:
-        """An instance lives on and is not well any more, until it is started anew."""
+        """Make an instance unhealthy until it is restarted."""
         (self.folder / f"sick-{index}").touch()
 
     def do_spoil(self, version: str) -> None:
-        """From now on that version is not well, wherever it runs."""
+        """Make a version unhealthy wherever it runs."""
         (self.folder / f"spoilt-{version}").touch()
 
     def do_age(self) -> None:
-        """Until no instance counts as starting any more: its age is the kernel's, and cannot be moved."""
+        """Wait until no instance is starting. Process age comes from the kernel and cannot be advanced."""
         time.sleep(0.6)
 
     def do_grant(self) -> None:
-        """A person grants whatever waits for one."""
+        """Grant every pending approval."""
         for approval in self.plane.store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING)):
             try:
                 self.plane.approving.answer(PERSON, approval.id, decision="approved", reason="go on")
@@ -239,21 +238,21 @@ class Driver(People):
         self.plane.administration.thaw(PERSON, reason="a test")
 
     def do_mark(self) -> None:
-        """Let the executor's passes go on until what the dead plane was doing is known to be unknown."""
+        """Run executor passes until the dead plane's action is marked as an unknown outcome."""
         while self.plane.store.read(lambda tx: tx.outbox.in_state(OutboxState.RUNNING)):
             self.do_tick("action_executor")
             if not self.plane.loop.states["action_executor"].leader:
                 self.do_advance(ADVANCE_S)
 
     def do_say_failed(self, action: str) -> None:
-        """A person has looked, and says that it was not done."""
+        """Settle the unknown outcome as failed, as an operator."""
         self.plane.administration.settle(PERSON, action, outcome="failed", reason="nothing of it is there")
 
     def do_at(self, step: str, verb: str, *arguments: Any) -> None:
-        """What somebody will do when the plane comes to that step."""
+        """Schedule a client action for when the plane reaches that step."""
         self.steps.at(step, partial(getattr(self, f"do_{verb}"), *arguments))
 
-    # --- one round after the other
+    # --- rounds of passes
 
     def _until_quiet(self) -> None:
         before, same = None, 0
@@ -267,7 +266,7 @@ class Driver(People):
         raise AssertionError(f"still not quiet after {ROUNDS_MAX} rounds: {before}")
 
     def _settled_by_threads(self) -> None:
-        """Until the fleet is as declared, or a person is asked, and nothing is on its way, for a few polls in a row."""
+        """Wait until, for several polls, nothing is in flight and the fleet is as declared or awaits approval."""
         stable = 0
         for poll in range(1, GIVE_UP_AFTER):
             asked = self.plane.store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
@@ -298,7 +297,7 @@ class Driver(People):
 
     @staticmethod
     def _state(tx: Tx) -> list[Any]:
-        """What changes whenever anything of interest happens."""
+        """Return a fingerprint that changes whenever the plane makes progress."""
         page = Page(limit=30)
         return [
             [one.seq for one in tx.decisions.list(Page(limit=1))],
@@ -310,7 +309,7 @@ class Driver(People):
         ]
 
     def _waits(self) -> bool:
-        """Whether anything can only go on once time has passed."""
+        """Whether progress requires time to pass."""
 
         def run(tx: Tx) -> bool:
             states = (*OPEN_RECORDS, OutboxState.RECOVERY_PENDING)
@@ -344,7 +343,7 @@ def drive(plan: Json) -> None:
 
 
 def warm_up() -> None:
-    """Do once what every plane would do again: load both engines and compile all statements."""
+    """Warm up before forking: load both engines and compile all statements."""
     for engine in ("sqlite.engine", "postgresql.engine"):
         importlib.import_module(f"fleetwarden.store.{engine}")
     for one in gc.get_objects():
@@ -354,9 +353,9 @@ def warm_up() -> None:
 
 
 def serve() -> None:
-    """Fork a process for each plan that comes in; say how it ended.
+    """Fork a process for each incoming plan, and report its exit status.
 
-    What a killed plane leaves behind becomes our child, and is reaped while we wait for the next one.
+    Orphans of a killed plane are reparented to this process and reaped while it waits for the next plan.
     """
     warm_up()
     gc.freeze()  # a collection in a child would touch, and so copy, all that it shares with us
@@ -387,7 +386,7 @@ def _in_a_child(log: Path, work: Callable[[], None]) -> None:
         try:
             work()
             code = 0
-        except BaseException:  # noqa: BLE001 - the parent only sees the code, a person reads the log
+        except BaseException:  # noqa: BLE001 - the parent sees only the exit code; the traceback goes to the log
             traceback.print_exc()
         sys.stdout.flush()
         sys.stderr.flush()

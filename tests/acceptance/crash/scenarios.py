@@ -1,8 +1,8 @@
-"""What happens to a fleet in the matrix, told as steps, and what has to be true at the end of each story.
+"""The scenarios of the crash matrix, as steps and expected end states.
 
-`steps` of a scenario are run by one plane after the other until they are through: a plane that dies is followed by one
-that takes up the step in which it died.  What comes before `arm` is the stage; from there on every step that the plane
-takes is a place to die.  `passes` names those steps, so that a step which the product gains is missed here, loudly.
+Successive planes run a scenario's `steps`, each resuming at the step in which the previous one was killed. Steps before
+`arm` are setup; after it, every instrumented step is a kill point. `passes` lists those steps, so that a test fails
+when the product gains one.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ __all__ = ["ANYWHERE", "SCENARIOS", "Scenario", "stage"]
 
 Steps = list[list[Any]]
 SHOP, QUEUE = Service("shop", 2), Service("queue", stubborn=True)
-ASKING = "version: 1\noptions: {approval_expires_s: 600}\n"  # the shipped default, with a shorter wait for a person
-# Housekeeping, which happens in many stories and is listed where it is worth a death.
+ASKING = "version: 1\noptions: {approval_expires_s: 600}\n"  # the built-in policy, with a shorter approval expiry
+# Housekeeping steps occur in many scenarios, and are listed only where a kill is of interest.
 ANYWHERE = frozenset({"fleet_id", "host", "acquire_lease", "report", "release_lease", "notified", "publish"})
 CALLED = ("admit", "report", "commit_1", "call", "commit_2")
 SPAWNED = ("slot_spawning", "spawn", "slot_running")
@@ -30,8 +30,9 @@ GRANTED = ("grant", "drain", "claim_work", "admit_grant", "settle_work")
 
 @dataclass(frozen=True)
 class Scenario:
-    """`declared`: what has to live at the end.  `kills`: how earlier planes die before the one that the matrix kills.
-    `expects`: how often each outbox state occurs in a run that nobody kills; a killed one may need more.
+    """One scenario. `declared` is the required end state, and `kills` the kill points of earlier planes.
+
+    `expects` counts each outbox state in an uninterrupted run; a killed run may need more.
     """
 
     name: str
@@ -47,7 +48,7 @@ class Scenario:
 
 
 def stage(scenario: Scenario, world: World) -> Steps:
-    """Write the files that the first plane finds; returns the steps."""
+    """Write the initial configuration, and return the steps."""
     world.declare(*scenario.stage)
     world.write("policy.yml", scenario.policy)
     return scenario.steps(world)
@@ -74,7 +75,7 @@ def _sick_replica(world: World) -> Steps:
 
 
 def _all_sick(world: World) -> Steps:
-    """All at once need one restart of the whole service, which goes from one instance to the next."""
+    """Losing all replicas causes one rolling restart of the whole service."""
     return [["settle"], ["age"], ["arm"], ["sicken", 0], ["sicken", 1], ["settle"]]
 
 
@@ -94,7 +95,7 @@ def _stop(world: World) -> Steps:
 
 
 def _stop_of_the_willing(world: World) -> Steps:
-    """They end by themselves once they were asked to, whether or not a plane is there to see it."""
+    """The instances exit on SIGTERM, whether or not a plane is running."""
     stopped = _text(world, Service("shop", 3, desired="stopped"))
     return [["settle"], ["arm"], ["write", "fleet.yml", stopped], ["settle"]]
 
@@ -113,13 +114,13 @@ def _stop_and_start(world: World) -> Steps:
 
 
 def _deploy(world: World) -> Steps:
-    """From one version to the next, replica by replica."""
+    """A rolling deploy from one version to the next."""
     newer = _text(world, Service("shop", 2, version="1.1"))
     return [["settle"], ["arm"], ["write", "fleet.yml", newer], ["settle"]]
 
 
 GRANT: Steps = [["grant"], ["settle"]]
-ANSWER = [*GRANT, *GRANT]  # a granted action that a crash prevented is asked for again, and granted again
+ANSWER = [*GRANT, *GRANT]  # a granted action that a crash prevented is proposed and granted again
 
 
 def _approval(world: World) -> Steps:
@@ -127,7 +128,7 @@ def _approval(world: World) -> Steps:
 
 
 def _approval_rejected(world: World) -> Steps:
-    """No; the next pass asks again, and then it is granted."""
+    """The approval is rejected; the next pass proposes again, and that one is granted."""
     return [["settle"], *GRANT, ["arm"], ["lose", "shop", 1], ["settle"], ["reject"], ["settle"], *ANSWER]
 
 
@@ -161,7 +162,7 @@ def _frozen_during_the_call(world: World) -> Steps:
 
 
 def _frozen_by_a_file(world: World) -> Steps:
-    """Somebody touches FREEZE between the fence and the call: it is not made, and nothing else is begun."""
+    """FREEZE appears between the fence and the call: the call is skipped, and nothing else starts."""
     return [
         ["settle"],
         ["arm"],

@@ -1,8 +1,8 @@
-"""Decorators that name each step a plane takes and can kill it there.
+"""Decorators that instrument each step of a plane as a kill point.
 
-The product has no hooks for this: every decorator stands in front of a port or of a constructor parameter, and passes
-everything on unchanged.  A step is counted when it is passed, so that `commit_1.before#2` is a place in a run; the kill
-is SIGKILL to the own process, which runs no handler, flushes nothing and gives nothing back.
+The product has no hooks for this: each decorator wraps a port or constructor parameter and delegates unchanged. Steps
+are counted, so `commit_1.before#2` identifies one point of a run. The kill is a SIGKILL to the own process, so no
+handler runs and nothing is flushed or released.
 """
 
 from __future__ import annotations
@@ -46,11 +46,11 @@ class Steps:
         self._happens: dict[str, Callable[[], None]] = {}
 
     def at(self, step: str, happens: Callable[[], None]) -> None:
-        """What somebody else does when the plane comes to this step next, once."""
+        """Register a callback that runs once, when the plane next reaches this step."""
         self._happens[step] = happens
 
     def passed(self, step: str) -> None:
-        """Say that the plane is at this step now.  Does not return if it is where the plane has to die."""
+        """Record that the plane has reached this step. Does not return at the kill point."""
         happens = self._happens.pop(step, None)
         if happens is not None:
             happens()
@@ -119,7 +119,7 @@ class ObservedActuator:
 
 
 class ObservedSpawner:
-    """`spawn.before` and `spawn.after`: after, the process lives and nobody has written down which one it is."""
+    """`spawn.before` and `spawn.after`. At the latter, the process is running but its pid is not recorded."""
 
     def __init__(self, spawner: Spawner, steps: Steps) -> None:
         self._spawner = spawner
@@ -169,7 +169,7 @@ class ObservedSlots:
             self._step(f"slot_{record.state.value}", partial(self._slots.write, record))
 
     def update(self, service: str, index: int, change: Callable[[SlotRecord], SlotRecord | None]) -> None:
-        self._slots.update(service, index, change)  # how a process ended, from a thread of its own: no step of ours
+        self._slots.update(service, index, change)  # an exit record from another thread, which is not a kill point
 
     def remove(self, service: str, *indices: int) -> None:
         for index in indices:

@@ -1,6 +1,6 @@
-"""What follows an alert, a deploy that fails, another system's request and a load, told as the matrix tells them.
+"""Multi-step workflows for the crash matrix: an alert, a failing deploy, an external action and autoscaling.
 
-`deaths` of a story are the places that are its own; what every action passes is died at in `scenarios` already.
+A story's `deaths` are its specific kill points. Those common to all actions are covered by `scenarios`.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ MERGES_ASK = AUTO + '  - {kind: merge_promotion, target: "*", tier: approval_req
 
 @dataclass(frozen=True, kw_only=True)
 class Story(Scenario):
-    """`deaths`: the places at which a plane dies; the first passing of a step unless `#` and a number say which."""
+    """One workflow. `deaths` lists its kill points, each at the first occurrence unless `#N` is given."""
 
     deaths: tuple[str, ...] = ()
 
 
 def _alert(world: World) -> Steps:
-    """Nobody but the playbook repairs.  What a crash prevented is put before a person, who does it instead."""
+    """Only the playbook repairs. A restart that a crash prevented is escalated to an operator."""
     said = datetime.now(UTC).isoformat()
-    to_the_end = [*WATCHED, "supervision"]  # where no reconciler looks, health rests on this pass
+    to_the_end = [*WATCHED, "supervision"]  # without a reconciler, health depends on this pass
     return [
         ["look"],
         ["ask", "start_service", "shop"],
@@ -69,7 +69,7 @@ def _failing_deploy(world: World) -> Steps:
 
 
 def _outside(world: World) -> Steps:
-    """One says in time how it ended, the other so late that its outcome had become unknown."""
+    """One result is reported in time, and the other after its outcome has become unknown."""
     steps: Steps = [["settle"], ["arm"]]
     for target in ("model-7", "model-8"):
         steps += [["outside_ask", target], ["grant"], ["outside_claim", target], ["outside_deed", target]]
@@ -80,7 +80,7 @@ def _outside(world: World) -> Steps:
 
 
 def _load(world: World) -> Steps:
-    """Four times what one replica is meant to carry; said once more, in case the first answer was prevented."""
+    """Four times one replica's target load, pushed twice in case a kill prevents the first response."""
     world.write("signals.yml", SIGNALS)
     grown: list[Any] = ["settle", 600.0, "fleet_autoscaler", "deploy_watch"]
     return [WATCHED, ["arm"], ["load", "shop", 400], grown, ["load", "shop", 400], grown]

@@ -1,4 +1,4 @@
-"""The auditor itself: it has nothing to say of a sound history, and each of its rules catches the fault it is for."""
+"""The auditor accepts a correct history, and each rule catches its planted fault."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Plant = Callable[["Plot"], None]
 
 
 class Plot:
-    """The facts of a sound history, open to be falsified."""
+    """The facts of a correct history, which a test may corrupt."""
 
     def __init__(self, facts: Facts) -> None:
         self.tables = copy.deepcopy({name: list(rows) for name, rows in facts.tables.items()})
@@ -241,7 +241,7 @@ FAULTS: dict[Plant, str] = {
 }
 
 
-def test_a_sound_history_passes(history: Facts) -> None:
+def test_a_correct_history_passes(history: Facts) -> None:
     assert audit(Plot(history).facts()) == []
 
 
@@ -253,4 +253,6 @@ def test_a_planted_fault_is_caught_by_its_rule(plant: Plant, history: Facts) -> 
 
 
 def test_every_rule_has_a_fault_that_it_catches() -> None:
-    assert set(FAULTS.values()) == set(RULES) - {rule.__name__ for rule in remedies.RULES}  # which have their own
+    assert set(FAULTS.values()) == set(RULES) - {
+        rule.__name__ for rule in remedies.RULES
+    }  # these are tested separately

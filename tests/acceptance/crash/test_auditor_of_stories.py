@@ -1,4 +1,4 @@
-"""The rules about stories: they have nothing to say of sound ones, and each catches the fault it is for."""
+"""The workflow rules of the auditor accept correct histories, and each catches its planted fault."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Plant = Callable[["Tale"], None]
 
 
 class Tale:
-    """The facts of one sound story, open to be falsified."""
+    """The facts of one correct workflow, which a test may corrupt."""
 
     def __init__(self, facts: Facts) -> None:
         self.facts = dataclasses.replace(
@@ -38,7 +38,7 @@ class Tale:
         return rows
 
     def again(self, table: str, **change: Any) -> None:
-        """Its newest row once more."""
+        """Duplicate the newest row."""
         self.rows(table).append({**self.rows(table)[-1], **change})
 
     @property
@@ -54,7 +54,7 @@ class Tale:
 
 @pytest.fixture(scope="module")
 def tales(tmp_path_factory: pytest.TempPathFactory, plane_server: Server) -> Iterator[Mapping[str, Facts]]:
-    """Each story, with a death at its last place."""
+    """Each workflow, killed at its last kill point."""
     found, worlds = {}, []
     try:
         for story in STORIES:
@@ -189,7 +189,7 @@ FAULTS: dict[Plant, tuple[str, str]] = {
 }
 
 
-def test_sound_stories_pass(tales: Mapping[str, Facts]) -> None:
+def test_correct_workflows_pass(tales: Mapping[str, Facts]) -> None:
     assert {name: audit(Tale(facts).facts) for name, facts in tales.items()} == {story.name: [] for story in STORIES}
 
 
@@ -198,9 +198,9 @@ def test_a_planted_fault_is_caught_by_its_rule(plant: Plant, tales: Mapping[str,
     story, rule = FAULTS[plant]
     tale = Tale(tales[story])
     plant(tale)
-    facts = dataclasses.replace(tale.facts)  # its indices are made anew
+    facts = dataclasses.replace(tale.facts)  # rebuilds its indexes
     assert rule in {found.partition(":")[0] for found in audit(facts)}
 
 
-def test_every_rule_about_stories_has_a_fault_that_it_catches() -> None:
+def test_every_workflow_rule_has_a_fault_that_it_catches() -> None:
     assert {rule for _, rule in FAULTS.values()} == {rule.__name__ for rule in RULES}

@@ -1,9 +1,8 @@
-"""The real plane, killed with SIGKILL at every named step, started again, and audited.
+"""The real plane, killed with SIGKILL at every instrumented step, restarted and audited.
 
-Every story of `scenarios` is told once without a kill (which shows that all its steps are known here) and once for each
-step and each side of it.  The quick depth dies at every step at least once, on alternating databases; the full depth
-dies in every story at every step, on alternating databases as well (FLEETWARDEN_CRASH_DATABASES=both: on each), and at
-every later passing of a step, too.
+Every scenario runs once without a kill, to check that all its steps are listed, and once before and after each step.
+The quick depth covers every kill point at least once, on alternating databases. The full depth covers every kill point
+in every scenario, including later occurrences of a step (FLEETWARDEN_CRASH_DATABASES=both: on each database).
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ def at_every_step() -> Iterator[Case]:
 
 
 def at_every_step_once() -> list[Case]:
-    """In every story at every step: before one step on one database and after it on the other, then the other way."""
+    """Every kill point of every scenario, alternating the databases between the two sides of a step."""
     cases = [case for case in at_every_step() if case.database == KINDS[0]]
     return [case._replace(database=KINDS[(number + number // 2) % 2]) for number, case in enumerate(cases)]
 
@@ -96,9 +95,7 @@ def on_databases() -> list[object]:
 
 @PROMISES
 @pytest.mark.parametrize("case", parameters(cases_of_this_depth()))
-def test_a_plane_that_is_killed_at_a_step_loses_and_doubles_nothing(
-    case: Case, make_world: Callable[..., World]
-) -> None:
+def test_a_kill_at_any_step_neither_loses_nor_repeats_an_action(case: Case, make_world: Callable[..., World]) -> None:
     world = make_world(case.database, **case.scenario.settings)
     world.run_on(stage(case.scenario, world), [*case.scenario.kills, case.kill, None])
     checked(world, case.scenario)
@@ -106,7 +103,7 @@ def test_a_plane_that_is_killed_at_a_step_loses_and_doubles_nothing(
 
 @pytest.mark.req("AUT-20")
 @pytest.mark.parametrize(("scenario", "database"), on_databases())
-def test_every_step_of_a_story_is_a_kill_point_of_the_matrix(
+def test_every_step_of_a_scenario_is_a_kill_point(
     scenario: Scenario, database: str, make_world: Callable[..., World]
 ) -> None:
     world = make_world(database, **scenario.settings)
@@ -123,7 +120,7 @@ def test_every_step_of_a_story_is_a_kill_point_of_the_matrix(
 @PROMISES
 @pytest.mark.slow
 @pytest.mark.parametrize(("scenario", "database"), on_databases())
-def test_a_plane_may_die_at_every_later_passing_of_a_step(
+def test_a_plane_survives_a_kill_at_every_later_occurrence_of_a_step(
     scenario: Scenario, database: str, make_world: Callable[..., World]
 ) -> None:
     calm = make_world(database, **scenario.settings)
@@ -134,27 +131,27 @@ def test_a_plane_may_die_at_every_later_passing_of_a_step(
         if not place.endswith("#1") and place.rpartition(".")[0] not in ANYWHERE
     ]
     calm.close()
-    half = later[KINDS.index(database) :: 2]  # the other half dies on the other database
+    half = later[KINDS.index(database) :: 2]  # the other half runs on the other database
     for place in half:
         world = make_world(database, **scenario.settings)
         try:
             world.run_on(stage(scenario, world), [*scenario.kills, place, None])
         except NeverCame:
-            # Each pass asks the gate again while a horizon runs out, and on a busy machine fewer passes fit into it.
+            # Each pass calls the gate again while a horizon runs out, and a busy machine fits in fewer passes.
             if not place.startswith("admit.") or "admit.after#1" not in world.trace(world.runs):
                 raise
         checked(world, scenario)
         world.close()
 
 
-def test_the_quick_depth_dies_at_every_step_and_on_both_databases() -> None:
+def test_the_quick_depth_covers_every_step_and_both_databases() -> None:
     chosen = at_each_step_once()
     assert {case.kill for case in chosen} == {case.kill for case in at_every_step()}
     assert {case.database for case in chosen} == set(KINDS)
     assert {case.scenario.name for case in chosen} == {scenario.name for scenario in SCENARIOS}
 
 
-def test_the_full_depth_dies_in_every_story_at_every_step_and_in_each_on_both_databases() -> None:
+def test_the_full_depth_covers_every_step_of_every_scenario_and_both_databases() -> None:
     chosen = at_every_step_once()
     assert {(one.scenario.name, one.kill) for one in chosen} == {
         (one.scenario.name, one.kill) for one in at_every_step()

@@ -1,4 +1,4 @@
-"""A schema that served one world is as new for the next one."""
+"""A reused schema is indistinguishable from a new one."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def _rows(world: World, sql: str) -> list[dict[str, Any]]:
 
 
 @pytest.mark.needs("postgresql")
-def test_the_next_world_finds_no_rows_and_numbers_as_the_first_one_did(make_world: Callable[..., World]) -> None:
+def test_a_reused_schema_has_no_rows_and_fresh_sequences(make_world: Callable[..., World]) -> None:
     used = make_world("postgresql")
     assert used.run(stage(APPROVAL, used), kill="call.after#1")
     used.database.advance(500)

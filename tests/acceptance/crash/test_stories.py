@@ -1,7 +1,7 @@
-"""The real plane, killed with SIGKILL in a playbook, a failing watch, another system's action and an intent.
+"""The real plane, killed with SIGKILL during a playbook, a failing watch, an external action and a scale intent.
 
-Each story is told once without a kill, and once for each place that is its own.  The quick depth dies on one side of
-each place, the full depth on both; databases alternate.
+Each workflow runs once without a kill, and once per kill point. The quick depth kills on one side of each step and the
+full depth on both; databases alternate.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def told_once() -> list[object]:
 
 @PROMISES
 @pytest.mark.parametrize("death", parameters())
-def test_the_next_plane_goes_on_in_the_original_window_and_does_nothing_twice(
+def test_the_next_plane_resumes_in_the_original_window_and_repeats_nothing(
     death: Death, make_world: Callable[..., World]
 ) -> None:
     world = make_world(death.database, **death.story.settings)
@@ -67,7 +67,7 @@ def test_the_next_plane_goes_on_in_the_original_window_and_does_nothing_twice(
 
 @PROMISES
 @pytest.mark.parametrize(("story", "database"), told_once())
-def test_a_story_that_nobody_interrupts_passes_the_steps_that_it_names(
+def test_an_uninterrupted_workflow_passes_its_listed_kill_points(
     story: Story, database: str, make_world: Callable[..., World]
 ) -> None:
     world = make_world(database, **story.settings)
@@ -80,7 +80,7 @@ def test_a_story_that_nobody_interrupts_passes_the_steps_that_it_names(
     checked(world, story)
 
 
-def test_the_quick_depth_dies_in_every_story_on_both_sides_and_on_both_databases() -> None:
+def test_the_quick_depth_covers_every_workflow_both_sides_and_both_databases() -> None:
     chosen = list(deaths(full=False))
     assert {one.story.name for one in chosen} == {story.name for story in STORIES}
     assert {one.database for one in chosen} == set(KINDS)

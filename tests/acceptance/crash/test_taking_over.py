@@ -1,4 +1,4 @@
-"""How soon the next plane goes on where a dead one stopped, what it must not do yet, and what only a person can end."""
+"""Takeover from a dead plane: how soon it resumes, what must wait, and what an operator must settle."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def approvals(world: World) -> list[str]:
 
 @pytest.mark.req("RUN-2", "AUT-20", "PRO-14")
 @pytest.mark.parametrize(("story", "kill"), [(story, kill) for story, kills in AT_ONCE.items() for kill in kills])
-def test_on_sqlite_nobody_waits_for_what_a_dead_plane_held(
+def test_on_sqlite_the_leases_of_a_dead_plane_are_free_at_once(
     story: str, kill: str, make_world: Callable[..., World]
 ) -> None:
     scenario = next(one for one in SCENARIOS if one.name == story)
@@ -58,7 +58,7 @@ def test_on_sqlite_nobody_waits_for_what_a_dead_plane_held(
 
 @pytest.mark.req("PRO-6", "PRO-8", "AUT-10", "AUT-14")
 @ON_BOTH
-def test_what_may_still_land_is_neither_repeated_nor_called_a_failure(
+def test_an_action_that_may_still_take_effect_is_neither_repeated_nor_failed(
     database: str, make_world: Callable[..., World]
 ) -> None:
     world = make_world(database)
@@ -74,8 +74,10 @@ def test_what_may_still_land_is_neither_repeated_nor_called_a_failure(
 
 
 def killed_in_a_granted_restart(world: World, kill: str) -> int:
-    """The plane dies in a restart that was granted; then the registry does not name the service any more, so that no
-    observation can tell.  Returns the number of the action."""
+    """Kill the plane during a granted restart, and return the action's number.
+
+    The service is then removed from the registry, so that no observation can settle the action.
+    """
     world.write("policy.yml", ASKING)
     world.declare(SHOP, QUEUE)
     start = [["settle"], ["grant"], ["settle"]]
@@ -95,7 +97,7 @@ def command(world: World, *words: str) -> subprocess.CompletedProcess[str]:
 
 @pytest.mark.req("PRO-7", "PRO-11", "PRO-12", "AUT-10", "AUT-15")
 @ON_BOTH_IN_FULL
-def test_a_person_says_that_it_was_done(database: str, make_world: Callable[..., World]) -> None:
+def test_an_operator_settles_an_action_as_succeeded(database: str, make_world: Callable[..., World]) -> None:
     world = make_world(database)
     action = killed_in_a_granted_restart(world, "call.after#1")
     world.run(PATIENT)
@@ -115,7 +117,7 @@ def test_a_person_says_that_it_was_done(database: str, make_world: Callable[...,
 
 @pytest.mark.req("PRO-7", "PRO-11", "AUT-10", "AUT-15")
 @ON_BOTH_IN_FULL
-def test_a_person_says_that_it_was_not_done(database: str, make_world: Callable[..., World]) -> None:
+def test_an_operator_settles_an_action_as_failed(database: str, make_world: Callable[..., World]) -> None:
     world = make_world(database)
     action = killed_in_a_granted_restart(world, "call.before#1")
     early = command(world, "recover", "settle", f"X-{action}", "--as", "failed", "--reason", "nothing runs")
@@ -129,7 +131,7 @@ def test_a_person_says_that_it_was_not_done(database: str, make_world: Callable[
 
 
 @pytest.mark.req("PRO-7")
-def test_a_person_cannot_call_a_failure_what_may_still_land(make_world: Callable[..., World]) -> None:
+def test_an_operator_cannot_settle_as_failed_before_the_horizon(make_world: Callable[..., World]) -> None:
     world = make_world("sqlite", FLEET_FENCE_GAP_MAX_S="60", FLEET_LEASE_TTL_S="90")  # it may land for over a minute
     action = killed_in_a_granted_restart(world, "call.before#1")
     world.run([["mark"]])
@@ -160,10 +162,10 @@ def test_a_freeze_names_what_is_in_flight_and_outlives_the_plane(
 
 @pytest.mark.req("POL-6", "POL-21")
 @ON_BOTH
-def test_an_authorisation_that_lapsed_while_no_plane_ran_gives_its_slot_back(
+def test_an_authorisation_that_expired_while_no_plane_ran_releases_its_budget(
     database: str, make_world: Callable[..., World]
 ) -> None:
-    """The budget has one slot; the repair that took it was never begun."""
+    """The budget has one slot, taken by a repair that never started."""
     world = make_world(database)
     world.write("policy.yml", AUTO.replace("max: 3", "max: 1"))
     world.declare(SHOP, QUEUE)
@@ -176,9 +178,7 @@ def test_an_authorisation_that_lapsed_while_no_plane_ran_gives_its_slot_back(
 
 @pytest.mark.req("AUT-20", "POL-6")
 @pytest.mark.parametrize("kill", ["commit_1.before#1", "call.after#1", "commit_2.after#1"])
-def test_a_clock_that_was_set_back_while_no_plane_ran_opens_nothing(
-    kill: str, make_world: Callable[..., World]
-) -> None:
+def test_a_clock_set_back_while_no_plane_ran_frees_no_budget(kill: str, make_world: Callable[..., World]) -> None:
     """SQLite has no clock of its own: its time is never less than what the ledger has seen."""
     world = make_world("sqlite")
     world.write("policy.yml", AUTO.replace("max: 3", "max: 1"))

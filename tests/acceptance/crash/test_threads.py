@@ -1,4 +1,4 @@
-"""The plane as `up` runs it, every controller on its own thread, killed in the middle; and the command itself."""
+"""Kills of a plane with one thread per controller, and of the `up` command itself."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def deaths() -> list[object]:
 
 
 def findings(world: World, declared: dict[str, int]) -> list[str]:
-    """What the auditor says, less what only one thread can promise: that rows are numbered in the order of time."""
+    """Audit without the rule that rows are numbered in time order, which holds only for one thread."""
     return [found for found in audit(gather(world, declared)) if not found.startswith("time_never_goes_back")]
 
 
@@ -48,20 +48,19 @@ def findings_of_up(world: World, declared: dict[str, int]) -> list[str]:
 @pytest.mark.req("AUT-20", "PRO-14", "POL-8", "RUN-2")
 @pytest.mark.slow
 @pytest.mark.parametrize(("story", "kill", "database"), deaths())
-def test_threads_that_die_together_lose_and_double_nothing(
+def test_killing_a_threaded_plane_neither_loses_nor_repeats_an_action(
     story: str, kill: str, database: str, make_world: Callable[..., World]
 ) -> None:
     scenario = next(one for one in SCENARIOS if one.name == story)
     world = make_world(database, **SHORT)
     steps = stage(scenario, world)
     world.run_on(steps, [kill, None], threads=True)
-    world.run([["settle"]])  # a plane by hand finds nothing to do, and tells what nobody has told yet
+    world.run([["settle"]])  # a manual plane finds nothing to do, and delivers pending notifications
     assert findings(world, dict(scenario.declared)) == []
 
 
 def avenging(world: World) -> Service:
-    """A replica that, while there is a note with a plane's pid, kills that plane first of all: usually before anybody
-    could write down that it was made."""
+    """A replica that kills the plane named in a pid file at startup, usually before its own start is recorded."""
     note = world.folder / "revenge"
     return Service("shop", 2, first=f'[ -e "{note}" ] && read pid < "{note}" && rm "{note}" && kill -9 $pid; ')
 
@@ -69,8 +68,10 @@ def avenging(world: World) -> Service:
 @pytest.mark.req("AUT-20", "RUN-1")
 @pytest.mark.slow
 @ON_BOTH_IN_FULL
-def test_up_is_killed_by_what_it_has_just_started_and_goes_on(database: str, make_world: Callable[..., World]) -> None:
-    """The command that a person types.  A replica kills the plane that made it, before anybody wrote that down."""
+def test_up_recovers_from_being_killed_by_a_replica_that_it_just_started(
+    database: str, make_world: Callable[..., World]
+) -> None:
+    """A replica kills the `up` process that started it, before the start is recorded."""
     world = make_world(database, **SHORT)
     world.declare(avenging(world), QUEUE)
     first = world.plane()
@@ -80,12 +81,12 @@ def test_up_is_killed_by_what_it_has_just_started_and_goes_on(database: str, mak
     world.wait_for(lambda: first.poll() is not None, "the plane's death")
     assert first.returncode == -signal.SIGKILL
     world.wait_for(lambda: len(world.starts()) == 4, "the replica's own note")
-    world.database.advance(30)  # on a server the dead plane's lease has to lapse first
+    world.database.advance(30)  # on PostgreSQL the dead plane's lease must expire first
     second = world.plane()
     world.wait_for(lambda: settled(world), "what the dead plane began is settled", impatient=world.database.advance)
     second.terminate()
     assert second.wait(timeout=60) == 0, world.log()
-    world.run([["settle"]])  # a plane by hand finds nothing to do, and says what it counts
+    world.run([["settle"]])  # a manual plane finds nothing to do, and reports its budget usage
     assert len(world.starts()) == 4
     assert findings_of_up(world, {"shop": 2, "queue": 1}) == []
 
@@ -94,7 +95,7 @@ def test_up_is_killed_by_what_it_has_just_started_and_goes_on(database: str, mak
 @pytest.mark.slow
 @pytest.mark.needs("postgresql")
 def test_of_two_planes_one_dies_and_the_other_takes_over(make_world: Callable[..., World]) -> None:
-    """Both share one database and one host; who dies holds the leases and has just started a replica."""
+    """Both share one database and host. The killed plane holds the leases and has just started a replica."""
     world = make_world("postgresql", **SHORT)
     world.declare(avenging(world), QUEUE)
     planes = {one.pid: one for one in (world.plane(), world.standby())}

@@ -1,7 +1,7 @@
-"""One test world: a configuration folder, a database, real processes, and planes that are run and killed in it.
+"""One test world: a configuration folder, a database, real processes, and the planes that run and are killed in it.
 
-A service of a world is a shell that notes its own start with its marker in `starts` and then becomes `sleep`; what it
-notes is evidence that no plane and no database had a hand in.
+Each service is a shell that logs its start and marker to `starts` and then becomes `sleep`. That log is evidence
+independent of the plane and the database.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ __all__ = ["AUTO", "Database", "Server", "Service", "World", "registry", "server
 ROOT = Path(__file__).resolve().parents[3]
 SETTINGS = {
     "FLEET_RECONCILER": "true",
-    "FLEET_REJECTED_HOLD_S": "0",  # what is rejected is asked again within the story
-    "FLEET_STORM_MIN": "100",  # everything may fall at once here
+    "FLEET_REJECTED_HOLD_S": "0",  # a rejected action is proposed again within the scenario
+    "FLEET_STORM_MIN": "100",  # all services may fail at once here
     "FLEET_RECONCILER_INTERVAL": "1",
     "FLEET_CONFIG_POLL_S": "0.2",
     "FLEET_ACTUATOR": "process",
@@ -46,31 +46,33 @@ rules:
 """
 POLL_S, IMPATIENT_AFTER, POLLS_MAX = 0.05, 40, 2400
 STUBBORN = "trap '' TERM; "
-KEPT = ("deploy_watches", "intents")  # what a death must not change is read after each
+KEPT = ("deploy_watches", "intents")  # read after each kill, which must not change them
 
 
 class Database(Protocol):
-    """Where a world's store is."""
+    """A world's database."""
 
     url: str
 
     def rows(self, sql: str) -> list[dict[str, Any]]:
-        """What a plain driver reads; nothing while there are no tables."""
+        """Read all rows with a plain driver; empty if there are no tables yet."""
 
     def advance(self, seconds: float) -> None:
-        """Let time pass where the database has the time."""
+        """Advance the database's clock, if it has one."""
 
     def let_go(self) -> None:
-        """The world is gone."""
+        """Release the database."""
 
 
 @dataclass(frozen=True)
 class Service:
     """One service of the registry.
 
-    `stubborn`: it ignores SIGTERM.  `curable`: an instance is sick while there is a file `sick-<index>`, and takes the
-    file away when it starts.  `first`: shell words before it notes its start.  `version`: 1.0 or 1.1, which differ by
-    name; each is sick wherever it runs while there is a file `spoilt-<version>`.  `scaling`: its block.
+    - `stubborn`: it ignores SIGTERM.
+    - `curable`: an instance is unhealthy while the file `sick-<index>` exists, and deletes that file at startup.
+    - `first`: shell commands to run before it logs its start.
+    - `version`: 1.0 or 1.1. A version is unhealthy while the file `spoilt-<version>` exists.
+    - `scaling`: its scaling block.
     """
 
     name: str
@@ -115,7 +117,7 @@ def registry(starts: Path, services: Sequence[Service]) -> str:
 
 
 class NeverCame(AssertionError):
-    """The plane told its story to the end without passing the place where it was to die."""
+    """The plane finished its scenario without reaching the kill point."""
 
 
 class Server:
@@ -153,9 +155,9 @@ def server() -> Iterator[Server]:
 
 @dataclass
 class World:
-    """`run` runs steps until they end or the plane is dead; `killed_in` is the step in which it died.
+    """A test world. `run` runs steps until they end or the plane is killed.
 
-    `kept`: what the database said after each death.
+    `killed_in` is the step of the kill, and `kept` holds the database's state after each kill.
     """
 
     folder: Path
@@ -225,7 +227,7 @@ class World:
         return code != 0
 
     def run_on(self, steps: Sequence[Sequence[Any]], kills: Sequence[str | None], **more: Any) -> None:
-        """A plane for each kill, each taking up what the one before was doing; the last kill is None: it ends."""
+        """Run one plane per kill point, each resuming from the previous one. The last entry is None: it finishes."""
         start = 0
         for kill in kills:
             if self.run(steps, kill=kill, start=start, **more):
@@ -254,7 +256,7 @@ class World:
         return _noted(self.starts_file)
 
     def settle(self) -> None:
-        """Wait until what lives has noted its start: before that its shell may still run another command as a child."""
+        """Wait until every live instance has logged its start; until then its shell may have a child process."""
         until = time.monotonic() + processes.PATIENCE_S
         while Counter(one.start for one in self.living()) - Counter(self.starts()) and time.monotonic() < until:
             time.sleep(0.05)
@@ -264,12 +266,12 @@ class World:
         return _noted(self.folder / "lost")
 
     def told(self) -> list[str]:
-        """The notices that people got."""
+        """The delivered notifications."""
         path = self.folder / "told"
         return path.read_text(encoding="utf-8").splitlines() if path.exists() else []
 
     def deeds(self) -> list[str]:
-        """What other systems did under a claim: kind and target."""
+        """What external systems did under a claim: kind and target."""
         path = self.folder / "deeds"
         return path.read_text(encoding="utf-8").splitlines() if path.exists() else []
 
@@ -292,7 +294,7 @@ class World:
         raise AssertionError(f"in vain waited for: {what}\n{self.log()}")
 
     def close(self) -> None:
-        """End every process of this world, and remove what it wrote.  Once is enough; again does nothing."""
+        """Kill every process of this world and remove its files. Idempotent."""
         if self.closed:
             return
         self.closed = True
@@ -301,11 +303,11 @@ class World:
         self.database.let_go()
 
     def command(self, *words: str) -> subprocess.Popen[str]:
-        """The product's own command in this world; read what it says, or let `plane` write it to the log."""
+        """Start a CLI command in this world. Its output is piped, or with `plane` goes to the log."""
         return self._started(words, subprocess.PIPE)
 
     def plane(self) -> subprocess.Popen[str]:
-        """`up`, once it answers and has looked at the fleet."""
+        """Run `up`, and wait until it responds and has observed the fleet."""
         greeted = self.greetings()
         started = self.standby()
         self.wait_for(lambda: self.greetings() > greeted or started.poll() is not None, "a plane that answers")
@@ -313,12 +315,12 @@ class World:
         return started
 
     def greetings(self) -> int:
-        """How many planes have said where they answer."""
+        """Count the planes that have printed their address."""
         path = self.folder / "plane.log"
         return path.read_text(encoding="utf-8", errors="replace").count("Console  http") if path.exists() else 0
 
     def standby(self) -> subprocess.Popen[str]:
-        """`up`, not waited for: a plane that another one keeps from acting has nothing to look at."""
+        """Run `up` without waiting, since a standby plane may never observe the fleet."""
         with (self.folder / "plane.log").open("ab") as log:
             return self._started(("up", "--port", "0"), log)
 

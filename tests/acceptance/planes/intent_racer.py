@@ -1,7 +1,7 @@
-"""One of several processes that put the same revision: `python -m tests.acceptance.planes.intent_racer URL COUNT`.
+"""A process that races to write a revision: `python -m tests.acceptance.planes.intent_racer URL COUNT`.
 
-A line of stdin is the revision that everybody has read; the line of stdout says whether this one's intent, for COUNT
-replicas, became the next.
+Each line of stdin is the expected revision. The line of stdout reports whether this process's intent, for COUNT
+replicas, was accepted.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Hosts as network namespaces: a bridge with the database's address, and one cable (veth) to each host.
+"""Hosts as network namespaces: a bridge with the database's address, and one veth pair per host.
 
-Names carry the process id of the test run, so that runs side by side do not meet.  Everything is removed at the end;
-deleting a namespace takes its cable along.
+Names include the test run's pid, so that parallel runs do not collide. Everything is removed at the end; deleting a
+namespace also deletes its veth pair.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Network:
             _ip("-n", space, "link", "set", "eth0", "up")
 
     def cut(self, name: str) -> None:
-        """Pull the cable of a host: nothing arrives on either side, and nobody is told."""
+        """Disconnect a host silently: packets are dropped in both directions."""
         _ip("link", "set", self._cable(name), "down")
 
     def mend(self, name: str) -> None:

@@ -1,4 +1,4 @@
-"""Two processes ask for the last slot of a budget at the same moment, again and again: exactly one gets it."""
+"""Two processes repeatedly race for the last slot of a budget, and exactly one gets it."""
 
 from __future__ import annotations
 
@@ -35,7 +35,9 @@ def test_two_processes_that_race_for_the_last_slot_never_both_get_it(postgresql:
                 racer.ask(target)
             answers = {racer.answer(): target for racer, target in asked.items()}
             assert len(answers) == 2, answers
-            assert set(answers) <= {"prepared", "queued", "waiting"}, answers  # over the radius a person is asked
+            assert set(answers) <= {"prepared", "queued", "waiting"}, (
+                answers
+            )  # beyond the blast radius, approval is required
             [won] = store.read(lambda tx: tx.outbox.in_state(OutboxState.PREPARED))
             assert won.request.target == answers["prepared"]
             winners.add(won.request.requested_by)

@@ -1,4 +1,4 @@
-"""Connections that are cut, a server that is restarted: planes come back by themselves, and nothing is done twice."""
+"""Planes recover from dropped connections and a database restart without repeating an action."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Several processes put the revision after the same one at the same moment, again and again: one is accepted."""
+"""Several processes repeatedly race to write the same revision, and exactly one is accepted."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ROUNDS = 400 if FULL else 40
 
 @pytest.mark.req("AUT-4", "AUT-20")
 @pytest.mark.needs("postgresql")
-def test_of_processes_that_put_the_same_revision_one_is_accepted_and_the_others_are_stale(postgresql: Cluster) -> None:
+def test_one_concurrent_revision_is_accepted_and_the_others_are_stale(postgresql: Cluster) -> None:
     url = postgresql.url(postgresql.empty_database())
     with closing(open_store(url, SystemClock())) as store, ExitStack() as stack:
         racers = {

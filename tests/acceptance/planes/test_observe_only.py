@@ -1,4 +1,4 @@
-"""Two planes that reconcile nothing: what people have said yes to is done once, by the plane of its host."""
+"""With the reconciler off on two planes, an approved action is executed once, by the plane of its host."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ STARTED = [("start_service", "far", "succeeded"), ("start_service", "web", "succ
 
 
 def grant_a_start(host: Host, service: str) -> None:
-    """Ask for it as one person and grant it as another, at this host's plane."""
+    """Propose an action as one user and grant it as another, at this host's plane."""
     token = host.ask("/tokens", body={"name": f"asks-for-{service}", "roles": ["operator"]})["secret"]
     wish = {"kind": "start_service", "target": service, "reason": "the day begins"}
     asked = host.ask("/actions", body=wish, token=token)
@@ -22,7 +22,7 @@ def grant_a_start(host: Host, service: str) -> None:
 
 
 @pytest.mark.req("REC-5", "RUN-1")
-def test_what_people_grant_is_carried_out_once_though_no_plane_reconciles(make_hosts: Callable[..., Hosts]) -> None:
+def test_an_approved_action_is_executed_once_without_a_reconciler(make_hosts: Callable[..., Hosts]) -> None:
     hosts = make_hosts()
     hosts.write("policy.yml", "version: 1\n")
     for host in hosts.all:
@@ -31,7 +31,7 @@ def test_what_people_grant_is_carried_out_once_though_no_plane_reconciles(make_h
     grant_a_start(hosts.h1, "far")  # each at the plane of the other host, or so it is for `web`, which has none yet
     grant_a_start(hosts.h2, "web")
     eventually(lambda: sorted(hosts.done()) == STARTED, hosts.told)
-    holds_for(2.5)  # two passes more of whoever may draw grants
+    holds_for(2.5)  # two more passes of whichever plane executes grants
     assert sorted(hosts.done()) == STARTED
     assert len(hosts.h2.pids("far")) == 1
     assert len(hosts.h1.pids("web")) + len(hosts.h2.pids("web")) == 2

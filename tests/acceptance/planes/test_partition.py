@@ -1,4 +1,4 @@
-"""Planes on hosts of their own, as network namespaces, and the leader cut off from the database and from the others."""
+"""Network partition: the leader is cut off from the database and the other planes, using network namespaces."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def make(tmp_path: Path) -> Iterator[Make]:
 
 
 def complete(hosts: Hosts) -> bool:
-    """Whether the kernel has what the registry says, all of it on the right hosts."""
+    """Whether the running processes match the registry, each on its own host."""
     bound = all(len(host.pids(f"on-{host.name}")) == 1 for host in hosts.all)
     return bound and sum(len(host.pids("web")) for host in hosts.all) == 2
 
@@ -50,7 +50,7 @@ def of(hosts: Hosts, service: str) -> list[tuple[str, str]]:
 
 @pytest.mark.req("RUN-1", "RUN-17", "OBS-2")
 @pytest.mark.parametrize("many", [2, 3])
-def test_a_leader_that_is_cut_off_is_replaced_acts_on_nothing_and_comes_back(make: Make, many: int) -> None:
+def test_a_partitioned_leader_is_replaced_takes_no_action_and_rejoins(make: Make, many: int) -> None:
     hosts, wires = make(many)
     for host in hosts.all:
         host.up(until="Console ")
@@ -70,7 +70,9 @@ def test_a_leader_that_is_cut_off_is_replaced_acts_on_nothing_and_comes_back(mak
         lambda: of(hosts, theirs) == [("start_service", "succeeded"), ("restart_service", "succeeded")], hosts.told
     )
     holds_for(LEASE_S)
-    assert of(hosts, mine) == [("start_service", "succeeded")]  # nobody may start it elsewhere, and its host cannot ask
+    assert of(hosts, mine) == [
+        ("start_service", "succeeded")
+    ]  # it cannot start elsewhere, and its host cannot reach the database
     assert all(host.pids(mine) == [] for host in hosts.all)
     _, token, _, _ = hosts.lease()
 
@@ -80,7 +82,7 @@ def test_a_leader_that_is_cut_off_is_replaced_acts_on_nothing_and_comes_back(mak
     )
     eventually(lambda: complete(hosts), hosts.told)
     holds_for(LEASE_S)
-    assert hosts.leader() in others  # it comes back to stand by
+    assert hosts.leader() in others  # it rejoins as a standby
     assert hosts.lease()[1] == token
     assert hosts.lease()[3] - hosts.lease()[2] >= LEASE_S * SECOND
     assert sorted(hosts.done()) == sorted(

@@ -24,7 +24,7 @@ def newer(hosts: Hosts, token: int) -> Callable[[], bool]:
 
 
 @pytest.mark.req("RUN-1", "AUT-20")
-def test_of_three_planes_one_leads_and_whoever_is_killed_is_replaced(make_hosts: Callable[..., Hosts]) -> None:
+def test_one_of_three_planes_leads_and_a_killed_leader_is_replaced(make_hosts: Callable[..., Hosts]) -> None:
     hosts = make_hosts()
     hosts.both_up()
     living = [(hosts.h1, hosts.h1.plane()), (hosts.h2, hosts.h2.plane()), (hosts.h1, hosts.h1.up())]

@@ -1,4 +1,4 @@
-"""Two planes on one PostgreSQL: one leads, each host's own plane looks and acts, and whoever dies is replaced."""
+"""Two planes on one PostgreSQL: one leads, each observes and acts on its own host, and a dead leader is replaced."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def leads(hosts: Hosts, plane: Running) -> bool:
 
 
 @pytest.mark.req("RUN-1", "RUN-17", "OBS-2")
-def test_the_leader_proposes_and_the_plane_of_the_host_carries_out(make_hosts: MakeHosts) -> None:
+def test_the_leader_proposes_and_the_plane_of_the_host_executes(make_hosts: MakeHosts) -> None:
     hosts = make_hosts()
     first = hosts.h1.up(until="Console ")
     eventually(lambda: len(hosts.h1.pids("web")) == 2, hosts.told)
@@ -59,7 +59,7 @@ def test_the_leader_proposes_and_the_plane_of_the_host_carries_out(make_hosts: M
 
 
 @pytest.mark.req("RUN-1", "OBS-2")
-def test_a_leader_that_is_killed_is_replaced_and_what_it_ran_is_taken_up_again(make_hosts: MakeHosts) -> None:
+def test_a_killed_leader_is_replaced_and_its_processes_are_adopted_on_restart(make_hosts: MakeHosts) -> None:
     hosts = make_hosts(interval_s=60.0)  # leases must not live as long as two intervals
     hosts.both_up()
     assert hosts.leader() is hosts.h1
@@ -74,7 +74,7 @@ def test_a_leader_that_is_killed_is_replaced_and_what_it_ran_is_taken_up_again(m
     os.kill(hosts.h2.pids("far")[0], signal.SIGKILL)
     eventually(lambda: ("restart_service", "far", "succeeded") in hosts.done(), hosts.told)
 
-    assert hosts.h1.pids("web") == web  # silence is not death: nobody else has started them
+    assert hosts.h1.pids("web") == web  # an unresponsive host is not dead: they were not started elsewhere
     hosts.h1.up()
     eventually(lambda: hosts.as_declared(hosts.h2) and hosts.as_declared(hosts.h1), hosts.told)
     assert hosts.h1.pids("web") == web
@@ -83,7 +83,7 @@ def test_a_leader_that_is_killed_is_replaced_and_what_it_ran_is_taken_up_again(m
 
 
 @pytest.mark.req("RUN-1", "RUN-17", "PRO-11")
-def test_a_leader_that_was_stopped_wakes_up_under_an_old_token_and_does_nothing_more(make_hosts: MakeHosts) -> None:
+def test_a_suspended_leader_resumes_with_a_stale_token_and_is_fenced(make_hosts: MakeHosts) -> None:
     """Stopped in the middle of an action, with another plane of the same host to take over its executor."""
     registry = f"version: 1\nservices:\n  - {{name: stubborn, process: {STUBBORN}}}\n"
     hosts = make_hosts(registry=registry)
@@ -94,7 +94,7 @@ def test_a_leader_that_was_stopped_wakes_up_under_an_old_token_and_does_nothing_
     hosts.write("fleet.yml", registry.replace("{name: stubborn,", "{name: stubborn, desired: stopped,"))
     eventually(lambda: hosts.rows("SELECT 1 FROM outbox WHERE kind = 'stop_service' AND state = 'running'"), hosts.told)
     os.kill(first.process.pid, signal.SIGSTOP)
-    assert hosts.h1.pids("stubborn") == [pid]  # it ignores SIGTERM, and whoever would send SIGKILL is stopped
+    assert hosts.h1.pids("stubborn") == [pid]  # it ignores SIGTERM, and the plane that would send SIGKILL is suspended
 
     [(begun, begun_under)] = hosts.rows("SELECT seq, fence::json->>'token' FROM outbox WHERE kind = 'stop_service'")
     eventually(lambda: hosts.lease("action_executor", "h1")[1] > int(begun_under), hosts.told)
@@ -105,7 +105,7 @@ def test_a_leader_that_was_stopped_wakes_up_under_an_old_token_and_does_nothing_
     eventually(lambda: "lease lost" in hosts.h1.log() or "outcome arrived late" in hosts.h1.log(), hosts.told)
     eventually(lambda: hosts.h1.pids("stubborn") == [], hosts.told)
     eventually(lambda: hosts.rows("SELECT 1 FROM executions WHERE kind = 'stop_service' AND ok = 1"), hosts.told)
-    # either may lead by now, where the machine kept the other one waiting: what counts is that it is one
+    # on a busy machine either plane may lead by now, but only one
     eventually(lambda: sum(leads(hosts, plane) for plane in (first, second)) == 1, hosts.told)
     holds_for(LEASE_S)
     assert hosts.rows("SELECT count(*) FROM executions WHERE kind = 'stop_service' AND ok = 1") == [(1,)]
@@ -116,14 +116,14 @@ def test_a_leader_that_was_stopped_wakes_up_under_an_old_token_and_does_nothing_
 
 
 @pytest.mark.req("RUN-1", "RUN-15")
-def test_a_host_that_stops_its_services_stops_its_own_and_is_left_in_peace_by_the_leader(make_hosts: MakeHosts) -> None:
+def test_down_stops_only_the_local_services_and_the_leader_does_not_restart_them(make_hosts: MakeHosts) -> None:
     hosts = make_hosts()
     hosts.both_up()
     web = hosts.h1.pids("web")
     down = hosts.h2.world.run("down", "--services")
     assert down.code == 0, down
     assert down.lines[-1] == "the plane has ended"
-    holds_for(LEASE_S)  # the leader goes on looking meanwhile
+    holds_for(LEASE_S)  # the leader keeps observing
     assert hosts.h2.pids("far") == []
     assert hosts.h1.pids("web") == web
     assert hosts.done()[2:] == [("stop_service", "far", "succeeded")]

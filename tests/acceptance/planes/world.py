@@ -59,7 +59,7 @@ class Host:
         return self.world.planes[-1]
 
     def ask(self, path: str, plane: Running | None = None, *, body: Any = None, token: str = TOKEN) -> Any:
-        """What a plane answers; with a body it is posted."""
+        """Return a plane's response to a GET or, with a body, a POST."""
         asked = urllib.request.Request(
             f"{(plane or self.plane()).url}/api/fleet{path}",
             headers={"Authorization": f"Bearer {token}", "Content-Type": "application/json"},
@@ -130,7 +130,7 @@ class Hosts:
         return next(host for host in self.all if host.name == found)
 
     def done(self) -> list[tuple[str, str, str]]:
-        """Every action that was begun: kind, target, state."""
+        """Every action that started: kind, target, state."""
         return self.rows("SELECT kind, target, state FROM outbox WHERE started_at IS NOT NULL ORDER BY seq")
 
     def both_up(self) -> None:
@@ -145,7 +145,7 @@ class Hosts:
         return all(one["status"] == "up" and one["ready"] == one["desired"]["replicas"] for one in services.values())
 
     def told(self) -> str:
-        """What a failing test needs to know."""
+        """Return diagnostics for a failing test."""
         return json.dumps(
             {"done": self.done(), "logs": [host.log()[-3000:] for host in self.all if host.world.planes]}, indent=1
         )
@@ -159,7 +159,7 @@ class Hosts:
 
 
 class Racer:
-    """A process of its own over the database, told round by round what to ask for; by default with a gate."""
+    """Start a process that sends one request per round to the database, by default through a gate."""
 
     def __init__(self, url: str, name: str, module: str = "racer") -> None:
         self._process = subprocess.Popen(
@@ -188,7 +188,7 @@ class Racer:
 
 
 def eventually(holds: Callable[[], object], told: Callable[[], str]) -> None:
-    """Wait until something holds; fails after a long while, with what is told then."""
+    """Wait for a condition, or fail with diagnostics after a timeout."""
     until = time.monotonic() + PATIENCE_S
     while not holds():
         assert time.monotonic() < until, told()
@@ -196,5 +196,5 @@ def eventually(holds: Callable[[], object], told: Callable[[], str]) -> None:
 
 
 def holds_for(seconds: float) -> None:
-    """Let the planes do what they might do wrongly."""
+    """Wait long enough for the planes to take a wrong action."""
     time.sleep(seconds)

@@ -1,4 +1,4 @@
-"""The doctor on this machine: each thing that is wrong is a finding with what to do, and looking changes nothing."""
+"""Local `doctor` checks report each problem with a fix, and change nothing."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def with_store(folder: Path) -> None:
 
 
 @pytest.mark.req("RUN-11")
-def test_before_the_first_start_nothing_is_wrong_and_nothing_is_made(folder: Path) -> None:
+def test_before_the_first_start_there_are_no_findings_and_nothing_is_created(folder: Path) -> None:
     found = examined(folder)
     assert not [told for rows in found.values() for level, told in rows if level == "error"]
     assert found["plane"] == [("warning", "no plane runs here")]
@@ -51,7 +51,7 @@ def test_before_the_first_start_nothing_is_wrong_and_nothing_is_made(folder: Pat
 
 
 @pytest.mark.req("RUN-11")
-def test_a_playbook_that_is_chosen_and_not_installed_is_a_finding(folder: Path) -> None:
+def test_a_selected_playbook_that_is_not_installed_is_a_finding(folder: Path) -> None:
     [(level, told)] = examined(folder, FLEET_PLAYBOOKS="nobody-brings-this")["playbooks"]
     assert (level, "FLEET_PLAYBOOKS" in told, "nobody-brings-this" in told) == ("error", True, True)
 
@@ -65,7 +65,7 @@ def test_every_problem_of_the_settings_is_a_finding(folder: Path) -> None:
 
 
 @pytest.mark.req("RUN-11")
-def test_a_registry_that_cannot_be_read_and_a_freeze_file_are_named(folder: Path) -> None:
+def test_an_unreadable_registry_and_a_freeze_file_are_reported(folder: Path) -> None:
     (folder / "fleet.yml").write_text("version: [")
     (folder / "FREEZE").write_text("")
     found = examined(folder)
@@ -75,7 +75,7 @@ def test_a_registry_that_cannot_be_read_and_a_freeze_file_are_named(folder: Path
 
 
 @pytest.mark.req("RUN-11")
-def test_what_others_can_read_is_named(folder: Path) -> None:
+def test_files_readable_by_others_are_reported(folder: Path) -> None:
     with_store(folder)
     settings = load_settings(folder, {})
     keep_token(settings, "fw_secret")
@@ -86,7 +86,7 @@ def test_what_others_can_read_is_named(folder: Path) -> None:
 
 
 @pytest.mark.req("RUN-11")
-def test_a_disk_that_fills_up_is_named(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_low_disk_space_is_reported(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with_store(folder)
     usage = shutil.disk_usage(folder)
     for free, level in ((doctor.SPACE_WARNING - 1, "warning"), (doctor.SPACE_ERROR - 1, "error")):
@@ -96,7 +96,7 @@ def test_a_disk_that_fills_up_is_named(folder: Path, monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.req("RUN-11")
-def test_a_closed_store_is_looked_into_and_a_held_one_is_not_opened(
+def test_a_closed_store_is_inspected_and_a_locked_one_is_not_opened(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with_store(folder)
@@ -110,14 +110,14 @@ def test_a_closed_store_is_looked_into_and_a_held_one_is_not_opened(
         found = examined(folder)
     finally:
         ownership.release()
-    assert taken == []  # a plane that starts while somebody looks is not refused
+    assert taken == []  # a plane can start while doctor runs
     assert "tokens" not in found
     assert "holds the data folder" in found["plane"][0][1]
 
 
 @pytest.mark.req("RUN-11", "RUN-13")
 @pytest.mark.parametrize(("revision", "level"), [("0001", "warning"), ("9999", "error")])
-def test_another_schema_is_named_and_left_alone(folder: Path, revision: str, level: str) -> None:
+def test_a_different_schema_is_reported_and_not_migrated(folder: Path, revision: str, level: str) -> None:
     with_store(folder)
     database = folder / "data" / "fleetwarden.db"
     with sqlite3.connect(database) as connection:
@@ -132,7 +132,7 @@ def test_another_schema_is_named_and_left_alone(folder: Path, revision: str, lev
 
 
 @pytest.mark.req("RUN-11")
-def test_a_server_that_does_not_answer_is_named_without_its_password(folder: Path) -> None:
+def test_an_unreachable_server_is_reported_without_its_password(folder: Path) -> None:
     url = "postgresql://fleet:canary-secret@127.0.0.1:1/fleet"
     found = examined(folder, FLEET_STORE_URL=url)
     assert found["store"][0][0] == "error"
@@ -147,7 +147,7 @@ MOUNTS = """\
 
 
 @pytest.mark.req("RUN-17")
-def test_sqlite_on_a_network_file_system_is_refused_at_start_and_named(
+def test_sqlite_on_a_network_file_system_is_refused_at_start_and_reported(
     folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "mounts").write_text(MOUNTS.format(share=str(folder).replace(" ", "\\040")))
@@ -162,9 +162,7 @@ def test_sqlite_on_a_network_file_system_is_refused_at_start_and_named(
 
 
 @pytest.mark.req("RUN-17")
-def test_where_nothing_tells_what_is_mounted_nothing_is_refused(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_nothing_is_refused_without_mount_information(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lock, "MOUNTS", tmp_path / "none")
     assert lock.network_file_system(tmp_path) == ""
 

@@ -1,4 +1,4 @@
-"""`status`, `explain` and `doctor` name what really holds a service, and the command that helps."""
+"""`status`, `explain` and `doctor` report what blocks a service, and the command that unblocks it."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ rules:
 
 
 class World:
-    """A plane that starts and deploys by itself, and asks about everything else."""
+    """A plane that starts and deploys automatically, and requires approval for everything else."""
 
     plane: Plane
 
@@ -76,7 +76,7 @@ def world(tmp_path: Path) -> Iterator[World]:
 
 
 @pytest.mark.req("DWH-7", "RUN-5")
-def test_a_restart_that_waits_hides_neither_the_rollback_nor_the_quarantine(world: World) -> None:
+def test_a_pending_restart_hides_neither_the_rollback_nor_the_quarantine(world: World) -> None:
     world.up(VERSIONED % "1.0")
     world.run(8)
     world.declare(VERSIONED % "1.10")
@@ -103,7 +103,7 @@ def test_explain_does_not_offer_the_grant_of_a_stop_as_the_way_to_a_restart(worl
 
 @pytest.mark.req("RUN-5")
 @pytest.mark.parametrize("measured_again", [True, False])
-def test_a_count_that_waits_for_a_person_says_so_at_every_tick(world: World, measured_again: bool) -> None:
+def test_a_pending_scale_approval_is_reported_at_every_tick(world: World, measured_again: bool) -> None:
     world.up(SCALED, FLEET_AUTOSCALER="1")
     world.signals.set("web", "jobs", 240, observed_at=None if measured_again else world.clock.now())
     world.run(4)
@@ -123,7 +123,7 @@ def test_explain_and_doctor_say_that_the_autoscaler_is_off(world: World) -> None
 
 
 @pytest.mark.req("RUN-11")
-def test_doctor_names_a_service_without_samples_until_they_come(world: World) -> None:
+def test_doctor_reports_a_service_without_samples_until_they_arrive(world: World) -> None:
     world.up(SCALED, FLEET_AUTOSCALER="1")
     world.run(2)
     [told] = world.findings()

@@ -1,4 +1,4 @@
-"""What people are told of a need that waits, and of passes that are slow or overdue, by a plane run by hand."""
+"""Reporting of deferred actions and of slow or overdue passes, on a manually stepped plane."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def world(tmp_path: Path) -> Iterator[World]:
 
 
 @pytest.mark.req("REC-6", "ORC-3")
-def test_status_and_explain_tell_of_a_row_of_failures_until_when_and_what_ends_it(world: World) -> None:
+def test_status_and_explain_report_a_backoff_its_end_and_how_to_clear_it(world: World) -> None:
     world.fake._deliver = lambda _: Delivery(answer=Answer.REFUSED)
     world.fake.crash("db", 0)
     for _ in range(4):
@@ -82,7 +82,7 @@ def test_status_and_explain_name_what_a_service_waits_for(world: World) -> None:
 
 
 @pytest.mark.req("HLT-2", "HLT-1")
-def test_a_deployments_own_judgement_of_health_holds_everything(tmp_path: Path) -> None:
+def test_injected_health_can_block_all_actions(tmp_path: Path) -> None:
     told = [HealthStatus.DEGRADED]
 
     def health() -> FleetHealthEvidence:
@@ -108,7 +108,7 @@ def test_a_deployments_own_judgement_of_health_holds_everything(tmp_path: Path) 
 
 
 @pytest.mark.req("HLT-1")
-def test_an_observer_that_is_slow_makes_the_plane_degraded_until_it_is_not(world: World) -> None:
+def test_a_slow_observer_degrades_the_plane_until_it_recovers(world: World) -> None:
     world.fake._at = lambda point: world.clock.advance(SLOW_MIN_S + 2) if point == "observe" else None
     world.plane.tick("fleet_reconciler")
     world.plane.tick("supervision")
@@ -123,8 +123,8 @@ def test_an_observer_that_is_slow_makes_the_plane_degraded_until_it_is_not(world
 
 
 @pytest.mark.req("HLT-1", "REC-4")
-def test_a_slow_pass_whose_observers_were_quick_is_named_and_holds_nothing(world: World) -> None:
-    """It has ended, and what it rests on has ages and deadlines of its own: the next repair does not wait for it."""
+def test_a_slow_pass_with_fast_observers_is_reported_and_blocks_nothing(world: World) -> None:
+    """The pass has finished and its evidence has its own age limits, so the next repair is not delayed."""
     run = world.plane.reconciler.run
 
     def slowly(fence: LeaseFence) -> object:

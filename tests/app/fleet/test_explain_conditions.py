@@ -1,4 +1,4 @@
-"""What would let a count change, in words."""
+"""The conditions under which `explain` says that a replica count would change."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from tests.controllers.scaling import scaled
         ("up", 1, "4 more samples in a row say the same"),
     ],
 )
-@pytest.mark.parametrize("needed", [0, 3])  # what another plane stored does not say how many are needed
-def test_samples_that_are_lacking_are_counted_by_the_block(streak: str, samples: int, told: str, needed: int) -> None:
+@pytest.mark.parametrize("needed", [0, 3])  # a row stored by another plane does not include the required count
+def test_missing_samples_are_counted_from_the_scaling_block(streak: str, samples: int, told: str, needed: int) -> None:
     service = scaled(scale_up_stabilization_samples=5)
     item = {"scaling": {"code": "stabilizing", "streak": streak, "samples": samples, "needed": needed, "until": None}}
     assert _scaling_would_change(item, service) == [told]

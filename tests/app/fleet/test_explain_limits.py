@@ -1,4 +1,4 @@
-"""What `explain` says of a block's limits is what the evaluation holds to; what nothing reads is refused."""
+"""The limits that `explain` shows match the evaluation, and keys without effect are rejected."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_with_behavior_its_own_rates_windows_and_tolerances_are_the_limits() -> 
 
 
 @pytest.mark.req("ASC-12", "ASC-13")
-def test_steps_in_percent_say_so_and_a_window_is_told() -> None:
+def test_percent_steps_and_the_stabilization_window_are_shown() -> None:
     found = limits(scale_up_step="50%", stabilization_window_s=90)
     assert found["step"] == {"up": "50%", "down": 1}
     assert found["window"] == {"up_s": 90, "down_s": 90}
@@ -54,7 +54,7 @@ def test_at_a_bound_it_is_the_bound_that_would_have_to_change() -> None:
 
 @pytest.mark.req("ORC-4")
 @pytest.mark.parametrize("fields", [{"depends_on": ["db"]}, {"rollback": "later"}])
-def test_what_nothing_acts_upon_is_refused_with_file_and_line(fields: dict[str, Any]) -> None:
+def test_a_key_without_effect_is_refused_with_file_and_line(fields: dict[str, Any]) -> None:
     found = Findings()
     assert read_unit(found, located(fields, "fleet.yml", 7)) is None
     [problem] = found.problems
@@ -64,7 +64,7 @@ def test_what_nothing_acts_upon_is_refused_with_file_and_line(fields: dict[str, 
 
 
 @pytest.mark.req("POL-3")
-def test_a_policy_check_says_which_services_it_could_not_hold_against_the_policy(tmp_path: Path) -> None:
+def test_policy_check_lists_the_services_that_it_could_not_check(tmp_path: Path) -> None:
     policy, fleet = tmp_path / "policy.yml", tmp_path / "fleet.yml"
     policy.write_text("version: 1\noptions: {watch_scale_down: true}\n")
     assert check_policy(policy).warnings == ()

@@ -1,4 +1,4 @@
-"""Whose output can be read here, and what is said where it cannot."""
+"""Reading a service's output, and the errors when it is unavailable."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ def logs(*, here: bool = True, source: bool = True) -> ReplicaLogs:
 
 
 @pytest.mark.req("RUN-5")
-def test_lines_are_told_scrubbed() -> None:
+def test_lines_are_redacted() -> None:
     [told] = cast(Any, logs().of(local_admin(), "web"))["instances"]
     assert (told["id"], told["lines"][0], "abcdef" in told["lines"][1]) == ("0", "up", False)
 
 
 @pytest.mark.req("RUN-5")
-def test_what_cannot_be_read_here_is_refused_with_the_reason() -> None:
+def test_unavailable_logs_are_refused_with_the_reason() -> None:
     with pytest.raises(NotFound, match="no service 'nobody'"):
         logs().of(local_admin(), "nobody")
     with pytest.raises(Refused, match="web runs on host h1") as elsewhere:

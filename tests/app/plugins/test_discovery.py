@@ -1,4 +1,4 @@
-"""Parts that are found by their entry points: real packages' metadata in a folder on the path."""
+"""Plug-in discovery through entry points, using real package metadata on the path."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Install
 
 
 @pytest.mark.req("ACT-5")
-def test_an_installed_notifier_is_told_what_is_routed_to_it(install: Install, tmp_path: Path) -> None:
+def test_an_installed_notifier_receives_its_routed_messages(install: Install, tmp_path: Path) -> None:
     install("[fleetwarden.notifiers]\npagers = acme_fleet_parts:Pager\nempty = acme_fleet_parts:Nothing\n")
     channel = AppriseChannel(tmp_path, discovery.notifier)
     channel.send(Target(name="oncall", plugin="pagers"), Message(severity="error", title="t", body="b"))
@@ -89,7 +89,7 @@ def test_an_installed_notifier_is_told_what_is_routed_to_it(install: Install, tm
 
 
 @pytest.mark.req("ACT-5")
-def test_an_installed_observer_is_used_and_a_broken_one_is_named(install: Install) -> None:
+def test_an_installed_observer_is_used_and_a_broken_one_is_reported(install: Install) -> None:
     install("[fleetwarden.observers]\nportal = acme_fleet_parts:substrate\nother = acme_fleet_parts:broken\n")
     put, warnings = discovery.with_installed(Injected(), ())
     [observer] = put.observers
@@ -97,12 +97,14 @@ def test_an_installed_observer_is_used_and_a_broken_one_is_named(install: Instal
     [warning] = warnings
     assert warning.startswith("observers 'other' of acme-fleet cannot be loaded: RuntimeError: no portal here")
     injected = Injected()
-    injected.observers.append(FakeSubstrate(FakeClock()))  # of the same name: what is injected outranks it
+    injected.observers.append(
+        FakeSubstrate(FakeClock())
+    )  # an injected observer takes precedence over one of the same name
     assert discovery.with_installed(injected, ())[0].observers == injected.observers[:1]
 
 
 @pytest.mark.req("ACT-5")
-def test_an_installed_actuator_acts_only_where_it_is_chosen(install: Install, tmp_path: Path) -> None:
+def test_an_installed_actuator_acts_only_if_selected(install: Install, tmp_path: Path) -> None:
     (tmp_path / "fleet").mkdir()
     with pytest.raises(Misconfigured, match="'portal' is no actuator"):
         load_settings(tmp_path / "fleet", {"FLEET_ACTUATOR": "portal"}, working_dir=tmp_path)
@@ -117,7 +119,7 @@ def test_an_installed_actuator_acts_only_where_it_is_chosen(install: Install, tm
 
 
 @pytest.mark.req("ACT-5")
-def test_an_installed_signal_provider_answers_where_it_is_chosen(install: Install) -> None:
+def test_an_installed_signal_provider_is_used_if_selected(install: Install) -> None:
     install("[fleetwarden.signal_providers]\nmeter = acme_fleet_parts:Nothing\n")
     assert discovery.signal_provider(None) is None
     assert type(discovery.signal_provider("meter")).__name__ == "Nothing"
@@ -126,7 +128,7 @@ def test_an_installed_signal_provider_answers_where_it_is_chosen(install: Instal
 
 
 @pytest.mark.req("ACT-5", "RUN-16")
-def test_an_installed_playbook_answers_once_it_is_chosen(install: Install, tmp_path: Path) -> None:
+def test_an_installed_playbook_runs_if_selected(install: Install, tmp_path: Path) -> None:
     (tmp_path / "fleet").mkdir()
     points = "".join(f"{name} = acme_fleet_parts:{name}\n" for name in ("tells", "thinks", "wrong", "Nothing"))
     install(f"[fleetwarden.playbooks]\n{points}")

@@ -1,4 +1,4 @@
-"""Secrets in files: read, read again, and never told."""
+"""Secrets in files are read, reloaded and never displayed."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def refused(folder: Path, env: str = "", **environ: str) -> str:
 
 @pytest.mark.req("RUN-14")
 @pytest.mark.parametrize("name", sorted(SECRETS))
-def test_every_secret_can_lie_in_a_file(folder: Path, name: str) -> None:
+def test_every_secret_can_come_from_a_file(folder: Path, name: str) -> None:
     value = VALUES.get(name, CANARY)
     (folder / "secret").write_text(f"{value}\n")
     settings = load(folder, f"{name}_FILE=secret")
@@ -52,7 +52,7 @@ def test_every_secret_can_lie_in_a_file(folder: Path, name: str) -> None:
 
 
 @pytest.mark.req("RUN-14")
-def test_one_place_names_a_secret_one_way_and_the_environment_wins(folder: Path) -> None:
+def test_a_secret_and_its_file_are_mutually_exclusive_and_the_environment_wins(folder: Path) -> None:
     (folder / "secret").write_text(CANARY)
     both = "FLEET_TOKEN_FILE=secret\nFLEET_TOKEN=other"
     assert "FLEET_TOKEN and FLEET_TOKEN_FILE are both given" in refused(folder, both)
@@ -73,7 +73,7 @@ def test_one_place_names_a_secret_one_way_and_the_environment_wins(folder: Path)
         (b"x" * (SECRET_BYTES_MAX + 1), "longer than"),
     ],
 )
-def test_a_file_that_holds_no_secret_is_named_and_refused(folder: Path, content: bytes, told: str) -> None:
+def test_an_invalid_secret_file_is_refused_by_name(folder: Path, content: bytes, told: str) -> None:
     (folder / "secret").write_bytes(content)
     message = refused(folder, "FLEET_TOKEN_FILE=secret")
     assert told in message
@@ -82,13 +82,13 @@ def test_a_file_that_holds_no_secret_is_named_and_refused(folder: Path, content:
 
 
 @pytest.mark.req("RUN-14")
-def test_a_wrong_address_in_a_file_is_refused_without_being_told(folder: Path) -> None:
+def test_an_invalid_url_in_a_file_is_refused_without_being_shown(folder: Path) -> None:
     (folder / "secret").write_text(f"mysql://fleet:{CANARY}@host/db")
     assert "FLEET_STORE_URL" in refused(folder, "FLEET_STORE_URL_FILE=secret")
 
 
 @pytest.mark.req("RUN-14")
-def test_a_stores_password_is_read_again_for_each_connection_but_never_another_database(folder: Path) -> None:
+def test_the_store_password_is_reloaded_per_connection_but_the_database_cannot_change(folder: Path) -> None:
     file = folder / "secret"
     file.write_text("postgresql://fleet:one-password@db.example/fleet")
     address = load(folder, "FLEET_STORE_URL_FILE=secret").store_address
@@ -103,7 +103,7 @@ def test_a_stores_password_is_read_again_for_each_connection_but_never_another_d
 
 
 @pytest.mark.req("RUN-14")
-def test_a_changed_admin_token_is_valid_and_the_one_before_it_is_not(folder: Path) -> None:
+def test_a_changed_admin_token_replaces_the_previous_one(folder: Path) -> None:
     file = folder / "secret"
     file.write_text("first-0123456789abcdef")
     settings = load(folder, "FLEET_ADMIN_TOKEN_FILE=secret")

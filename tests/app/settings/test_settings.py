@@ -1,4 +1,4 @@
-"""Settings: names and defaults that people rely on, where each may be written, and how a wrong one is refused."""
+"""Settings: released names and defaults, precedence of sources, and validation errors."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def problems(folder: Path, env: str = "", /, **environ: str) -> tuple[Problem, .
 
 # ------------------------------------------------------------------------------------------------ names and defaults
 @pytest.mark.req("RUN-7", "ACT-2")
-def test_every_flag_has_its_long_known_name_and_default(folder: Path) -> None:
+def test_released_settings_keep_their_names_and_defaults(folder: Path) -> None:
     settings = load(folder)
     assert settings.action_policy_path is None
     assert settings.fleet_reconciler is False
@@ -93,23 +93,23 @@ def test_the_environment_beats_the_env_file_and_that_beats_the_default(folder: P
     assert settings.sources == {"FLEET_HTTP_PORT": "environment", "FLEET_RECONCILER_INTERVAL": ".env:2"}
 
 
-def test_an_empty_value_is_as_good_as_none(folder: Path) -> None:
+def test_an_empty_value_counts_as_unset(folder: Path) -> None:
     settings = load(folder, "FLEET_HTTP_PORT=8801\nFLEET_ADMIN_TOKEN=\n", FLEET_HTTP_PORT="", FLEET_RECONCILER=" ")
     assert (settings.fleet_http_port, settings.fleet_reconciler, settings.fleet_admin_token) == (8801, False, None)
 
 
 @pytest.mark.parametrize("word", ["1", "true", "True", "yes", "on"])
-def test_a_switch_is_switched_on_in_the_usual_words(folder: Path, word: str) -> None:
+def test_a_boolean_accepts_the_usual_true_words(folder: Path, word: str) -> None:
     assert load(folder, FLEET_RECONCILER=word).fleet_reconciler is True
 
 
 @pytest.mark.parametrize("word", ["0", "false", "no", "OFF"])
-def test_a_switch_is_switched_off_in_the_usual_words(folder: Path, word: str) -> None:
+def test_a_boolean_accepts_the_usual_false_words(folder: Path, word: str) -> None:
     assert load(folder, "FLEET_RECONCILER=1", FLEET_RECONCILER=word).fleet_reconciler is False
 
 
 @pytest.mark.parametrize("name", sorted(name for name in PATHS if not name.endswith("_FILE")))
-def test_a_relative_path_starts_where_it_was_written(folder: Path, name: str) -> None:
+def test_a_relative_path_is_resolved_from_its_source(folder: Path, name: str) -> None:
     attribute = ALIASES[name]
     assert getattr(load(folder, f"{name}=x/y"), attribute) == folder / "x/y"
     assert getattr(load(folder, **{name: "x/y"}), attribute) == Path("/work-dir/x/y")
@@ -117,16 +117,16 @@ def test_a_relative_path_starts_where_it_was_written(folder: Path, name: str) ->
     assert getattr(load(folder, **{name: "~/x"}, HOME="/homes/me"), attribute) == Path("/homes/me/x")
 
 
-def test_a_path_that_leads_upwards_is_shown_without_detours(folder: Path) -> None:
+def test_a_path_with_parent_segments_is_normalised(folder: Path) -> None:
     assert load(folder, "FLEET_DATA_DIR=../data").fleet_data_dir == folder.parent.resolve() / "data"
 
 
-def test_a_home_that_the_environment_does_not_name_is_not_guessed(folder: Path) -> None:
+def test_a_tilde_is_refused_without_home(folder: Path) -> None:
     assert "names no HOME" in problems(folder, FLEET_DATA_DIR="~/x")[0].reason
 
 
 # ------------------------------------------------------------------------------------------------ the folder
-def test_the_folder_is_the_one_of_the_command_line_then_of_the_environment_then_fleet_here(tmp_path: Path) -> None:
+def test_the_folder_comes_from_the_command_line_then_the_environment_then_the_default(tmp_path: Path) -> None:
     for name in ("given", "named", "fleet"):
         (tmp_path / name).mkdir()
     assert load_in(tmp_path, Path("given"), FLEET_CONFIG="named").config_dir == tmp_path / "given"
@@ -134,7 +134,7 @@ def test_the_folder_is_the_one_of_the_command_line_then_of_the_environment_then_
     assert load_in(tmp_path, None).config_dir == tmp_path / "fleet"
 
 
-def test_a_folder_that_somebody_named_has_to_exist(tmp_path: Path) -> None:
+def test_an_explicit_folder_must_exist(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     cases: list[tuple[Path | None, dict[str, str]]] = [
         (Path("none"), {}),
@@ -186,7 +186,7 @@ def test_the_env_file_cannot_name_its_own_folder(folder: Path) -> None:
         ("FLEET_ACTUATOR", "process,", "'' is no actuator"),
     ],
 )
-def test_a_value_that_is_wrong_is_refused_with_its_name_its_place_and_the_reason(
+def test_an_invalid_value_is_refused_with_its_name_location_and_reason(
     folder: Path, name: str, value: str, reason: str
 ) -> None:
     for where, found in (
@@ -220,7 +220,7 @@ def test_the_discovery_namespace_reaches_providers_only_when_set(folder: Path) -
 
 
 @pytest.mark.req("RUN-7")
-def test_all_problems_are_named_at_once(folder: Path) -> None:
+def test_all_problems_are_reported_at_once(folder: Path) -> None:
     env = (
         'FLEET_RECONCILER_INTERVL=2\nFLEET_HTTP_PORT=99999\nFLEET_LOG_LEVEL=x\nFLEET_TOKEN="x\n'
         "fleet_id=x\nRECONCILER\n"
@@ -238,13 +238,13 @@ def test_all_problems_are_named_at_once(folder: Path) -> None:
     ]
 
 
-def test_the_start_of_a_call_has_to_fit_into_its_lease(folder: Path) -> None:
+def test_the_start_window_must_be_shorter_than_the_lease(folder: Path) -> None:
     (found,) = problems(folder, FLEET_FENCE_GAP_MAX_S="5", FLEET_LEASE_TTL_S="5")
     assert "has to be below FLEET_LEASE_TTL_S" in found.reason
     assert load(folder, FLEET_FENCE_GAP_MAX_S="4.9", FLEET_LEASE_TTL_S="5").fence_gap_max_s == 4.9
 
 
-def test_a_watch_looks_before_it_ends(folder: Path) -> None:
+def test_the_watch_interval_must_be_shorter_than_its_window(folder: Path) -> None:
     (found,) = problems(folder, DEPLOY_WATCH_POLL="300")
     assert "DEPLOY_WATCH_POLL (300) has to be below DEPLOY_WATCH_WINDOW (300)" in found.reason
     (found,) = problems(folder, DEPLOY_WATCH_WINDOW="10")
@@ -252,18 +252,18 @@ def test_a_watch_looks_before_it_ends(folder: Path) -> None:
     assert load(folder, DEPLOY_WATCH_WINDOW="10", DEPLOY_WATCH_POLL="9").deploy_watch_poll == 9
 
 
-def test_an_env_file_that_is_no_text_is_refused(folder: Path) -> None:
+def test_a_binary_env_file_is_refused(folder: Path) -> None:
     (folder / ".env").write_bytes(b"FLEET_ID=caf\xe9\n")
     assert problems(folder) == (Problem(".env", 1, "byte 0xe9 is not UTF-8: save it as UTF-8"),)
 
 
-def test_an_env_file_that_cannot_be_read_is_never_passed_over(folder: Path) -> None:
+def test_an_unreadable_env_file_is_an_error(folder: Path) -> None:
     (folder / ".env").mkdir()
     assert problems(folder) == (Problem(".env", 0, "is not a regular file"),)
 
 
 # ------------------------------------------------------------------------------------------------ warnings and secrets
-def test_unknown_names_of_ours_in_the_environment_are_named_and_others_left_alone(folder: Path) -> None:
+def test_unknown_fleet_variables_are_reported_and_others_ignored(folder: Path) -> None:
     environ = {"FLEET_RECONCILR": "1", "FLEET_PORT": "tcp://10.0.0.1:80", "PATH": "/bin", "SCALING_X": "1"}
     assert [one.reason for one in load(folder, **environ).warnings] == [
         "FLEET_PORT is not a setting and has no effect (did you mean FLEET_HTTP_PORT?)",
@@ -271,11 +271,11 @@ def test_unknown_names_of_ours_in_the_environment_are_named_and_others_left_alon
     ]
 
 
-def test_names_of_others_in_the_env_file_are_named(folder: Path) -> None:
+def test_foreign_names_in_the_env_file_are_reported(folder: Path) -> None:
     assert load(folder, "TZ=Europe/Berlin").warnings == (Problem(".env", 1, "TZ is not a setting and has no effect"),)
 
 
-def test_a_token_that_can_be_guessed_is_named_without_being_shown(folder: Path) -> None:
+def test_a_weak_token_is_reported_without_being_shown(folder: Path) -> None:
     (warning,) = load(folder, "\nFLEET_ADMIN_TOKEN=hunter2").warnings
     assert (warning.line, "hunter2" in warning.reason) == (2, False)
 
@@ -312,7 +312,7 @@ def test_the_store_is_a_file_or_a_database(folder: Path, address: str, meant: st
     assert load(folder, FLEET_STORE_URL=address).store_url == meant
 
 
-def test_a_store_file_in_the_env_file_lies_beside_it(folder: Path) -> None:
+def test_a_store_path_in_the_env_file_is_relative_to_it(folder: Path) -> None:
     assert load(folder, "FLEET_STORE_URL=x.db").store_url == f"sqlite:///{folder}/x.db"
 
 
@@ -328,7 +328,7 @@ def test_the_stores_default_follows_the_data_folder(folder: Path) -> None:
 @example({"FLEET_LEASE_TTL_S": "1"})
 @example({"DEPLOY_WATCH_WINDOW": "1"})
 @example({"FLEET_HTTP_TLS_KEY_FILE": "key.pem"})
-def test_whatever_the_environment_says_it_is_taken_or_refused_with_a_place(environ: dict[str, str]) -> None:
+def test_any_environment_is_accepted_or_refused_with_a_location(environ: dict[str, str]) -> None:
     try:
         settings = load_settings(None, environ, working_dir=Path("/nowhere"))
     except Misconfigured as error:

@@ -1,4 +1,4 @@
-"""The data folder: whose it is, who answers for it now, and the secret that lies in it."""
+"""The data folder: permissions, the plane's lock and address, and the admin token."""
 
 from __future__ import annotations
 
@@ -24,27 +24,27 @@ def mode_of(path: Path) -> int:
     return stat.S_IMODE(path.stat().st_mode)
 
 
-def test_the_data_folder_is_its_owners(tmp_path: Path) -> None:
+def test_the_data_folder_is_private(tmp_path: Path) -> None:
     folder = data_dir.prepare_data_folder(settings_in(tmp_path))
     assert folder == tmp_path / ".fleetwarden"
     assert mode_of(folder) == 0o700
 
 
-def test_one_that_exists_keeps_its_permissions(tmp_path: Path) -> None:
+def test_an_existing_folder_keeps_its_permissions(tmp_path: Path) -> None:
     (tmp_path / ".fleetwarden").mkdir(mode=0o750)
     (tmp_path / ".fleetwarden").chmod(0o750)
     data_dir.prepare_data_folder(settings_in(tmp_path))
     assert mode_of(tmp_path / ".fleetwarden") == 0o750
 
 
-def test_what_stands_in_the_way_is_named(tmp_path: Path) -> None:
+def test_a_file_in_place_of_the_folder_is_reported(tmp_path: Path) -> None:
     (tmp_path / ".fleetwarden").write_text("")
     with pytest.raises(Misconfigured, match="cannot be created") as caught:
         data_dir.prepare_data_folder(settings_in(tmp_path))
     assert "FLEET_DATA_DIR" in caught.value.hint
 
 
-def test_a_token_is_kept_whole_for_its_owner_only(tmp_path: Path) -> None:
+def test_the_token_is_written_atomically_and_owner_only(tmp_path: Path) -> None:
     settings = settings_in(tmp_path)
     data_dir.prepare_data_folder(settings)
     old_mask = os.umask(0)
@@ -58,7 +58,7 @@ def test_a_token_is_kept_whole_for_its_owner_only(tmp_path: Path) -> None:
     assert {one.name for one in file.parent.iterdir()} == {".gitignore", "admin.token"}
 
 
-def test_no_token_is_none_and_one_that_cannot_be_read_is_said(tmp_path: Path) -> None:
+def test_a_missing_token_is_none_and_an_unreadable_one_is_an_error(tmp_path: Path) -> None:
     settings = settings_in(tmp_path)
     data_dir.prepare_data_folder(settings)
     assert data_dir.kept_token(settings) is None
@@ -70,7 +70,7 @@ def test_no_token_is_none_and_one_that_cannot_be_read_is_said(tmp_path: Path) ->
         data_dir.kept_token(settings)
 
 
-def test_a_token_can_be_forgotten_twice(tmp_path: Path) -> None:
+def test_deleting_the_token_is_idempotent(tmp_path: Path) -> None:
     settings = settings_in(tmp_path)
     data_dir.prepare_data_folder(settings)
     data_dir.keep_token(settings, "fw_one")
@@ -79,7 +79,7 @@ def test_a_token_can_be_forgotten_twice(tmp_path: Path) -> None:
     assert data_dir.kept_token(settings) is None
 
 
-def test_nobody_runs_where_no_lock_is_held(tmp_path: Path) -> None:
+def test_no_plane_runs_without_a_held_lock(tmp_path: Path) -> None:
     settings = settings_in(tmp_path)
     assert data_dir.running_plane(settings) is None
     data_dir.prepare_data_folder(settings)
@@ -96,7 +96,7 @@ class ServerStore:
     """A store without a lock of its own."""
 
 
-def test_a_store_that_is_a_server_is_announced_by_a_lock_in_the_data_folder(tmp_path: Path) -> None:
+def test_a_plane_on_a_database_server_announces_itself_in_the_data_folder_lock(tmp_path: Path) -> None:
     settings = settings_in(tmp_path, FLEET_STORE_URL="postgresql://db.example/fleet")
     assert data_dir.database_file(settings) is None
     data_dir.prepare_data_folder(settings)
@@ -113,7 +113,7 @@ def test_a_store_that_is_a_server_is_announced_by_a_lock_in_the_data_folder(tmp_
     assert data_dir.running_plane(settings) is None
 
 
-def test_a_store_with_a_lock_announces_in_it(tmp_path: Path) -> None:
+def test_a_store_with_its_own_lock_announces_the_plane_there(tmp_path: Path) -> None:
     class Locked:
         said = ""
 

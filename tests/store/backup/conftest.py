@@ -1,4 +1,4 @@
-"""Whole stores on both databases, filled with one of everything, and the operations on them."""
+"""Populated stores on both databases, for backup, restore and copy tests."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ DAY_US = 86_400_000_000
 
 
 class Place:
-    """A store's address, and the operations on the whole of it."""
+    """A store's URL and its storage operations."""
 
     def __init__(self, folder: Path, url: str = "") -> None:
         self.folder = folder
@@ -47,7 +47,7 @@ class Place:
         return store
 
     def filled(self) -> dict[str, int]:
-        """One of everything is written; returns numbers of what matters."""
+        """Write one record of every kind, and return the relevant ids."""
         store = self.open()
         numbers = store.transact("fill", fill)
         store.close()
@@ -59,7 +59,7 @@ class Place:
 
 
 def fill(tx: Tx) -> dict[str, int]:
-    """An ended, a running, a prepared action; a pending, a granted, a begun approval; and the rest."""
+    """Write an ended, a running and a prepared action; a pending, a granted and a started approval; and the rest."""
     done = carried_out(tx, request("done"))
     running = start(tx, prepare(tx, request("running")), horizon_at=tx.now() + 3 * DAY_US)
     prepared = prepare(tx, request("prepared"))
@@ -67,7 +67,7 @@ def fill(tx: Tx) -> dict[str, int]:
     granted = grant(tx, file_approval(tx, request("granted")))
     begun = grant(tx, file_approval(tx, request("begun")))
     acting = prepare_granted(tx, begun)
-    fence = tx.leases.acquire("action_executor", "0", "old plane", 1)  # lapsed at once
+    fence = tx.leases.acquire("action_executor", "0", "old plane", 1)  # expires at once
     assert fence is not None
     tx.tokens.add(name="ana", secret_digest="sha256:1", roles=("admin",), person="Ana")
     tx.journal.write(topic="notice", actor="test", summary="naïve ☃ \\ \t tab\nline", detail={"a": [1, None, "\\N"]})
@@ -90,7 +90,7 @@ def fill(tx: Tx) -> dict[str, int]:
 
 @pytest.fixture
 def places(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Callable[[str], Place]]:
-    """Makes places for stores, each of its own."""
+    """A factory of independent store locations."""
     with ExitStack() as stack:
         made: list[Place] = []
 

@@ -1,4 +1,4 @@
-"""Backups and restores, from either database to either: nothing is lost, and nothing is done twice."""
+"""Backups and restores between both databases lose nothing and repeat no action."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def target(request, places):
 
 
 @pytest.mark.req("RUN-13")
-def test_a_backup_says_what_is_in_it_and_holds_every_table(source, tmp_path):
+def test_a_backup_has_a_manifest_and_every_table(source, tmp_path):
     source.filled()
     file = tmp_path / "fleet.backup"
     made = source.storage.back_up(file)
@@ -50,7 +50,7 @@ def test_a_backup_says_what_is_in_it_and_holds_every_table(source, tmp_path):
 
 
 @pytest.mark.req("RUN-13")
-def test_a_backup_overwrites_nothing_and_a_missing_store_has_none(places, tmp_path):
+def test_a_backup_refuses_an_existing_file_and_a_missing_store(places, tmp_path):
     place = places("sqlite")
     with pytest.raises(NotFound, match="there is no store"):
         place.storage.back_up(tmp_path / "a")
@@ -62,7 +62,7 @@ def test_a_backup_overwrites_nothing_and_a_missing_store_has_none(places, tmp_pa
 
 
 @pytest.mark.req("RUN-13")
-def test_a_backup_is_of_one_moment_while_others_write(source, tmp_path):
+def test_a_backup_is_a_consistent_snapshot_during_writes(source, tmp_path):
     """Each transaction writes two rows; a backup that was not one snapshot would hold one of a pair."""
     store, stop = source.open(), threading.Event()
     written: list[int] = []
@@ -94,11 +94,11 @@ def test_a_backup_is_of_one_moment_while_others_write(source, tmp_path):
         connection.close()
         assert {count for _, count in pairs} == {2}
         counts.append(len(pairs))
-    assert counts == sorted(set(counts))  # each later one has more: the writer went on meanwhile
+    assert counts == sorted(set(counts))  # each later backup has more rows, since the writer continued
 
 
 @pytest.mark.req("RUN-13")
-def test_what_was_under_way_is_unknown_after_a_restore_and_settled_only_after_its_horizon(source, target, tmp_path):
+def test_open_actions_are_unknown_after_a_restore_and_settle_only_after_their_horizon(source, target, tmp_path):
     numbers, file = source.filled(), tmp_path / "fleet.backup"
     source.storage.back_up(file)
     told = target.storage.restore(file, replace=False)
@@ -113,8 +113,8 @@ def test_what_was_under_way_is_unknown_after_a_restore_and_settled_only_after_it
         assert not after_horizon(record, now)
         assert store.read(lambda tx, name=name: tx.executions.of_action(numbers[name]))[-1].code == "restored"
         horizons[name] = record.horizon_at
-    assert horizons["running"] > now + 2 * 86_400_000_000  # its own, which was later, is honoured
-    assert horizons["prepared"] > now + 3_600_000_000  # it may have been begun until it lapsed, and landed later
+    assert horizons["running"] > now + 2 * 86_400_000_000  # its own later horizon is kept
+    assert horizons["prepared"] > now + 3_600_000_000  # it may have started just before expiry, and taken effect later
     assert store.read(lambda tx: tx.outbox.get(numbers["done"])).state is OutboxState.SUCCEEDED
     ended = [store.read(lambda tx, n=n: tx.approvals.get(numbers[n])).status for n in ("pending", "granted", "begun")]
     assert ended == [ApprovalState.EXPIRED, ApprovalState.EXPIRED, ApprovalState.GRANTED]
@@ -124,12 +124,12 @@ def test_what_was_under_way_is_unknown_after_a_restore_and_settled_only_after_it
 
 
 def said(tx):
-    """The numbers of an approval and of a freeze, which people quote."""
+    """Return the operator-facing ids of a new approval and freeze."""
     return file_approval(tx).seq, tx.freezes.add(owner="ada", reason="lunch").seq
 
 
 @pytest.mark.req("RUN-13", "RUN-17")
-def test_old_fences_are_refused_and_no_number_is_given_out_again(source, target, tmp_path):
+def test_old_fences_are_refused_and_no_id_is_reused(source, target, tmp_path):
     numbers, file = source.filled(), tmp_path / "fleet.backup"
     source.storage.back_up(file)
     lost = source.open()
@@ -154,7 +154,7 @@ def test_old_fences_are_refused_and_no_number_is_given_out_again(source, target,
 
 
 @pytest.mark.req("RUN-13")
-def test_a_restore_of_the_same_backup_again_takes_new_numbers_again(source, tmp_path):
+def test_restoring_the_same_backup_again_uses_new_ids(source, tmp_path):
     source.filled()
     file = tmp_path / "fleet.backup"
     source.storage.back_up(file)
@@ -169,7 +169,7 @@ def test_a_restore_of_the_same_backup_again_takes_new_numbers_again(source, tmp_
 
 
 @pytest.mark.req("RUN-13")
-def test_a_store_with_something_in_it_is_not_overwritten_unasked_and_kept_when_it_is(source, tmp_path):
+def test_a_non_empty_store_is_replaced_only_on_request_and_is_backed_up(source, tmp_path):
     numbers, file = source.filled(), tmp_path / "fleet.backup"
     source.storage.back_up(file)
     store = source.open()
@@ -190,7 +190,7 @@ def test_a_store_with_something_in_it_is_not_overwritten_unasked_and_kept_when_i
 
 
 @pytest.mark.req("RUN-13")
-def test_a_store_at_which_a_plane_works_is_not_replaced(source, tmp_path):
+def test_a_store_in_use_by_a_plane_is_not_replaced(source, tmp_path):
     source.filled()
     file = tmp_path / "fleet.backup"
     source.storage.back_up(file)
@@ -202,7 +202,7 @@ def test_a_store_at_which_a_plane_works_is_not_replaced(source, tmp_path):
 
 
 @pytest.mark.req("RUN-13")
-def test_only_an_admin_releases_a_restored_store_and_says_why(source, tmp_path):
+def test_releasing_a_restored_store_requires_an_admin_and_a_reason(source, tmp_path):
     source.filled()
     file = tmp_path / "fleet.backup"
     source.storage.back_up(file)
@@ -236,7 +236,7 @@ def test_only_an_admin_releases_a_restored_store_and_says_why(source, tmp_path):
         ("UPDATE fleetwarden_backup SET manifest = '{}'", "cannot be read as a backup"),
     ],
 )
-def test_a_backup_that_was_changed_is_refused_and_nothing_is_done(places, tmp_path, damage, told):
+def test_a_modified_backup_is_refused_and_nothing_is_restored(places, tmp_path, damage, told):
     source, target, file = places("sqlite"), places("sqlite"), tmp_path / "fleet.backup"
     source.filled()
     source.storage.back_up(file)
@@ -249,7 +249,7 @@ def test_a_backup_that_was_changed_is_refused_and_nothing_is_done(places, tmp_pa
 
 
 @pytest.mark.req("RUN-13")
-def test_what_is_no_backup_is_refused(places, tmp_path):
+def test_a_file_that_is_not_a_backup_is_refused(places, tmp_path):
     place = places("sqlite")
     place.filled()
     (tmp_path / "text").write_text("hello " * 1000)
@@ -292,7 +292,7 @@ def test_a_server_whose_clock_is_behind_the_ledger_is_refused(places, tmp_path):
 
 
 @pytest.mark.req("RUN-13", "PRO-7")
-def test_a_person_settles_a_doubtful_action_only_when_it_cannot_land_any_more(places, tmp_path):
+def test_an_operator_settles_an_unknown_action_only_after_its_horizon(places, tmp_path):
     place, file = places("sqlite"), tmp_path / "fleet.backup"
     numbers = place.filled()
     place.storage.back_up(file)

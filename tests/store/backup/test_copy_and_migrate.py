@@ -1,4 +1,4 @@
-"""A store that moves: to PostgreSQL with every row compared, and from the last released schema to today's."""
+"""Copying a store to PostgreSQL with row comparison, and migrating from the last released schema."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_a_copy_has_every_row_of_every_table(pair):
 
 @pytest.mark.req("RUN-13")
 @needs_postgresql
-def test_after_a_copy_what_was_under_way_goes_on_there_and_only_there(pair):
+def test_after_a_copy_open_actions_continue_only_in_the_target(pair):
     source, target = pair
     numbers = source.filled()
     source.storage.copy(target.url)
@@ -93,7 +93,7 @@ def test_after_a_copy_what_was_under_way_goes_on_there_and_only_there(pair):
 
 @pytest.mark.req("RUN-13")
 @needs_postgresql
-def test_a_copied_store_can_be_gone_back_to_only_frozen(pair, tmp_path):
+def test_returning_to_the_source_of_a_copy_starts_frozen(pair, tmp_path):
     source, target = pair
     source.filled()
     source.storage.copy(target.url)
@@ -133,7 +133,7 @@ def test_a_copy_while_a_plane_holds_the_store_is_refused(pair):
 @pytest.mark.req("RUN-13")
 @needs_postgresql
 @pytest.mark.parametrize("stage", ["load", "arrived"])
-def test_a_copy_that_was_cut_off_leaves_one_store_at_most_and_the_same_command_finishes_it(pair, monkeypatch, stage):
+def test_an_interrupted_copy_leaves_at_most_one_live_store_and_can_be_resumed(pair, monkeypatch, stage):
     source, target = pair
     numbers = source.filled()
     real = getattr(postgresql, stage)
@@ -152,7 +152,7 @@ def test_a_copy_that_was_cut_off_leaves_one_store_at_most_and_the_same_command_f
     if stage == "arrived":
         with pytest.raises(Misconfigured, match="goes on in its place"):
             source.open()
-    else:  # the old one goes on, and what it does then is in the copy
+    else:  # the source stays live, and its later writes are included in the copy
         store = source.open()
         store.transact("more", lambda tx: carried_out(tx, request("more")))
         store.close()
@@ -165,7 +165,7 @@ def test_a_copy_that_was_cut_off_leaves_one_store_at_most_and_the_same_command_f
 
 @pytest.mark.req("RUN-13")
 @needs_postgresql
-def test_a_row_that_arrives_changed_undoes_the_whole_copy(pair, monkeypatch):
+def test_a_corrupted_row_rolls_back_the_whole_copy(pair, monkeypatch):
     source, target = pair
     source.filled()
     real = postgresql._load_table
@@ -184,7 +184,7 @@ def test_a_row_that_arrives_changed_undoes_the_whole_copy(pair, monkeypatch):
 
 
 @pytest.mark.req("RUN-13")
-def test_only_a_file_is_copied_and_only_to_a_server(places):
+def test_copy_supports_only_sqlite_to_postgresql(places):
     place = places("sqlite")
     with pytest.raises(Misconfigured, match="copied to PostgreSQL"):
         place.storage.copy("sqlite:///elsewhere.db")
@@ -226,7 +226,7 @@ def released(request, places):
 
 
 @pytest.mark.req("RUN-13")
-def test_the_last_released_schema_is_backed_up_and_moved_up_with_what_is_in_it(released, places):
+def test_the_last_released_schema_is_backed_up_and_migrated_with_its_data(released, places):
     assert released.storage.schema() == {
         "schema": "0001",
         "newest": REVISIONS[-1],
@@ -242,7 +242,7 @@ def test_the_last_released_schema_is_backed_up_and_moved_up_with_what_is_in_it(r
     assert store.read(lambda tx: tx.facts.get("fleet_id")) == "f"
     store.close()
 
-    again = places("sqlite")  # what was backed up is of the old schema, and can be put back anywhere
+    again = places("sqlite")  # the backup has the old schema, and can be restored anywhere
     restored = again.storage.restore(again.folder / told["backup"], replace=False)
     assert restored["schema"] == "0001"
     assert again.open().read(lambda tx: tx.decisions.get(1)).reason == "why"
@@ -275,7 +275,7 @@ def test_a_newer_schema_is_neither_migrated_nor_opened(places):
 
 
 @pytest.mark.req("RUN-13")
-def test_nothing_is_made_by_asking_for_the_schema_of_a_store_that_is_not_there(places):
+def test_querying_the_schema_of_a_missing_store_creates_nothing(places):
     place = places("sqlite")
     assert place.storage.schema()["schema"] is None
     with pytest.raises(NotFound):

@@ -1,4 +1,4 @@
-"""Killed with -9 inside a migration: the store is as it was, the backup is whole, and the next start goes on."""
+"""SIGKILL during a migration leaves the store unchanged and the backup complete, and the next start succeeds."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from tests.store.migrations.test_teams import counts_on, older
 ROOT = Path(__file__).resolve().parents[3]
 OLD = "0005"
 FILE = "fleet.db"
-# Where the child ends itself: in the middle of the migrations, right before their commit, or
-# when the backup before them is full and not yet in its place.
+# The child's kill points: during the migrations, just before their commit, or
+# when the pre-migration backup is written but not yet renamed into place.
 SCRIPT = """
 import os, sys
 from pathlib import Path
@@ -72,7 +72,7 @@ def killed(folder: Path, url: str, where: str) -> subprocess.CompletedProcess[st
 
 
 def goes_on(folder: Path, url: str) -> None:
-    """The next start, in a process that is not killed: it moves the schema up, and the rows are there."""
+    """Check that an uninterrupted start migrates the schema and keeps the rows."""
     settings = load_settings(folder, {"FLEET_DATA_DIR": str(folder / "data"), "FLEET_STORE_URL": url})
     clock = FakeClock()
     clock.advance(60)
@@ -133,7 +133,7 @@ def test_on_postgresql_a_killed_migration_leaves_the_store_and_the_backup_whole(
 
 @pytest.mark.req("RUN-13")
 @pytest.mark.slow
-def test_a_process_killed_while_it_writes_the_backup_has_changed_nothing_and_the_torso_is_no_backup(tmp_path) -> None:
+def test_a_kill_during_the_backup_changes_nothing_and_the_partial_file_is_rejected(tmp_path) -> None:
     folder = folder_of(tmp_path)
     path = folder / "data" / FILE
     migrated_sqlite(path, OLD)

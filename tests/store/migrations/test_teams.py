@@ -1,4 +1,4 @@
-"""Votes that were cast before there was a table of votes count on after the migration."""
+"""Votes cast before the votes table existed still count after the migration."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def counts_on(store):
 
 
 @pytest.mark.req("POL-18", "RUN-13")
-def test_on_sqlite_old_votes_count_on(tmp_path):
+def test_on_sqlite_old_votes_still_count(tmp_path):
     path = tmp_path / "fleet.db"
     migrated_sqlite(path, "0005")
     connection = sqlite3.connect(path)
@@ -62,7 +62,7 @@ def test_on_sqlite_old_votes_count_on(tmp_path):
 
 @pytest.mark.req("POL-18", "RUN-13")
 @pytest.mark.needs("postgresql")
-def test_on_postgresql_old_votes_count_on(postgresql):
+def test_on_postgresql_old_votes_still_count(postgresql):
     url = postgresql.url(postgresql.empty_database())
     migrated_postgresql(url, "0005")
     with psycopg.connect(url) as connection:

@@ -1,4 +1,4 @@
-"""The engine on PostgreSQL: lost connections, collisions, and waits that end."""
+"""The PostgreSQL engine: lost connections, serialisation conflicts and timeouts."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def backend(tx):
 # ---------------------------------------------------------------------------------------------- lost connections
 
 
-def test_a_connection_lost_before_commit_changes_nothing_and_says_so(store, postgresql):
+def test_a_connection_lost_before_commit_changes_nothing_and_is_reported(store, postgresql):
     def run(tx):
         write(tx)
         postgresql.terminate(backend(tx))
@@ -61,7 +61,7 @@ def test_a_connection_lost_in_a_read_is_unavailable_and_never_empty(store, postg
     assert store.health().reachable
 
 
-def test_connections_that_died_while_they_lay_idle_are_replaced_without_a_word(store, postgresql, server):
+def test_dead_idle_connections_are_replaced_silently(store, postgresql, server):
     for _ in range(3):
         threads = [threading.Thread(target=store.transact, args=("write", write)) for _ in range(4)]
         for thread in threads:
@@ -86,7 +86,7 @@ class Relay:
         self._server = port
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.port = self._listener.getsockname()[1]
-        self.cut = ""  # "before" the server hears COMMIT, or "after" it answered
+        self.cut = ""  # "before" the server receives COMMIT, or "after" it has responded
         self._pairs = []
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -157,7 +157,7 @@ def test_a_connection_lost_during_commit_is_an_unknown_outcome_that_can_be_read_
     relay.close()
 
 
-def test_nobody_at_the_address_is_unavailable_without_the_password(tmp_path):
+def test_an_unreachable_server_is_unavailable_and_the_password_is_hidden(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as listener:
         free = listener.getsockname()[1]
     with pytest.raises(StoreUnavailable, match="cannot be reached") as error:
@@ -171,7 +171,7 @@ def test_a_url_that_cannot_be_read_is_a_misconfiguration_without_the_password():
     assert "tops3cret" not in str(error.value)
 
 
-def test_synchronous_off_is_not_for_a_server(server):
+def test_synchronous_off_is_refused_on_postgresql(server):
     with pytest.raises(Misconfigured, match="SQLite"):
         open_store(server.url, FakeClock(), synchronous_off=True)
 
@@ -179,8 +179,8 @@ def test_synchronous_off_is_not_for_a_server(server):
 # ---------------------------------------------------------------------------------------------- collisions
 
 
-def test_of_two_that_wait_for_each_other_one_is_run_again(store):
-    """Each takes one row and then wants the other's: the database breaks the ring, the store runs one again."""
+def test_a_deadlock_retries_one_transaction(store):
+    """Each locks one row and then waits for the other's. The database aborts one, and the store retries it."""
     a, b = (store.transact("put", lambda tx, name=name: tx.facts.put(name, 0)) or name for name in "ab")
     meet, runs = threading.Barrier(2), []
 
@@ -229,7 +229,7 @@ def test_a_serialisation_failure_runs_the_function_again(store, server):
     assert summaries(store) == ["x"]
 
 
-def test_a_collision_is_run_again_whatever_the_function_made_of_it(store):
+def test_a_conflict_is_retried_even_if_the_function_wraps_the_error(store):
     runs = []
 
     def run(tx):
@@ -248,7 +248,7 @@ def test_a_collision_is_run_again_whatever_the_function_made_of_it(store):
     assert len(runs) == 3
 
 
-def test_running_again_is_bounded(store, server):
+def test_retries_are_bounded(store, server):
     runs = []
 
     def run(tx):
@@ -286,7 +286,7 @@ def test_every_wait_on_the_server_is_bounded(server):
         assert connection.info.get_parameters()["connect_timeout"] == "5"
 
 
-def test_a_lock_that_another_holds_for_too_long_is_unavailable_and_names_it(store, server):
+def test_a_lock_timeout_is_reported_as_unavailable(store, server):
     store.transact("put", lambda tx: tx.facts.put("a", 1))
     with psycopg.connect(server.url) as other:
         other.execute("UPDATE facts SET value = '2'")
@@ -324,7 +324,7 @@ def test_more_threads_than_connections_wait_for_one_and_are_then_refused(server,
 
 
 @pytest.mark.req("POL-6")
-def test_time_is_the_servers_and_not_this_machines(store, server):
+def test_time_comes_from_the_server(store, server):
     with psycopg.connect(server.url) as other:
         row = other.execute("SELECT extract(epoch FROM clock_timestamp()) * 1000000").fetchone()
     server.clock.step(-86_400 * 365)
@@ -373,7 +373,7 @@ def test_shared_admissions_do_not_wait_for_each_other(store):
     assert not meet.broken
 
 
-def test_a_server_that_does_not_wait_for_the_disk_is_told_to(server):
+def test_synchronous_commit_is_enforced(server):
     database = server.url.rpartition("/")[2]
     with psycopg.connect(server.url, autocommit=True) as admin:
         for configured, expected in (("off", "on"), ("local", "local"), ("remote_apply", "remote_apply")):
@@ -383,7 +383,7 @@ def test_a_server_that_does_not_wait_for_the_disk_is_told_to(server):
         admin.execute(f'ALTER DATABASE "{database}" RESET synchronous_commit'.encode())
 
 
-def test_a_stray_commit_of_an_aborted_transaction_is_not_taken_for_a_commit(store):
+def test_committing_an_aborted_transaction_is_not_reported_as_success(store):
     """An aborted transaction answers COMMIT with ROLLBACK, and no error."""
 
     def run(tx):

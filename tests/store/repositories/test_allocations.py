@@ -1,4 +1,4 @@
-"""What elastic units take of their pools, on both databases."""
+"""Pool allocations of elastic units, on both databases."""
 
 from __future__ import annotations
 

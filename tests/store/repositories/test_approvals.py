@@ -1,4 +1,4 @@
-"""Approvals: what the store itself holds, whoever calls it."""
+"""Approval invariants that the store enforces for every caller."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_after_a_grant_another_may_be_pending(store):
 
 
 @pytest.mark.req("POL-7")
-def test_a_vote_is_kept_with_who_when_and_why(store, database):
+def test_a_vote_records_its_author_time_and_reason(store, database):
     approval = store.transact("file", file_approval)
     database.lapse()
     now, voted = store.transact("vote", lambda tx: (tx.now(), tx.approvals.vote(approval.seq, vote("ann"))))
@@ -124,7 +124,7 @@ def test_an_expired_approval_takes_no_vote_and_is_not_granted(store, database):
     really=st.sampled_from([PENDING, GRANTED]),
 )
 @settings(max_examples=40, suppress_health_check=[HealthCheck.function_scoped_fixture])
-def test_an_approval_moves_along_its_lifecycle_and_from_where_it_is(store, came_from, to, really):
+def test_an_approval_moves_only_along_its_lifecycle_from_the_expected_state(store, came_from, to, really):
     def run(tx):
         approval = file_approval(tx, request(f"web-{next(numbers)}"))
         approval = grant(tx, approval) if really is GRANTED else tx.approvals.vote(approval.seq, vote())
@@ -143,7 +143,7 @@ def test_an_approval_moves_along_its_lifecycle_and_from_where_it_is(store, came_
 @pytest.mark.parametrize(
     "end", [ApprovalState.EXPIRED, ApprovalState.REJECTED, ApprovalState.SUPERSEDED, ApprovalState.VOIDED]
 )
-def test_an_approval_whose_action_is_under_way_ends_only_with_it(store, state, end):
+def test_an_approval_with_an_open_action_ends_only_with_that_action(store, state, end):
     approval = store.transact("file", file_approval)
     store.transact("grant", lambda tx: grant(tx, approval))
     running = store.transact("start", lambda tx: start(tx, prepare_granted(tx, approval)))
@@ -223,7 +223,7 @@ def test_approvals_are_counted_and_listed_by_status(store):
 
 
 @pytest.mark.req("POL-18", "POL-7")
-def test_a_yes_of_no_needed_team_is_refused_and_a_no_is_taken_from_anybody(store):
+def test_a_grant_needs_a_required_team_and_a_rejection_does_not(store):
     approval = store.transact("file", lambda tx: file_approval(tx, teams=("dba",), needed=1))
     with pytest.raises(Refused, match="needs an approver of team dba") as refused:
         store.transact("other team", lambda tx: tx.approvals.vote(approval.seq, vote("ann", teams=("web",))))
@@ -233,7 +233,7 @@ def test_a_yes_of_no_needed_team_is_refused_and_a_no_is_taken_from_anybody(store
 
 
 @pytest.mark.req("POL-18")
-def test_nobody_means_nobody(store):
+def test_an_empty_team_list_lets_nobody_approve(store):
     approval = store.transact("file", lambda tx: file_approval(tx, nobody=True))
     with pytest.raises(Refused, match="names nobody"):
         store.transact("yes", lambda tx: tx.approvals.vote(approval.seq, vote("ann", teams=("dba",))))
@@ -242,7 +242,7 @@ def test_nobody_means_nobody(store):
 
 
 @pytest.mark.req("POL-7")
-def test_a_warning_is_noted_once_and_only_while_it_waits(store):
+def test_an_expiry_warning_is_recorded_once_and_only_while_pending(store):
     approval = store.transact("file", file_approval)
     warned = store.transact("warn", lambda tx: tx.approvals.warned(approval.seq))
     assert warned.warned_at is not None
@@ -252,7 +252,7 @@ def test_a_warning_is_noted_once_and_only_while_it_waits(store):
 
 
 @pytest.mark.req("POL-7")
-def test_only_a_superseded_one_is_replaced_and_only_once(store):
+def test_only_a_superseded_approval_is_replaced_and_only_once(store):
     approval = store.transact("file", file_approval)
     with pytest.raises(IllegalMove):
         store.transact("pending", lambda tx: tx.approvals.replaced(approval.seq, 99))

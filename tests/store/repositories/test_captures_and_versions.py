@@ -20,14 +20,14 @@ def test_evidence_is_kept_once_for_each_action(store):
 
 
 @pytest.mark.req("ACT-6")
-def test_evidence_that_is_too_large_is_refused_and_nothing_is_cut(store):
+def test_oversized_evidence_is_refused_and_not_truncated(store):
     with pytest.raises(Refused, match="its limit is"):
         store.transact("put", lambda tx: tx.captures.put(7, {"lines": ["x" * 300_000]}))
     assert store.read(lambda tx: tx.captures.oldest()) is None
 
 
 @pytest.mark.req("ACT-6")
-def test_only_what_is_older_is_pruned(store, database):
+def test_only_old_evidence_is_pruned(store, database):
     old = store.transact("put", lambda tx: tx.captures.put(1, {}))
     database.lapse()
     new = store.transact("put", lambda tx: tx.captures.put(2, {}))
@@ -37,7 +37,7 @@ def test_only_what_is_older_is_pruned(store, database):
 
 
 @pytest.mark.req("ACT-1")
-def test_versions_are_facts_in_their_order_one_for_each_action(store, database):
+def test_versions_are_recorded_in_order_once_per_action(store, database):
     def ran(service, version, action, **more):
         row = {"before": "", "kind": "deploy_service", "complete": True, **more}
         return store.transact(

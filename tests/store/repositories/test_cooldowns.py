@@ -1,4 +1,4 @@
-"""The newest real change of a count, whatever stands beside it in the ledger, on both databases."""
+"""The last successful scale of a service, as used for cooldowns, on both databases."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def ended(tx: Tx, at: int, target: str = "web", **changed: Any) -> None:
 
 
 @pytest.mark.req("AUT-13", "AUT-10", "AUT-8")
-def test_only_real_successes_of_scaling_count_and_the_newest_time_not_the_newest_row(store):
+def test_only_real_successful_scales_count_and_the_newest_time_wins(store):
     def write(tx: Tx) -> None:
         ended(tx, 500)
         ended(tx, 300)  # a later row with an earlier time

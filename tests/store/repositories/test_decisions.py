@@ -76,7 +76,7 @@ def test_the_latest_decision_is_the_newest_of_its_kind_target_and_source(store):
     assert with_latest == (by_person, by_person, None, {"web": scaled, "db": other})
 
 
-def test_nothing_is_the_latest_of_no_targets(store):
+def test_the_latest_decisions_of_no_targets_are_empty(store):
     store.transact("write", decide)
     assert store.read(lambda tx: tx.decisions.latest_by_target([])) == {}
 
@@ -135,7 +135,7 @@ def test_dry_runs_have_a_budget_of_their_own(store):
 
 
 @pytest.mark.req("POL-6")
-def test_an_abandoned_record_gives_its_slot_back_and_a_new_one_takes_it_again(store):
+def test_an_abandoned_record_releases_its_slot_and_a_new_one_takes_it_again(store):
     def run(tx):
         decision = decide(tx)
         record = prepare(tx, decision=decision)
@@ -192,7 +192,7 @@ def test_targets_are_the_newest_use_of_each_target(store, database):
 @pytest.mark.req("POL-6")
 @pytest.mark.parametrize("limit", [1, 2, 9])
 @pytest.mark.parametrize("dry_run", [False, True])
-def test_uses_of_many_targets_are_what_each_of_them_has(store, database, limit, dry_run):
+def test_bulk_budget_usage_equals_per_target_usage(store, database, limit, dry_run):
     def run(tx):
         for name in ("web", "mail", "web", "db", "web"):
             decide(tx, request(name))
@@ -234,7 +234,7 @@ def test_a_list_is_newest_first_and_pages_by_seq(store):
     assert [one.seq for one in [*first, *rest]] == seqs[::-1]
 
 
-def test_a_list_is_filtered_by_what_it_is_asked_for(store, database):
+def test_a_list_applies_its_filters(store, database):
     def run(tx):
         decide(tx, request("web"), Verdict.DENY)
         decide(tx, request("db"))
@@ -254,6 +254,6 @@ def test_a_list_is_filtered_by_what_it_is_asked_for(store, database):
 
 
 @pytest.mark.parametrize("limit", [0, 501, -1])
-def test_a_page_of_an_absurd_size_is_refused(store, limit):
+def test_an_out_of_range_page_size_is_refused(store, limit):
     with pytest.raises(Misconfigured, match="1 to 500"):
         store.read(lambda tx: tx.decisions.list(Page(limit=limit)))

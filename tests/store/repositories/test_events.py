@@ -1,4 +1,4 @@
-"""Events on both databases: kept once, correlated with their alerts, each with one step of work."""
+"""Events are deduplicated, correlated by alert and queued for remediation, on both databases."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_a_new_event_is_kept_with_a_step_and_a_second_delivery_is_counted(store:
 
 
 @pytest.mark.req("EVT-1", "OBS-3")
-def test_all_of_a_batch_is_placed_in_its_order(store: Store) -> None:
+def test_a_batch_is_correlated_in_order(store: Store) -> None:
     start = now(store) - 600 * SECOND
     made = put(
         store,
@@ -78,7 +78,7 @@ def test_all_of_a_batch_is_placed_in_its_order(store: Store) -> None:
 
 
 @pytest.mark.req("OBS-3")
-def test_an_outage_that_begins_again_with_its_first_start_is_an_event_of_its_own(sqlite: Database) -> None:
+def test_an_outage_that_recurs_with_the_same_start_time_is_a_new_event(sqlite: Database) -> None:
     store = sqlite.open()
     start = now(store) - 60 * SECOND
     [first] = put(store, firing(start))
@@ -101,7 +101,7 @@ def test_one_alerts_resolve_does_not_end_anothers_firing(store: Store) -> None:
 
 
 @pytest.mark.req("OBS-3", "PLB-2")
-def test_reminders_and_late_ones_are_no_outages(store: Store) -> None:
+def test_repeated_and_late_events_are_not_new_outages(store: Store) -> None:
     start = now(store) - 600 * SECOND
     late = firing(start - SECOND)
     made = put(
@@ -123,7 +123,7 @@ def test_reminders_and_late_ones_are_no_outages(store: Store) -> None:
 
 
 @pytest.mark.req("OBS-3", "PLB-2")
-def test_alerts_that_are_told_at_once_are_one_outage(store: Store) -> None:
+def test_simultaneous_alerts_are_one_outage(store: Store) -> None:
     start = now(store) - 600 * SECOND
     put(store, *(firing(start, fingerprint=f"instance {number}") for number in range(3)))
     assert store.read(lambda tx: tx.events.outages("web", 0)) == 1
@@ -155,7 +155,7 @@ def test_a_remediation_log_grows_up_to_its_limit(store: Store) -> None:
 
 
 @pytest.mark.req("EVT-1")
-def test_what_does_not_fit_keeps_nothing_of_its_batch(store: Store) -> None:
+def test_an_oversized_event_rolls_back_its_batch(store: Store) -> None:
     with pytest.raises(Refused):
         put(store, firing(5), firing(6, fingerprint="x" * 5000))
     assert store.read(lambda tx: tx.events.list(Page())) == []
@@ -181,7 +181,7 @@ def test_events_are_listed_newest_first_by_service_source_and_phase(store: Store
 
 
 @pytest.mark.req("EVT-1")
-def test_old_events_go_a_bounded_number_at_a_time_and_their_numbers_are_never_given_again(store: Store) -> None:
+def test_old_events_are_pruned_in_bounded_batches_and_ids_are_not_reused(store: Store) -> None:
     made = put(store, *(firing(at, fingerprint=f"f{at}") for at in range(1, 4)))
     oldest = store.read(lambda tx: tx.events.oldest())
     assert oldest is not None

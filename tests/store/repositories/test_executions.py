@@ -88,7 +88,7 @@ def test_a_missing_row_is_rebuilt_from_the_outbox(store, end, state, ok):
 
 
 @pytest.mark.req("AUT-16")
-def test_nothing_is_rebuilt_that_is_there_or_has_not_ended_or_ended_earlier(store, database):
+def test_existing_open_and_older_executions_are_not_rebuilt(store, database):
     old = store.transact("old", carried_out)
     database.lapse()
     there = store.transact("there", carried_out)

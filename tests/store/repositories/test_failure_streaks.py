@@ -1,4 +1,4 @@
-"""Rows of failures, as the ledger tells them on both databases."""
+"""Streaks of consecutive failures, derived from the ledger on both databases."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def failing(store, *targets, since=0):
 
 
 @pytest.mark.req("REC-6")
-def test_failures_in_a_row_are_counted_for_each_request(store, ledger):
+def test_consecutive_failures_are_counted_per_request(store, ledger):
     web: dict[str, Any] = {}
     other: dict[str, Any] = {"params": {"replica": 1}}
     ledger((FAILED, 10, web), (FAILED, 20, web), (FAILED, 30, other), (FAILED, 40, {"target": "db"}))
@@ -47,7 +47,7 @@ def test_failures_in_a_row_are_counted_for_each_request(store, ledger):
 
 
 @pytest.mark.req("REC-6")
-def test_a_success_ends_the_row_of_its_request_and_of_every_other_kind(store, ledger):
+def test_a_success_resets_the_streaks_of_its_request_and_of_other_kinds(store, ledger):
     first: dict[str, Any] = {"params": {"replica": 0}}
     second: dict[str, Any] = {"params": {"replica": 1}}
     start = {"kind": "start_service"}
@@ -58,7 +58,7 @@ def test_a_success_ends_the_row_of_its_request_and_of_every_other_kind(store, le
 
 
 @pytest.mark.req("REC-6")
-def test_dry_runs_unknown_outcomes_and_what_is_long_ago_count_for_nothing(store, ledger):
+def test_dry_runs_unknown_outcomes_and_old_failures_are_ignored(store, ledger):
     ledger((FAILED, 10, {}), (FAILED, 20, {}), (SIMULATED, 30, {}))
     record = store.transact("act", carried_out)
     written(store, draft(record, UNKNOWN, at=40))

@@ -1,4 +1,4 @@
-"""Several planes over one store: where services belong, what hosts publish, and a feed that skips nothing."""
+"""Several planes on one store: service placement, published observations and a gap-free journal feed."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def publish(store, host, at, *sights, holder="p1"):
 
 
 @pytest.mark.req("RUN-1")
-def test_a_service_belongs_to_whoever_claimed_it_first(store):
+def test_a_service_belongs_to_the_first_host_that_claims_it(store):
     assert store.transact("claim", lambda tx: tx.placements.claim("web", "h1")) == "h1"
     assert store.transact("claim", lambda tx: tx.placements.claim("web", "h2")) == "h1"
     assert store.transact("claim", lambda tx: tx.placements.claim("db", "h2")) == "h2"
@@ -39,7 +39,7 @@ def test_a_host_keeps_the_data_folder_that_it_was_first_seen_with(store):
 
 
 @pytest.mark.req("OBS-2", "RUN-1")
-def test_what_a_host_published_is_as_old_as_its_look_and_what_it_left_out_is_unobserved(store):
+def test_published_observations_keep_their_time_and_omitted_services_are_unobserved(store):
     for host in ("h1", "h2"):
         store.transact("register", lambda tx, host=host: tx.hosts.register(host, f"of {host}", "p"))
     assert publish(store, "h1", 1_000, sight("web", 1_000, ready=2), sight("db", 700)) is True
@@ -58,7 +58,7 @@ def test_what_a_host_published_is_as_old_as_its_look_and_what_it_left_out_is_uno
 
 
 @pytest.mark.req("OBS-2", "RUN-1")
-def test_a_look_that_began_earlier_never_takes_the_place_of_a_later_one(store):
+def test_an_older_observation_never_replaces_a_newer_one(store):
     store.transact("register", lambda tx: tx.hosts.register("h1", "f", "p1"))
     publish(store, "h1", 2_000, sight("web", 2_000), holder="p2")
     assert publish(store, "h1", 1_000, sight("web", 1_000, ServiceStatus.DOWN)) is None
@@ -89,7 +89,7 @@ def test_a_reader_of_the_journal_skips_nothing_that_is_committed_late(server):
         assert written.wait(30)
         other.transact("fast", lambda tx: tx.journal.write(topic="notice", actor="p2", summary="late number"))
         told = list(feed(other, FeedMark()))
-        assert told == []  # not even the visible one: what lies below it is not known yet
+        assert told == []  # not even the visible entry, since lower numbers may still commit
     finally:
         may_commit.set()
         thread.join(30)

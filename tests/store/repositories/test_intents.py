@@ -1,4 +1,4 @@
-"""Scale intents on both databases: one revision for whoever comes first, and only the moves that exist."""
+"""Scale intents: optimistic revisions and legal state transitions, on both databases."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def brought_to(tx: Tx, state: IntentState, service: str = "web") -> IntentRow:
 
 
 @pytest.mark.req("AUT-3", "AUT-4")
-def test_a_put_is_kept_whole_and_the_next_rests_on_it(store):
+def test_a_revision_is_stored_whole_and_the_next_builds_on_it(store):
     first = store.transact("put", put)
     kept = store.read(lambda tx: tx.intents.get(first.seq))
     assert kept == first
@@ -103,7 +103,7 @@ def test_a_put_on_another_revision_than_the_latest_is_stale(store, expected):
 
 
 @pytest.mark.req("AUT-4")
-def test_putting_the_identical_intent_again_changes_nothing_and_returns_it_as_it_stands(store):
+def test_putting_an_identical_intent_returns_the_existing_row(store):
     first = store.transact("put", put)
     moved = store.transact("move", lambda tx: tx.intents.move(first, S.RECOVERY_PENDING))
     assert store.transact("put", put) == moved
@@ -112,7 +112,7 @@ def test_putting_the_identical_intent_again_changes_nothing_and_returns_it_as_it
 
 
 @pytest.mark.req("AUT-4", "AUT-20")
-def test_of_many_that_read_the_same_revision_one_is_accepted_and_the_rest_are_stale(store):
+def test_one_concurrent_revision_is_accepted_and_the_rest_are_stale(store):
     ends = race(store, *[lambda tx, n=n: put(tx, intent(desired=n)) for n in range(2, 8)])
     accepted = [one for one in ends if isinstance(one, IntentRow)]
     assert len(accepted) == 1
@@ -121,14 +121,14 @@ def test_of_many_that_read_the_same_revision_one_is_accepted_and_the_rest_are_st
 
 
 @pytest.mark.req("AUT-4")
-def test_of_many_that_put_the_identical_intent_all_get_the_one_row(store):
+def test_concurrent_identical_intents_share_one_row(store):
     ends = race(store, *[put] * 5)
     assert len({one.seq for one in ends}) == 1
 
 
 @pytest.mark.req("AUT-5")
 @pytest.mark.parametrize(("came_from", "to"), list(product(S, S)))
-def test_every_move_of_the_table_is_made_and_every_other_one_raises(store, came_from, to):
+def test_legal_transitions_succeed_and_all_others_raise(store, came_from, to):
     row = store.transact("bring", lambda tx: brought_to(tx, came_from))
     if to in INTENT.moves.get(came_from, ()):
         assert store.transact("move", lambda tx: tx.intents.move(row, to)).state is to
@@ -139,7 +139,7 @@ def test_every_move_of_the_table_is_made_and_every_other_one_raises(store, came_
 
 
 @pytest.mark.req("AUT-5")
-def test_a_row_that_has_moved_on_is_not_moved_by_who_read_it_before(store):
+def test_a_transition_from_a_stale_state_is_refused(store):
     row = store.transact("put", put)
     store.transact("move", lambda tx: tx.intents.move(row, S.EXECUTED))
     for change in (
@@ -152,7 +152,7 @@ def test_a_row_that_has_moved_on_is_not_moved_by_who_read_it_before(store):
 
 
 @pytest.mark.req("PRO-2")
-def test_nothing_is_put_while_the_latest_ones_record_is_running_or_unknown(store):
+def test_no_revision_is_accepted_while_the_latest_action_is_running_or_unknown(store):
     def begin(tx: Tx) -> IntentRow:
         row = put(tx)
         record = start(tx, prepare(tx, request("web", "scale_service", params={"replicas": 4})))
@@ -174,7 +174,7 @@ def test_nothing_is_put_while_the_latest_ones_record_is_running_or_unknown(store
 
 
 @pytest.mark.req("PRO-16", "AUT-12")
-def test_an_override_is_a_revision_of_the_same_sequence_that_nobody_can_move(store):
+def test_an_override_is_a_final_revision_in_the_same_sequence(store):
     over = intent(operation=IntentOperation.OVERRIDE)
     row = store.transact("put", lambda tx: tx.intents.put(over, state=S.SUPERSEDED, decision_seq=None))
     assert (row.decision_seq, row.state) == (None, S.SUPERSEDED)
@@ -185,7 +185,7 @@ def test_an_override_is_a_revision_of_the_same_sequence_that_nobody_can_move(sto
             store.transact("put", lambda tx, state=state: put(tx, intent(expected=1), state))
 
 
-def test_what_it_led_to_is_found_from_both_ends(store):
+def test_links_to_resulting_records_work_in_both_directions(store):
     def begin(tx: Tx) -> IntentRow:
         approval = file_approval(tx, request("web", "scale_service"))
         row = put(tx, approval_seq=approval.seq, state=S.PROPOSED)
@@ -215,7 +215,7 @@ def test_lists_and_states(store):
         store.read(lambda tx: tx.intents.get(rows[2].seq + 1000))
 
 
-def test_what_observers_said_is_kept_without_a_move(store):
+def test_observations_are_stored_without_a_transition(store):
     row = store.transact("bring", lambda tx: brought_to(tx, S.EXECUTED))
     seen = Convergence(observed_at=7, deadline=99, evidence={"ready": 4})
     kept = store.transact("note", lambda tx: tx.intents.note_convergence(row, seen))
@@ -237,7 +237,7 @@ def accepted_together(tx: Tx, *wanted: ScaleIntent) -> list[IntentRow]:
 
 
 @pytest.mark.req("AUT-3", "RUN-8")
-def test_revisions_accepted_together_are_what_they_would_be_alone_and_are_all_entered(store):
+def test_a_batch_of_revisions_equals_single_writes_and_enters_the_ledger(store):
     def run(tx: Tx) -> list[IntentRow]:
         return [put(tx, intent("a")), *accepted_together(tx, intent("b"), intent("c")), put(tx, intent("d"))]
 
@@ -258,14 +258,14 @@ def test_revisions_accepted_together_are_what_they_would_be_alone_and_are_all_en
 
 @pytest.mark.req("AUT-4")
 @pytest.mark.parametrize("second", [("b", 1), ("a", 0)])
-def test_of_revisions_accepted_together_none_is_written_if_one_is_stale(store, second):
+def test_one_stale_revision_rolls_back_its_batch(store, second):
     service, expected = second
     with pytest.raises(StaleRevision, match=f"^{service}: "):
         store.transact("put", lambda tx: accepted_together(tx, intent("a"), intent(service, expected, 7)))
     assert store.read(lambda tx: (tx.intents.latest("a"), tx.decisions.list(Page()))) == (None, [])
 
 
-def test_what_is_written_together_is_numbered_above_an_epochs_floor(sqlite):
+def test_a_batch_is_numbered_above_the_epoch_floor(sqlite):
     store = sqlite.open()
     store._connection.execute("INSERT INTO number_floors (name, floor) VALUES ('decisions', 500), ('intents', 700)")
     rows = store.transact("put", lambda tx: [*accepted_together(tx, intent("a"), intent("b")), put(tx, intent("c"))])

@@ -28,7 +28,7 @@ def test_a_lease_has_one_holder(store):
 
 
 @pytest.mark.req("RUN-1")
-def test_extending_ones_own_lease_keeps_the_token_and_moves_its_end(store, database):
+def test_extending_a_lease_keeps_its_token_and_moves_its_expiry(store, database):
     mine = acquire(store)
     before = check(store, mine)
     database.lapse()
@@ -37,7 +37,7 @@ def test_extending_ones_own_lease_keeps_the_token_and_moves_its_end(store, datab
 
 
 @pytest.mark.req("RUN-1")
-def test_a_lapsed_lease_is_taken_under_a_new_token_and_the_old_one_is_fenced(store, database):
+def test_an_expired_lease_is_taken_under_a_new_token_and_the_old_one_is_fenced(store, database):
     old = acquire(store, ttl=SHORT)
     database.lapse()
     new = acquire(store, "plane-2")
@@ -49,7 +49,7 @@ def test_a_lapsed_lease_is_taken_under_a_new_token_and_the_old_one_is_fenced(sto
 
 
 @pytest.mark.req("RUN-1")
-def test_coming_back_to_ones_own_lapsed_lease_takes_a_new_token(store, database):
+def test_reacquiring_an_expired_lease_takes_a_new_token(store, database):
     old = acquire(store, ttl=SHORT)
     database.lapse()
     assert acquire(store).token == old.token + 1
@@ -57,7 +57,7 @@ def test_coming_back_to_ones_own_lapsed_lease_takes_a_new_token(store, database)
         check(store, old)
 
 
-def test_a_lapsed_lease_that_nobody_took_is_still_ours_and_says_when_it_ended(store, database):
+def test_an_expired_lease_that_nobody_took_is_still_ours_and_reports_its_expiry(store, database):
     mine = acquire(store, ttl=SHORT)
     database.lapse()
     ended, now = store.transact("check", lambda tx: (tx.leases.check(mine), tx.now()))
@@ -72,7 +72,7 @@ def test_a_released_lease_is_free_at_once(store):
     assert acquire(store, "plane-2").token == mine.token + 1
 
 
-def test_releasing_what_is_no_longer_ours_changes_nothing(store, database):
+def test_releasing_a_lost_lease_changes_nothing(store, database):
     old = acquire(store, ttl=SHORT)
     database.lapse()
     new = acquire(store, "plane-2")

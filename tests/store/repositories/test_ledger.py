@@ -1,4 +1,4 @@
-"""The sealed ledger on both databases: what is entered, what is sealed when, and who wins."""
+"""The sealed ledger: entries, seal ranges and concurrent sealers, on both databases."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def test_a_sealer_that_lost_its_lease_seals_nothing(store):
     assert store.read(lambda tx: tx.ledger.tip()) is None
 
 
-def test_of_sealers_side_by_side_one_wins_each_range(database, tmp_path):
+def test_one_concurrent_sealer_wins_each_range(database, tmp_path):
     stores = [database.open()] if database.dialect == "sqlite" else [database.open(), database.open()]
     for _ in range(40):
         stores[0].transact("decide", decide)
@@ -172,7 +172,7 @@ def test_texts_are_kept_once_by_their_own_digest(store):
 
 
 def test_rows_from_before_the_ledger_was_sealed_are_entered_by_the_migration(tmp_path):
-    """What the earlier schema held, put there by today's code and its newer tables taken away again."""
+    """Build the earlier schema's data with current code, then drop the newer tables."""
     file, fresh = tmp_path / "old.db", tmp_path / "today.db"
     today = open_store(str(fresh), FakeClock())
     today.transact("happenings", ledgers.happenings)
@@ -191,7 +191,7 @@ def test_rows_from_before_the_ledger_was_sealed_are_entered_by_the_migration(tmp
     store = open_store(str(file), FakeClock())
     report = verified(store, tmp_path)
     assert report.told == []
-    assert len(report.tail) == 6 + 1 + 2 + 3 + 3 + 2  # two approvals ended; starts of actions were no events yet
+    assert len(report.tail) == 6 + 1 + 2 + 3 + 3 + 2  # two approvals ended; that schema had no events for action starts
     seal_all(store)
     assert verified(store, tmp_path).sealed == 17
     store.close()

@@ -1,4 +1,4 @@
-"""Whose replicas are not all there, and since when, on both databases."""
+"""Tracking of services with missing replicas, on both databases."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Messages and services whose repair is held up, on both databases."""
+"""Notification messages and blocked repairs, on both databases."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_a_message_is_put_joined_claimed_and_finished(store: Store) -> None:
 
 
 @pytest.mark.req("PLB-5")
-def test_a_claim_that_was_never_finished_lapses_and_its_owner_can_no_longer_end_it(database: Database) -> None:
+def test_an_unfinished_claim_expires_and_its_owner_is_fenced(database: Database) -> None:
     store = database.open()
     [row] = put(store, a_message(now_of(store)))
     lost = claim(store, row, 0.001)
@@ -89,7 +89,7 @@ def test_a_claim_that_was_never_finished_lapses_and_its_owner_can_no_longer_end_
 
 
 @pytest.mark.req("PLB-5")
-def test_what_is_not_due_waits_and_can_be_hastened_once_it_has_failed(store: Store) -> None:
+def test_a_message_waits_until_due_and_can_be_expedited_after_a_failure(store: Store) -> None:
     now = now_of(store)
     later = now + 3600 * SECOND
     rows = put(store, a_message(now), a_message(now, subject="api", due=later), a_message(now, target="chat"))
@@ -102,11 +102,11 @@ def test_what_is_not_due_waits_and_can_be_hastened_once_it_has_failed(store: Sto
     store.transact("hasten", lambda tx: tx.deliveries.hasten("oncall", tx.now()))
     assert claim(store, rows[0], 60).attempts == 2
     with pytest.raises(Conflict):
-        claim(store, rows[1], 60)  # it was not tried: it waits for more of its kind
+        claim(store, rows[1], 60)  # not attempted yet: it is waiting to be grouped
 
 
 @pytest.mark.req("PLB-5")
-def test_recent_holds_what_waits_untried_and_what_was_made_lately(store: Store) -> None:
+def test_recent_returns_unattempted_and_newly_created_messages(store: Store) -> None:
     now = now_of(store)
     old, tried, fresh = put(store, a_message(now - 100), a_message(now - 100, subject="x"), a_message(now))
     claim(store, tried, 60)

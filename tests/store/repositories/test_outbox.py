@@ -1,4 +1,4 @@
-"""The outbox: one row per side effect, and only its state says whether it may be called."""
+"""The outbox: one row per side effect, whose state alone decides whether the call may be made."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_a_prepared_record_carries_key_digest_request_decision_and_expiry(store)
 
 @pytest.mark.req("AUT-14")
 @pytest.mark.parametrize("state", ["prepared", "running", "succeeded"])
-def test_the_same_key_and_request_again_returns_the_row_that_is_there(store, state):
+def test_the_same_key_and_request_returns_the_existing_row(store, state):
     asked = request()
     moves = {"prepared": prepare, "running": lambda tx, asked: start(tx, prepare(tx, asked)), "succeeded": carried_out}
     record = store.transact("first", lambda tx: moves[state](tx, asked))
@@ -165,7 +165,7 @@ def test_a_record_is_fenced_once(store, state):
 @pytest.mark.parametrize(
     "changed", [{"params": {"replicas": 9}}, {"target": "db"}, {"identity": {"uid": "b"}}, {"key": "k"}]
 )
-def test_what_is_fenced_is_what_was_decided(store, changed):
+def test_only_the_decided_request_can_be_fenced(store, changed):
     record = store.transact("prepare", lambda tx: prepare(tx, request(params={"replicas": 2}, identity={"uid": "a"})))
     other = msgspec.structs.replace(record.request, **changed)
     with pytest.raises(OutboxConflict, match="authorised for another request"):
@@ -224,7 +224,7 @@ numbers = itertools.count()
 
 @given(came_from=st.sampled_from(OutboxState), to=st.sampled_from(OutboxState), really=st.sampled_from(OPEN_RECORDS))
 @settings(max_examples=40, suppress_health_check=[HealthCheck.function_scoped_fixture])
-def test_no_record_finishes_by_a_move_that_its_lifecycle_does_not_hold(store, came_from, to, really):
+def test_a_record_cannot_finish_by_an_illegal_transition(store, came_from, to, really):
     def run(tx):
         record = prepare(tx, request(f"web-{next(numbers)}"))
         if really is not OutboxState.PREPARED:
@@ -250,7 +250,7 @@ def test_only_a_prepared_record_is_abandoned(store):
         store.transact("abandon", lambda tx: tx.outbox.abandon(record.seq, "too late"))
 
 
-def test_abandoning_says_when_and_why(store):
+def test_abandoning_records_the_time_and_reason(store):
     record = store.transact("abandon", lambda tx: tx.outbox.abandon(prepare(tx).seq, "its authorisation lapsed"))
     assert (record.state, record.note, record.finished_at) == (
         OutboxState.ABANDONED,

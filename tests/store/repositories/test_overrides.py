@@ -1,4 +1,4 @@
-"""Overrides of services, changes by others and what we left, on both databases."""
+"""Service overrides, drift records and drift baselines, on both databases."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def change(service="web", **fields):
 
 
 @pytest.mark.req("AUT-12")
-def test_an_override_stands_until_it_is_ended_and_survives_a_restart(store, database):
+def test_an_override_is_active_until_cleared_and_survives_a_restart(store, database):
     made = store.transact("put", lambda tx: tx.service_overrides.put(wish(state=DesiredState.RUNNING)))
     assert (made.id, made.words, made.by, made.until) == (f"O-{made.seq}", "running with 3 replicas", "ada", None)
     store.close()
@@ -49,7 +49,7 @@ def test_the_newest_override_of_a_service_is_the_only_one(store):
 
 
 @pytest.mark.req("AUT-12")
-def test_an_override_past_its_end_does_not_stand_whether_or_not_that_was_written_down(store, database):
+def test_an_expired_override_is_inactive_even_before_its_end_is_recorded(store, database):
     def run(tx):
         tx.service_overrides.put(wish("api", until=tx.now() + 1_000))
         return tx.service_overrides.put(wish("web", until=tx.now() + 3_600_000_000))
@@ -61,7 +61,7 @@ def test_an_override_past_its_end_does_not_stand_whether_or_not_that_was_written
 
 
 @pytest.mark.req("REC-9")
-def test_a_held_change_stands_until_its_hold_ends_and_an_adopted_one_for_good(store, database):
+def test_drift_is_active_until_its_hold_ends_and_permanently_once_adopted(store, database):
     def run(tx):
         short = tx.foreign.add(change("api", hold_until=tx.now() + 1_000))
         return short, tx.foreign.add(change("web", field=ForeignField.STATE, before="running", after="stopped"))
@@ -89,7 +89,7 @@ def test_a_held_change_stands_until_its_hold_ends_and_an_adopted_one_for_good(st
 
 
 @pytest.mark.req("REC-9")
-def test_what_we_left_is_kept_for_each_service(store, database):
+def test_the_drift_baseline_is_stored_per_service(store, database):
     first = Baseline(service="web", replicas=2, version="1", stopped=False, at=7)
     store.transact("put", lambda tx: tx.baselines.put(first))
     newer = Baseline(service="web", at=9)

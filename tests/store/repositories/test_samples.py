@@ -1,4 +1,4 @@
-"""Pushed samples on both databases: a batch is kept whole or not at all, and a sequence never goes back."""
+"""Pushed samples: batches are atomic and sequences only increase, on both databases."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ def bench(store: Store, tmp_path: Path) -> Bench:
 
 
 @pytest.mark.req("SIG-5", "SIG-8")
-def test_what_was_never_sent_is_missing_and_what_was_is_read_back(bench: Bench) -> None:
+def test_pushed_samples_are_read_back_and_others_are_missing(bench: Bench) -> None:
     nothing = bench.read()
     assert isinstance(nothing, NoSample)
     assert nothing.fault is SampleFault.MISSING
@@ -101,7 +101,7 @@ def test_what_was_never_sent_is_missing_and_what_was_is_read_back(bench: Bench) 
 
 
 @pytest.mark.req("SIG-4", "SIG-8")
-def test_one_bad_sample_holds_back_its_whole_batch_and_each_is_named(bench: Bench) -> None:
+def test_one_invalid_sample_rejects_its_batch_and_each_is_reported(bench: Bench) -> None:
     refused = bench.take(
         bench.sent(sequence=5),
         bench.sent(service="nobody"),
@@ -140,7 +140,7 @@ def test_the_newest_measurement_of_each_source_counts(bench: Bench) -> None:
 
 
 @pytest.mark.req("SIG-9")
-def test_a_full_guard_takes_no_new_source_and_goes_on_with_the_known_ones(bench: Bench) -> None:
+def test_at_the_source_limit_new_sources_are_refused_and_known_ones_accepted(bench: Bench) -> None:
     bench.document = SignalsDocument(definitions={"waiting": WAITING}, caps=SignalCaps(guard_sources=1))
     assert GLOBAL_CAPS.guard_sources == 65_536
     both = bench.sent(sequence=1), bench.sent(sequence=1, source="shop-2")
@@ -162,7 +162,7 @@ def test_a_batch_over_the_cap_of_a_page_is_refused_whole(bench: Bench) -> None:
 
 
 @pytest.mark.req("SIG-4", "SIG-6")
-def test_where_there_are_keys_everybody_has_to_sign(bench: Bench) -> None:
+def test_with_keys_configured_every_sample_must_be_signed(bench: Bench) -> None:
     keys = {"shop-1": (AttestationKey(id="k1", hmac_file="k1.key"),)}
     bench.document = SignalsDocument(definitions={"waiting": WAITING}, keys=keys)
     assert bench.take(bench.sent()) == [(0, "unattested")]
@@ -170,15 +170,13 @@ def test_where_there_are_keys_everybody_has_to_sign(bench: Bench) -> None:
 
 
 @pytest.mark.req("SIG-10")
-def test_the_fixture_authenticator_is_refused_for_what_is_pushed(store: Store) -> None:
+def test_the_fixture_authenticator_is_refused_for_pushed_samples(store: Store) -> None:
     with pytest.raises(Misconfigured, match="fixture"):
         SignalIntake(store, FakeConfiguration(), SignalsDocument, OpaqueReferenceAuthenticator(), taken=lambda: None)
 
 
 @pytest.mark.req("SIG-1", "SIG-4")
-def test_a_sample_is_used_for_as_long_as_it_says_and_a_fresher_source_answers_after_it(
-    sqlite: Database, tmp_path: Path
-) -> None:
+def test_a_sample_is_used_while_fresh_and_then_a_fresher_source_takes_over(sqlite: Database, tmp_path: Path) -> None:
     bench = Bench(sqlite.open(), tmp_path)
     long_lived = bench.sent(source="shop-2", value=2.0, sampled_at=bench.now - SECOND)
     assert bench.take(bench.sent(freshness_s=5.0), long_lived) == []
@@ -192,7 +190,7 @@ def test_a_sample_is_used_for_as_long_as_it_says_and_a_fresher_source_answers_af
 
 
 @pytest.mark.req("SIG-4", "SIG-6")
-def test_a_time_that_cannot_be_written_is_a_rejection_also_of_a_signed_sample(bench: Bench, tmp_path: Path) -> None:
+def test_an_unrepresentable_time_is_rejected_even_in_a_signed_sample(bench: Bench, tmp_path: Path) -> None:
     (tmp_path / "k").write_text("a secret of a test", encoding="utf-8")
     keys = {"shop-1": (AttestationKey(id="k1", hmac_file="k"),)}
     bench.document = SignalsDocument(definitions={"waiting": WAITING}, keys=keys)
@@ -230,7 +228,7 @@ def test_kept_samples_are_read_in_pages_and_each_service_gets_its_sum(
 
 
 @pytest.mark.req("SIG-2", "SIG-9")
-def test_a_read_that_ends_at_its_most_samples_goes_on_there_and_leaves_nobody_out(bench: Bench) -> None:
+def test_a_read_that_hits_its_sample_limit_resumes_without_skipping_services(bench: Bench) -> None:
     for service in ("api", "web"):
         assert bench.take(bench.sent(service=service), bench.sent(service=service, source="shop-2")) == []
     pairs = {Pair(service=name, signal="waiting"): WAITING for name in ("web", "api", "cron")}
@@ -240,12 +238,12 @@ def test_a_read_that_ends_at_its_most_samples_goes_on_there_and_leaves_nobody_ou
         found = bench.pushed.read(pairs)
         seen.append({pair.service for pair, one in found.items() if isinstance(one, Sample)})
         none = {one.fault for one in found.values() if isinstance(one, NoSample)}
-        assert none == {SampleFault.NOT_ASKED}  # it says nothing about those that it did not come to
+        assert none == {SampleFault.NOT_ASKED}  # services that it did not reach have no data
     assert set().union(*seen) == {"api", "web"}
 
 
 @pytest.mark.req("SIG-2", "SIG-9")
-def test_a_read_that_takes_too_long_gives_what_it_has_and_goes_on_there(bench: Bench) -> None:
+def test_a_read_that_times_out_returns_its_samples_and_resumes(bench: Bench) -> None:
     for service in ("api", "web"):
         for number in range(3):
             assert bench.take(bench.sent(service=service, source=f"shop-{number}")) == []
@@ -266,7 +264,7 @@ def test_a_read_that_takes_too_long_gives_what_it_has_and_goes_on_there(bench: B
 
 
 @pytest.mark.req("SIG-4")
-def test_a_place_that_is_none_is_refused_in_words(bench: Bench) -> None:
+def test_an_invalid_cursor_is_refused_with_a_message(bench: Bench) -> None:
     asked = query_for(PUSHED, [WAITING], bench.now, GLOBAL_CAPS)
     with pytest.raises(Refused) as refused:
         PushedPages(bench.store, ["web"]).page(asked, asked.digest(), "[1", 3, 1.0)
@@ -275,7 +273,7 @@ def test_a_place_that_is_none_is_refused_in_words(bench: Bench) -> None:
 
 @pytest.mark.req("SIG-8", "SIG-4")
 def test_sequenced_samples_of_one_source_about_several_services_are_all_read(store, tmp_path):
-    """Their order was judged when they came; they are read by service, which is another order."""
+    """Sequence order is checked at ingest; reads are ordered by service instead."""
     bench = Bench(store, tmp_path)
     sent = [bench.sent(service="web", sequence=1, value=3.0), bench.sent(service="api", sequence=2, value=4.0)]
     assert bench.take(*sent) == []

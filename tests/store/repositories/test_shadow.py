@@ -1,4 +1,4 @@
-"""Runs of shadow evaluations, on both databases: numbered in their service, one open, the oldest ones gone."""
+"""Runs of shadow evaluations: numbered per service, at most one open, and pruned by age and count."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def begin(store: Store, run: ShadowRun, *, ending: bool = False) -> ShadowRun:
 
 
 @pytest.mark.req("ASC-19")
-def test_a_run_lasts_until_it_is_ended_and_one_service_has_one_that_lasts(store: Store) -> None:
+def test_a_service_has_at_most_one_open_run(store: Store) -> None:
     first, other = begin(store, a_run(10)), begin(store, a_run(11, "api"))
     assert (first.number, other.number) == (1, 1)
     with pytest.raises(Conflict, match="lasts already"):
@@ -53,7 +53,7 @@ def test_a_run_never_ends_before_it_began(store: Store) -> None:
 
 
 @pytest.mark.req("ASC-19")
-def test_only_what_ended_before_is_pruned_and_so_much_at_a_time(store: Store) -> None:
+def test_only_old_closed_runs_are_pruned_in_bounded_batches(store: Store) -> None:
     for at in (10, 20, 30, 40):
         begin(store, a_run(at), ending=True)
     assert store.read(lambda tx: tx.shadows.oldest()) == 20
@@ -65,7 +65,7 @@ def test_only_what_ended_before_is_pruned_and_so_much_at_a_time(store: Store) ->
     assert store.transact("prune", lambda tx: prune(tx.shadows, 31, 1)) == 1
     assert [one.at for one in store.read(lambda tx: tx.shadows.of("web"))] == [20, 30, 40]
     assert store.transact("prune", lambda tx: prune(tx.shadows, 10**15, 9)) == 2
-    assert [one.at for one in store.read(lambda tx: tx.shadows.of("web"))] == [40]  # it lasts, however old it is
+    assert [one.at for one in store.read(lambda tx: tx.shadows.of("web"))] == [40]  # an open run is kept, however old
     assert store.read(lambda tx: tx.shadows.oldest()) is None
     assert begin(store, a_run(50), ending=True).number == 5
 

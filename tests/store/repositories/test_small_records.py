@@ -9,7 +9,7 @@ from fleetwarden.ports.stores import FeedMark, Page
 
 
 @pytest.mark.req("POL-12")
-def test_a_freeze_stands_until_it_is_lifted(store):
+def test_a_freeze_is_active_until_lifted(store):
     first, second = store.transact(
         "freeze", lambda tx: (tx.freezes.add(owner="ann", reason="lunch"), tx.freezes.add(owner="bob", reason="audit"))
     )
@@ -32,7 +32,7 @@ def test_a_freeze_is_lifted_once(store):
 
 
 @pytest.mark.req("POL-12")
-def test_a_freeze_ends_by_itself_at_its_end(store, database):
+def test_a_timed_freeze_expires(store, database):
     def run(tx):
         tx.freezes.add(owner="ann", reason="", until=tx.now() + 1_000)
         return tx.freezes.add(owner="ann", reason="", until=tx.now() + 3_600_000_000)
@@ -43,7 +43,7 @@ def test_a_freeze_ends_by_itself_at_its_end(store, database):
 
 
 @pytest.mark.req("POL-12")
-def test_the_end_of_a_freeze_is_told_once_and_never_of_one_that_stands_or_was_lifted(store, database):
+def test_a_freeze_expiry_is_reported_once_and_not_for_active_or_lifted_ones(store, database):
     def run(tx):
         ends = tx.freezes.add(owner="ann", reason="", until=tx.now() + 1_000, scope="group", value="web")
         lifted = tx.freezes.add(owner="ann", reason="", until=tx.now() + 1_000)
@@ -69,7 +69,7 @@ def test_a_freeze_survives_a_restart(store, database):
     assert database.open().read(lambda tx: tx.freezes.active()) == [freeze]
 
 
-def test_a_filter_that_a_list_does_not_have_is_refused_and_not_ignored(store):
+def test_an_unsupported_list_filter_is_refused(store):
     for ask in (
         lambda tx: tx.freezes.list(Page(target="web")),
         lambda tx: tx.journal.list(Page(state="open")),
@@ -107,7 +107,7 @@ def test_a_token_is_found_by_the_digest_of_its_secret(store):
 
 
 @pytest.mark.req("RUN-3")
-def test_a_revoked_token_is_no_longer_found_and_gives_its_name_up(store):
+def test_a_revoked_token_is_not_found_and_frees_its_name(store):
     store.transact("add", token)
     revoked = store.transact("revoke", lambda tx: tx.tokens.revoke("admin"))
     assert revoked.revoked_at is not None
@@ -134,7 +134,7 @@ def test_two_live_tokens_never_share_a_name_or_a_secret(store):
 
 
 @pytest.mark.req("RUN-3")
-def test_an_expired_token_is_not_found_and_gives_its_name_up(store, database):
+def test_an_expired_token_is_not_found_and_frees_its_name(store, database):
     old = store.transact("add", lambda tx: token(tx, expires_at=tx.now() + 1_000))
     database.lapse()
     assert store.read(lambda tx: tx.tokens.by_digest("d1")) is None
@@ -143,7 +143,7 @@ def test_an_expired_token_is_not_found_and_gives_its_name_up(store, database):
     assert store.transact("revoke", lambda tx: tx.tokens.revoke("admin")).seq == fresh.seq
 
 
-def test_the_journal_keeps_who_said_what_about_whom(store):
+def test_a_journal_entry_records_actor_subject_and_summary(store):
     def run(tx):
         tx.journal.write(topic="freeze", actor="ann", subject="fleet", summary="frozen", detail={"for_s": 60})
         return tx.journal.write(topic="notice", actor="plane", subject="web", severity="error", summary="down")
@@ -157,7 +157,7 @@ def test_the_journal_keeps_who_said_what_about_whom(store):
     assert store.read(lambda tx: tx.journal.list(Page(target="fleet"))) == [oldest]
 
 
-def test_the_journal_is_read_on_from_an_entry(store):
+def test_the_journal_is_read_after_a_given_entry(store):
     def run(tx):
         return [tx.journal.write(topic=topic, actor="p", summary=topic).seq for topic in ("notice", "token") * 3]
 

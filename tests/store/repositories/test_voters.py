@@ -1,4 +1,4 @@
-"""Any sequence of voices, judged by a model that shares no code with the product: who counts, when it ends."""
+"""Random sequences of votes, compared with an independent reference model."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ voices = st.lists(
 
 
 class Model:
-    """One request as a child would keep it: a list of names, a number, and whether somebody said no."""
+    """A minimal model of one approval: its voters, its quorum and whether it was rejected."""
 
     def __init__(self, count, teams, nobody):
         self.count, self.teams, self.nobody = count, set(teams), nobody
         self.spoke, self.yes, self.state = set(), 0, "pending"
 
     def hears(self, person, teams, said):
-        """Whether the voice is taken."""
+        """Apply a vote, and return whether it was accepted."""
         if self.state != "pending" or person in self.spoke:
             return False
         if said == "approved" and (self.nobody or (self.teams and not self.teams & set(teams))):
@@ -47,7 +47,7 @@ class Model:
 
 
 def say(store, seq, person, teams, said):
-    """What a desk does with one voice, in one transaction; whether it was taken."""
+    """Apply one vote to the store in one transaction, and return whether it was accepted."""
 
     def run(tx):
         voted = tx.approvals.vote(seq, vote(person, said, teams=teams))
@@ -66,7 +66,7 @@ def say(store, seq, person, teams, said):
 @pytest.mark.req("POL-18", "POL-7")
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
 @given(count=st.integers(1, 3), teams=st.sets(st.sampled_from(TEAMS), max_size=2), nobody=st.booleans(), said=voices)
-def test_whatever_is_said_the_store_decides_as_the_model(store, count, teams, nobody, said):
+def test_the_store_matches_the_model_for_any_sequence_of_votes(store, count, teams, nobody, said):
     nobody = nobody and not teams
     model = Model(count, teams, nobody)
     asked = request(f"web-{next(numbers)}")
@@ -82,8 +82,8 @@ def test_whatever_is_said_the_store_decides_as_the_model(store, count, teams, no
 @pytest.mark.req("POL-18", "POL-7")
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None, max_examples=30)
 @given(count=st.integers(1, 3), teams=st.sets(st.sampled_from(TEAMS), max_size=2), said=voices)
-def test_nobody_can_grant_past_the_quorum_by_moving_the_request_itself(store, count, teams, said):
-    """Between any two voices somebody tries to grant without counting; the store counts by itself."""
+def test_a_direct_transition_cannot_bypass_the_quorum(store, count, teams, said):
+    """After every vote the test tries to grant directly; the store checks the quorum itself."""
     model = Model(count, teams, nobody=False)
     asked = request(f"db-{next(numbers)}")
     approval = store.transact("file", lambda tx: file_approval(tx, asked, needed=count, teams=tuple(sorted(teams))))

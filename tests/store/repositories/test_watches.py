@@ -1,4 +1,4 @@
-"""Watches: what follows a failure is pending until it is said, and again where nothing came of it."""
+"""A failed watch's follow-up is pending until recorded, and can be reopened."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from fleetwarden.ports.watches import WatchDraft
 
 
 @pytest.mark.req("DWH-2", "DWH-5")
-def test_what_follows_a_failure_is_said_once_and_pending_again_only_where_the_watch_has_failed(store):
+def test_a_follow_up_is_recorded_once_and_reopened_only_for_a_failed_watch(store):
     draft = WatchDraft(service="web", action_seq=None, kind="watch_deploy", source="api", grace_until=0, deadline=9)
     watch = store.transact("begin", lambda tx: tx.watches.begin(draft))
     with pytest.raises(Conflict, match=f"{watch.id} has not failed"):

@@ -8,7 +8,7 @@ from fleetwarden.domain.errors import Fenced, IllegalMove, NotFound
 from fleetwarden.domain.lifecycles import WorkState
 from fleetwarden.ports.stores import Page, WorkDraft
 
-LONG, SHORT = 3_600_000_000, 1_000  # a lease that outlives the test, and one that does not outlive `database.lapse()`
+LONG, SHORT = 3_600_000_000, 1_000  # one lease outlives the test, and the other expires in `database.lapse()`
 
 
 def draft(key="w1", kind="watch", **changed):
@@ -54,7 +54,7 @@ def test_a_key_is_open_once_while_ready_or_leased(store):
 
 
 @pytest.mark.req("RUN-2")
-def test_what_is_due_is_claimed_once_longest_due_first(store):
+def test_due_items_are_claimed_once_oldest_first(store):
     late = store.read(lambda tx: tx.now()) + LONG
     third, first, second, _, _ = enqueue(
         store,
@@ -76,7 +76,7 @@ def test_what_is_due_is_claimed_once_longest_due_first(store):
 
 
 @pytest.mark.req("RUN-2")
-def test_a_lapsed_lease_is_taken_over_under_a_new_token(store, database):
+def test_an_expired_lease_is_taken_over_under_a_new_token(store, database):
     enqueue(store, draft())
     [old] = claim(store, lease=SHORT)
     database.lapse()
@@ -105,7 +105,7 @@ def test_an_extended_lease_is_not_taken_over(store, database):
 
 
 @pytest.mark.req("RUN-2")
-def test_a_lapsed_lease_that_nobody_took_can_still_be_completed(store, database):
+def test_an_expired_lease_that_nobody_took_can_still_be_completed(store, database):
     enqueue(store, draft())
     [item] = claim(store, lease=SHORT)
     database.lapse()
@@ -127,7 +127,7 @@ def test_a_failure_keeps_its_attempts_and_waits(store, database):
 
 
 @pytest.mark.req("RUN-2")
-def test_a_planned_next_step_is_no_failure(store):
+def test_a_rescheduled_step_does_not_count_as_a_failure(store):
     enqueue(store, draft())
     [item] = claim(store)
     back = act(store, "again", item.seq, item.token, not_before=0, count=False)
@@ -136,7 +136,7 @@ def test_a_planned_next_step_is_no_failure(store):
 
 
 @pytest.mark.req("RUN-2")
-def test_a_buried_item_stays_visible_and_is_never_claimed(store):
+def test_a_dead_lettered_item_stays_visible_and_is_never_claimed(store):
     enqueue(store, draft())
     [item] = claim(store)
     dead = act(store, "bury", item.seq, item.token, "8 attempts")
@@ -180,7 +180,7 @@ def test_the_next_due_moment_is_the_earliest_at_which_something_can_be_claimed(s
 
 
 @pytest.mark.req("SGP-5")
-def test_the_depth_counts_what_is_due_and_what_is_not_finished(store):
+def test_the_depth_counts_due_and_unfinished_items(store):
     def depth():
         return store.read(lambda tx: tx.work.depth())
 

@@ -1,4 +1,4 @@
-"""A SQLite file belongs to one process, and everybody can see to which."""
+"""A SQLite file is locked by one process, and the lock identifies its holder."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def path(tmp_path):
 
 
 @pytest.mark.req("RUN-1")
-def test_a_second_process_is_refused_and_told_who_has_it_and_what_to_do(path):
+def test_a_second_process_is_refused_with_the_holder_and_a_hint(path):
     with other_process(path) as owner:
         holder = lock_holder(path)
         assert holder is not None
@@ -68,7 +68,7 @@ def test_a_second_process_is_refused_and_told_who_has_it_and_what_to_do(path):
 
 
 @pytest.mark.req("RUN-1", "AUT-20")
-def test_kill_9_frees_it_at_once_and_the_content_left_behind_keeps_nobody_out(path):
+def test_sigkill_releases_the_lock_and_its_stale_content_blocks_nobody(path):
     with other_process(path) as owner:
         owner.send_signal(signal.SIGKILL)
         owner.wait()
@@ -104,8 +104,8 @@ def test_another_path_to_the_same_file_is_the_same_file(path, tmp_path):
     store.close()
 
 
-def test_looking_takes_no_lock(path):
-    """Between the looks of one process, and while it looks, another can take the lock."""
+def test_inspecting_takes_no_lock(path):
+    """Another process can take the lock between and during inspections."""
     store = open_store(str(path), FakeClock())
     store.close()
     descriptor = os.open(sqlite_lock.lock_path(path), os.O_RDWR)
@@ -125,7 +125,7 @@ def test_looking_takes_no_lock(path):
     assert taken == [True]
 
 
-def test_where_the_kernel_cannot_be_asked_the_lock_is_tried(path, monkeypatch):
+def test_without_kernel_lock_information_the_lock_is_probed(path, monkeypatch):
     monkeypatch.setattr(sqlite_lock, "_ASK", None)
     store = open_store(str(path), FakeClock())
     holder = lock_holder(path)
@@ -135,11 +135,11 @@ def test_where_the_kernel_cannot_be_asked_the_lock_is_tried(path, monkeypatch):
     assert lock_holder(path) is None
 
 
-def test_nobody_holds_a_database_that_never_was(path):
+def test_a_missing_database_has_no_holder(path):
     assert lock_holder(path) is None
 
 
-def test_a_lock_file_with_unreadable_content_still_tells_whether_it_is_held(path):
+def test_an_unreadable_lock_file_still_shows_whether_it_is_held(path):
     lock = sqlite_lock.lock_path(path)
     store = open_store(str(path), FakeClock())
     lock.write_text("{")
@@ -160,7 +160,7 @@ def test_a_failed_opening_frees_it(path):
     assert lock_holder(path) is None
 
 
-def test_database_and_lock_are_for_their_owner_alone(path):
+def test_database_and_lock_file_are_owner_only(path):
     store = open_store(str(path), FakeClock())
     store.transact("write", lambda tx: tx.facts.put("a", 1))
     files = [file for file in path.parent.iterdir() if file.name.startswith("fleet.db")]
@@ -186,7 +186,7 @@ def test_a_url_names_a_file_or_a_server(url, expected):
 @pytest.mark.parametrize(
     "url", ["", "sqlite://", "sqlite:///", "sqlite:///:memory:", ":memory:", "mysql://h/d", "sqlite:///a.db?mode=ro"]
 )
-def test_a_url_of_another_kind_is_refused_and_told_the_forms(url):
+def test_an_unsupported_url_is_refused_with_the_valid_forms(url):
     with pytest.raises(Misconfigured, match="postgresql://user@host/database"):
         open_store(url, FakeClock())
 
