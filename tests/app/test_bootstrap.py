@@ -76,7 +76,7 @@ def test_injected_parts_serve_services_without_a_substrate_block(world: tuple[Pl
     rounds(plane)
     assert fake.instances("web") == {0: True, 1: True}
     records = plane.store.read(lambda tx: tx.outbox.list(Page()))
-    assert [one.state for one in records] == [OutboxState.SUCCEEDED] * 2
+    assert [record.state for record in records] == [OutboxState.SUCCEEDED] * 2
 
 
 @pytest.mark.req("PLB-5")
@@ -119,12 +119,12 @@ def test_status_warns_about_dry_run_and_disabled_controllers(folder: Path) -> No
         "version: 1\nservices:\n  - name: web\n    scaling: {min: 1, max: 3, signal: cpu, target: 50}\n"
     )
     plane = Plane(load_settings(folder, {"FLEET_DATA_DIR": str(folder / "data")}), clock=FakeClock())
-    told = "\n".join(plane.fleet.warnings())
+    warnings = "\n".join(plane.fleet.warnings())
     web = plane.fleet.service(local_admin(), "web")
     plane.stop()
     assert web["scaling_warning"].startswith("fleet.yml:3: the scaling block has no effect")
-    assert "nothing will change, except that external actions" in told
-    assert "the reconciler is off: nothing is proposed, but approved actions are executed" in told
+    assert "nothing will change, except that external actions" in warnings
+    assert "the reconciler is off: nothing is proposed, but approved actions are executed" in warnings
 
 
 @pytest.mark.req("ORC-1")
@@ -174,10 +174,10 @@ def test_a_manual_pass_is_selected_by_name_and_a_disabled_one_is_refused(
     down = FleetEvent(
         source="test", severity=Severity.INFO, status="firing", phase=Phase.FIRING, subject="web", fingerprint="f"
     )
-    [told] = plane.store.transact("event", lambda tx: tx.events.put([down]))
+    [receipt] = plane.store.transact("event", lambda tx: tx.events.put([down]))
     assert plane.tick("deploy_watch") == 0
     assert plane.tick("fleet_event_triage") == 1
-    assert plane.store.read(lambda tx: tx.events.get(told.seq)).remediation_status == "triaged"
+    assert plane.store.read(lambda tx: tx.events.get(receipt.seq)).remediation_status == "triaged"
     with pytest.raises(NotFound, match="no pass 'fleet_autoscaler'") as caught:  # it is off
         plane.tick("fleet_autoscaler")
     assert "fleet_reconciler" in caught.value.hint

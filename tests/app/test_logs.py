@@ -65,13 +65,13 @@ def test_a_trace_is_part_of_its_line(log_file: Path) -> None:
 
 
 def test_the_file_stays_owner_only_after_rotation(log_file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    handler = next(one for one in logging.getLogger().handlers if isinstance(one, logs._OwnersFile))
+    handler = next(handler for handler in logging.getLogger().handlers if isinstance(handler, logs._OwnersFile))
     handler.maxBytes = 200
     for number in range(10):
         structlog.get_logger("here").info("line", number=number)
     files = sorted(log_file.parent.glob("plane.log*"))
     assert len(files) == 1 + logs.KEPT
-    assert {stat.S_IMODE(one.stat().st_mode) for one in files} == {0o600}
+    assert {stat.S_IMODE(path.stat().st_mode) for path in files} == {0o600}
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.architecture.test_tidy import PACKAGE, ROOT, modules, name_of, parsed
+from tests.architecture.test_style import PACKAGE, ROOT, modules, name_of, parsed
 
 NOT_FOR_THE_DOMAIN = {
     "asyncio", "concurrent", "ctypes", "http", "io", "locale", "logging", "multiprocessing", "os", "pathlib",

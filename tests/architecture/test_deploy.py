@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from fleetwarden.app.settings import ALIASES
-from tests.architecture.test_tidy import ROOT
+from tests.architecture.test_style import ROOT
 
 DEPLOY = ROOT / "deploy"
 UNIT = DEPLOY / "fleetwarden.service"
@@ -55,7 +55,7 @@ def test_the_unit_keeps_services_running_on_stop_and_does_not_restart_on_a_confi
     assert int(service["TimeoutStopSec"][0]) > 30  # the plane's grace period for calls in flight
     assert service["User"] != ["root"]
     assert service["StateDirectoryMode"] == ["0700"]
-    names = [one.partition("=")[0] for one in service["Environment"]]
+    names = [setting.partition("=")[0] for setting in service["Environment"]]
     assert set(names) <= set(ALIASES)
 
 
@@ -68,8 +68,8 @@ def test_systemd_analyze_accepts_the_unit(tmp_path: Path) -> None:
     (tmp_path / UNIT.name).write_text(text)
     command = ["systemd-analyze", "verify", "--man=no", str(tmp_path / UNIT.name)]
     checked = subprocess.run(command, capture_output=True, text=True, check=False)
-    told = [line for line in (checked.stdout + checked.stderr).splitlines() if UNIT.name in line]
-    assert told == []
+    errors = [line for line in (checked.stdout + checked.stderr).splitlines() if UNIT.name in line]
+    assert errors == []
     (tmp_path / UNIT.name).write_text(text.replace("KillMode=process", "KillMode=proces"))
     wrong = subprocess.run(command, capture_output=True, text=True, check=False)
     assert "kill mode" in wrong.stdout + wrong.stderr  # proves that the check can fail
@@ -88,7 +88,7 @@ def test_the_image_is_pinned_and_runs_as_a_non_root_user() -> None:
     after_user = [word for word, _ in final[final.index(("USER", user)) :]]
     assert "RUN" not in after_user
     pip = [rest for word, rest in steps if word == "RUN" and "pip install" in rest]
-    assert [("--require-hashes" in one, "--no-deps" in one) for one in pip] == [(True, False), (False, True)]
+    assert [("--require-hashes" in item, "--no-deps" in item) for item in pip] == [(True, False), (False, True)]
     assert not any(word == "ADD" for word, _ in steps)
     assert {"HEALTHCHECK", "ENTRYPOINT", "STOPSIGNAL", "VOLUME"} <= {word for word, _ in final}
 
@@ -120,7 +120,7 @@ def test_the_compose_file_pins_its_images_and_keeps_secrets_in_files() -> None:
         assert not any("docker.sock" in str(volume) for volume in service.get("volumes", ())), image
         for secret in service.get("secrets", ()):
             assert secret in read["secrets"]
-    assert all(one["file"].startswith("./secrets/") for one in read["secrets"].values())
+    assert all(item["file"].startswith("./secrets/") for item in read["secrets"].values())
     for file in DEPLOY.iterdir():
         if file.is_file():
             assert not SECRET.search(file.read_text(encoding="utf-8")), file.name

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.architecture.test_tidy import PACKAGE, ROOT, modules, parsed
+from tests.architecture.test_style import PACKAGE, ROOT, modules, parsed
 
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "SECURITY.md", *sorted((ROOT / "docs").rglob("*.md"))]
 LEVELS = {"IMPLEMENTED", "LAB-PROVEN", "LIVE", "1M-CERTIFIED"}

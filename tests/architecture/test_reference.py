@@ -9,7 +9,7 @@ from fleetwarden.web.application import API
 from fleetwarden.web.routes import events, external
 from fleetwarden.web.routes.records import LISTED
 from tests.architecture.test_docs import without_names
-from tests.architecture.test_tidy import ROOT
+from tests.architecture.test_style import ROOT
 
 HTTP = (ROOT / "docs" / "reference" / "http.md").read_text(encoding="utf-8")
 ROUTE_TABLE = HTTP.partition("\n## Routes\n")[2].partition("\n#")[0]

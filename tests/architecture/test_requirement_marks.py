@@ -24,14 +24,16 @@ def test_every_mark_names_requirements_in_plain_text() -> None:
     for where, arguments, keywords in marks():
         ids = [argument.value for argument in arguments if isinstance(argument, ast.Constant)]
         plain = len(ids) == len(arguments) > 0 and not keywords
-        if not plain or not all(isinstance(one, str) and REQUIREMENT.fullmatch(one) for one in ids):
+        if not plain or not all(isinstance(argument, str) and REQUIREMENT.fullmatch(argument) for argument in ids):
             wrong.append(where)
     assert wrong == []
 
 
 def test_no_mark_names_a_requirement_twice() -> None:
     assert [
-        where for where, arguments, _ in marks() if len({ast.unparse(one) for one in arguments}) < len(arguments)
+        where
+        for where, arguments, _ in marks()
+        if len({ast.unparse(argument) for argument in arguments}) < len(arguments)
     ] == []
 
 

@@ -5,7 +5,7 @@ import ast
 import pytest
 
 from fleetwarden.app.plugins.substrates import BUILT_IN
-from tests.architecture.test_tidy import PACKAGE, modules, name_of, parsed
+from tests.architecture.test_style import PACKAGE, modules, name_of, parsed
 
 ALLOWED = (
     "adapters/substrates/",

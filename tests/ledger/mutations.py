@@ -26,8 +26,8 @@ def digest(value: Any) -> str:
 
 def root(entries: Items) -> str:
     level = [
-        hashlib.sha256(b"\0" + canonical([one["position"], one["kind"], one["ref"], one["digest"]])).digest()
-        for one in entries
+        hashlib.sha256(b"\0" + canonical([entry["position"], entry["kind"], entry["ref"], entry["digest"]])).digest()
+        for entry in entries
     ]
     while len(level) > 1:
         pairs = [level[at : at + 2] for at in range(0, len(level), 2)]
@@ -47,7 +47,7 @@ def another(value: Any, random: Random) -> Any:
 
 
 def places(items: Items, *types: str) -> list[int]:
-    return [at for at, one in enumerate(items) if one["type"] in types]
+    return [at for at, item in enumerate(items) if item["type"] in types]
 
 
 def digested(entry: Item) -> Item:
@@ -59,30 +59,30 @@ def resealed(items: Items, *, chain: bool) -> Items:
     done: Items = []
     group: Items = []
     before: Mapping[str, Any] | None = None
-    for one in items:
-        told = one
-        if one["type"] == "entry":
-            group.append(one)
-        if one["type"] == "seal":
-            body = {name: value for name, value in one.items() if name not in ("type", "digest")}
+    for item in items:
+        seal = item
+        if item["type"] == "entry":
+            group.append(item)
+        if item["type"] == "seal":
+            body = {name: value for name, value in item.items() if name not in ("type", "digest")}
             body.update(root=root(group), count=len(group))
             if group:
                 body.update(first=group[0]["position"], last=group[-1]["position"])
             if chain:
                 body["previous"] = "" if before is None else before["digest"]
-            told = {"type": "seal", **body, "digest": digest({"format": 1, **body})}
-            before, group = told, []
-        done.append(told)
+            seal = {"type": "seal", **body, "digest": digest({"format": 1, **body})}
+            before, group = seal, []
+        done.append(seal)
     return done
 
 
 def numbered(items: Items) -> Items:
     """Renumber the positions from 1."""
     position, done = 0, []
-    for one in items:
-        if one["type"] == "entry":
+    for item in items:
+        if item["type"] == "entry":
             position += 1
-        done.append({**one, "position": position} if one["type"] == "entry" else one)
+        done.append({**item, "position": position} if item["type"] == "entry" else item)
     return done
 
 
@@ -96,7 +96,7 @@ def change_row(items: Items, random: Random) -> Items:
 
 def change_row_and_digest(items: Items, random: Random) -> Items:
     changed = change_row(items, random)
-    return [digested(one) if one["type"] == "entry" else one for one in changed]
+    return [digested(item) if item["type"] == "entry" else item for item in changed]
 
 
 def change_entry(items: Items, random: Random) -> Items:
@@ -139,14 +139,14 @@ def swap_rows(items: Items, random: Random) -> Items:
 
 def cut_rows(items: Items, random: Random) -> Items:
     gone = set(places(items, "entry")[-random.randrange(1, 8) :])
-    return [one for at, one in enumerate(items) if at not in gone]
+    return [item for at, item in enumerate(items) if at not in gone]
 
 
 def cut_tail_with_seals(items: Items, random: Random) -> Items:
     seals = places(items, "seal")
     kept = random.randrange(len(seals))
     start = seals[kept - 1] + 1 if kept else 1
-    return [one for at, one in enumerate(items) if at < start or at > seals[-1]]
+    return [item for at, item in enumerate(items) if at < start or at > seals[-1]]
 
 
 def change_seal(items: Items, random: Random) -> Items:
@@ -221,7 +221,7 @@ def tampered(items: Items, random: Random) -> tuple[str, Items]:
     while True:
         mutation = random.choice(MUTATIONS)
         changed = mutation(items, random)
-        body = [one for one in changed if one["type"] != "end"]
+        body = [item for item in changed if item["type"] != "end"]
         changed = [*body, {"type": "end", "items": len(body) + 1}]
         if changed != items:
             return mutation.__name__, changed

@@ -38,7 +38,7 @@ class Replay:
         """Return the equivalent of `verified(changed, key).sound`."""
         pairs = enumerate(zip(self._items, changed, strict=False))
         shared = min(len(self._items), len(changed)) - 1
-        first = next((at for at, (one, other) in pairs if one is not other and one != other), shared)
+        first = next((at for at, (item, other) in pairs if item is not other and item != other), shared)
         verifier = _forked(self._before[first])
         if verifier._report.faults:
             return False

@@ -33,7 +33,7 @@ class World:
         self.sealer.run(None)
 
     def numbers(self):
-        return [one.number for one in CheckpointFile(self.folder).all()]
+        return [checkpoint.number for checkpoint in CheckpointFile(self.folder).all()]
 
 
 @pytest.fixture
@@ -65,11 +65,11 @@ def test_an_idle_plane_signs_nothing_more(world):
 
 def test_the_signature_is_of_the_seal_and_key_and_file_are_for_their_owner_only(world):
     world.decide()
-    [told] = world.checkpoints.all()
+    [checkpoint] = world.checkpoints.all()
     key = world.checkpoints.key_file.read_bytes().strip()
-    body = canonical_json({"at": told.at, "digest": told.digest, "number": told.number})
-    assert told.signature == "hmac-sha256:" + hmac.new(key, body, hashlib.sha256).hexdigest()
-    assert told.digest == world.store.read(lambda tx: tx.ledger.tip()).digest
+    body = canonical_json({"at": checkpoint.at, "digest": checkpoint.digest, "number": checkpoint.number})
+    assert checkpoint.signature == "hmac-sha256:" + hmac.new(key, body, hashlib.sha256).hexdigest()
+    assert checkpoint.digest == world.store.read(lambda tx: tx.ledger.tip()).digest
     for file in (world.checkpoints.key_file, world.checkpoints.file):
         assert stat.S_IMODE(file.stat().st_mode) == 0o600
 

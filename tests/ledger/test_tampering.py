@@ -56,8 +56,8 @@ def test_an_untouched_ledger_verifies_and_its_unsealed_tail_is_reported(
     report = verified(items, key)
     assert report.told == []
     assert report.seals > 3
-    assert report.sealed == sum(one["type"] == "entry" for one in items)
-    assert {one["kind"] for one in items if one["type"] == "entry"} == set(ledger_verifier.ROWS)
+    assert report.sealed == sum(item["type"] == "entry" for item in items)
+    assert {item["kind"] for item in items if item["type"] == "entry"} == set(ledger_verifier.ROWS)
     assert report.tail == [("decisions", 7), ("journal", 3)]
     assert (report.checkpoints, report.unsigned, report.texts) == (1, 0, 1)
 
@@ -154,23 +154,23 @@ def test_every_edit_of_the_database_file_is_found_by_the_verifier_and_by_the_pro
 def test_the_verifier_is_a_standalone_file(items: list[dict[str, Any]], folder: Path, tmp_path: Path) -> None:
     alone = shutil.copy(VERIFIER, tmp_path / "ledger_verifier.py")
     export = tmp_path / "export.jsonl"
-    export.write_bytes(b"".join(canonical_json(one) + b"\n" for one in items))
+    export.write_bytes(b"".join(canonical_json(item) + b"\n" for item in items))
 
     def run(*arguments: object) -> subprocess.CompletedProcess[str]:
         command = [sys.executable, "-I", "-S", str(alone), *map(str, arguments)]
         return subprocess.run(command, capture_output=True, text=True, check=False, cwd=tmp_path)
 
-    told = run(export, "--key", folder / "ledger.key")
-    assert (told.returncode, told.stderr) == (0, "")
-    assert "every sealed row is as it was sealed" in told.stdout
-    assert "2 rows are not sealed yet:\n  decisions 7\n  journal 3\n" in told.stdout
+    result = run(export, "--key", folder / "ledger.key")
+    assert (result.returncode, result.stderr) == (0, "")
+    assert "every sealed row is as it was sealed" in result.stdout
+    assert "2 rows are not sealed yet:\n  decisions 7\n  journal 3\n" in result.stdout
     of_file = run("--sqlite", folder / "fleet.db", "--checkpoints", folder / "ledger-checkpoints.jsonl")
     assert of_file.returncode == 0
     assert "1 checkpoints compared, 1 of them without a look at the signature" in of_file.stdout
     export.write_text(export.read_text().replace("ann froze everything", "ann froze nothing"))
-    told = run(export)
-    assert told.returncode == 1
-    assert "journal 2 (position" in told.stdout
+    result = run(export)
+    assert result.returncode == 1
+    assert "journal 2 (position" in result.stdout
     export.write_text(export.read_text()[:-40])
     assert run(export).returncode == 2
     assert run(tmp_path / "nowhere.jsonl").returncode == 2
@@ -183,16 +183,16 @@ def test_checkpoints_signed_with_another_key_are_found(items: list[dict[str, Any
 
 def test_incremental_and_full_verification_agree(items: list[dict[str, Any]], key: bytes) -> None:
     """Also without the key, when some changes are undetectable."""
-    random, said = Random(3), Counter[bool]()
-    bare = [one for one in items if one["type"] not in ("checkpoint", "state", "tail")]
+    random, verdicts = Random(3), Counter[bool]()
+    bare = [item for item in items if item["type"] not in ("checkpoint", "state", "tail")]
     bare[-1] = {"type": "end", "items": len(bare)}
     replay = Replay(bare, None)
     for _ in range(400):
-        text = random.choice([at for at, one in enumerate(bare) if one["type"] == "text"])
+        text = random.choice([at for at, item in enumerate(bare) if item["type"] == "text"])
         changed = [*bare[:text], {**bare[text], "name": random.choice("ab")}, *bare[text + 1 :]]
         if random.random() < 0.5:
             changed[random.randrange(len(changed))] = random.choice(bare)
         sound = replay.sound(changed)
         assert sound == verified(changed, None).sound
-        said[sound] += 1
-    assert min(said[True], said[False]) > 50
+        verdicts[sound] += 1
+    assert min(verdicts[True], verdicts[False]) > 50

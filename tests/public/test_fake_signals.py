@@ -59,7 +59,7 @@ def test_threads_can_set_and_read_concurrently() -> None:
     def work(name: str) -> float:
         for number in range(300):
             signals.set(name, "q", number)
-            signals.signal_values([Pair(service=one, signal="q") for one in names], AT)
+            signals.signal_values([Pair(service=name, signal="q") for name in names], AT)
         found = value(signals, Pair(service=name, signal="q"))
         assert isinstance(found, int | float)
         return found

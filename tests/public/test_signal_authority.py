@@ -32,9 +32,9 @@ def sample(service: str, value: float, **over: object) -> authority.SentSample:
     return msgspec.structs.replace(made, **over)
 
 
-def signed(one: authority.SentSample, secret: bytes = SECRET) -> authority.SentSample:
-    told = hmac.new(secret, authority.signed_bytes(one), hashlib.sha256).hexdigest()
-    return msgspec.structs.replace(one, attestation=authority.Attestation(key_id="k1", signature=told))
+def signed(sample: authority.SentSample, secret: bytes = SECRET) -> authority.SentSample:
+    signature = hmac.new(secret, authority.signed_bytes(sample), hashlib.sha256).hexdigest()
+    return msgspec.structs.replace(sample, attestation=authority.Attestation(key_id="k1", signature=signature))
 
 
 class Meter:
@@ -127,8 +127,10 @@ def test_a_paged_provider_returns_the_newest_sample_or_a_reason_for_each_pair(
         monotonic=time.monotonic,
     )
     found = provider.signal_values(asked("web", "api", "cron", "mail", "bulk", "idle", "other"), NOW)
-    assert {pair.service: one.value for pair, one in found.items() if isinstance(one, signals.Sample)} == {"web": 4.0}
-    faults = {pair.service: one.fault for pair, one in found.items() if isinstance(one, signals.NoSample)}
+    assert {pair.service: reading.value for pair, reading in found.items() if isinstance(reading, signals.Sample)} == {
+        "web": 4.0
+    }
+    faults = {pair.service: reading.fault for pair, reading in found.items() if isinstance(reading, signals.NoSample)}
     assert faults == {
         "api": signals.SampleFault.STALE,
         "cron": signals.SampleFault.UNTRUSTED,
@@ -137,7 +139,7 @@ def test_a_paged_provider_returns_the_newest_sample_or_a_reason_for_each_pair(
         "idle": signals.SampleFault.MISSING,
         "other": signals.SampleFault.UNDEFINED,
     }
-    assert all(one.reason for one in found.values() if isinstance(one, signals.NoSample))
+    assert all(reading.reason for reading in found.values() if isinstance(reading, signals.NoSample))
 
 
 @pytest.mark.req("SIG-2", "SIG-9")
@@ -150,7 +152,7 @@ def test_a_truncated_read_reports_no_data_for_unread_pairs(
         meter, {"waiting": definition()}, authenticator=keyed, monotonic=time.monotonic, caps=caps
     )
     found = provider.signal_values(asked("a", "d"), NOW)
-    [last] = [one for one in found.values() if isinstance(one, signals.NoSample)]
+    [last] = [reading for reading in found.values() if isinstance(reading, signals.NoSample)]
     assert (last.service, last.fault) == ("d", signals.SampleFault.NOT_ASKED)
 
 

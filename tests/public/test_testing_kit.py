@@ -115,8 +115,8 @@ def test_a_restart_replaces_every_instance_under_its_key() -> None:
     before = substrate.observe([WEB], 1)["web"].instances
     assert substrate.actuate(call(clock)).ok
     after = substrate.observe([WEB], 2)["web"]
-    assert {one.key for one in after.instances} == {"k1"}
-    assert {one.identity for one in after.instances}.isdisjoint({one.identity for one in before})
+    assert {instance.key for instance in after.instances} == {"k1"}
+    assert {instance.identity for instance in after.instances}.isdisjoint({instance.identity for instance in before})
     assert after.observed_at == 2
     assert told(substrate) == ["called", "touched", "touched", "landed", "answered"]
 
@@ -141,7 +141,7 @@ def test_one_replica_of_several_is_restarted_alone() -> None:
     substrate.boot("web", 2)
     substrate.crash("web", 1)
     assert substrate.actuate(call(clock, replica=1)).ok
-    assert [one.key for one in substrate.observe([WEB], 1)["web"].instances] == ["", "k1"]
+    assert [instance.key for instance in substrate.observe([WEB], 1)["web"].instances] == ["", "k1"]
 
 
 def test_there_is_nothing_to_restart_where_nothing_was_started() -> None:

@@ -22,9 +22,9 @@ def clean() -> Iterator[None]:
 @pytest.mark.req("ACT-2", "OBS-2")
 def test_an_injected_component_applies_to_the_next_plane_and_replaces_the_previous_one() -> None:
     first, second = FakeSubstrate(FakeClock()), FakeSubstrate(FakeClock())
-    for one in (first, second):
-        wiring.set_fleet_actuator(one)
-        wiring.set_fleet_observer(one)
+    for component in (first, second):
+        wiring.set_fleet_actuator(component)
+        wiring.set_fleet_observer(component)
     put = injected()
     assert put.actuators == {"": second}
     assert put.observers == [second]

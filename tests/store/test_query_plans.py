@@ -144,7 +144,7 @@ def test_on_sqlite_no_large_table_is_scanned(sqlite, query):
         assert full == [], steps
         # Allowed scans: partial indexes that contain only open rows.
         along = [step for step in scans if step.split()[1] in LARGE]
-        assert all(any(one in step for one in OPEN) for step in along), steps
+        assert all(any(item in step for item in OPEN) for step in along), steps
 
 
 @pytest.mark.req("POL-6")

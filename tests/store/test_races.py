@@ -99,7 +99,7 @@ def test_an_outcome_and_a_settlement_never_both_count(store):
 @pytest.mark.req("RUN-2")
 def test_every_due_item_goes_to_exactly_one_claimant(store):
     drafts = [WorkDraft(kind="watch", key=f"w{number}", payload={}) for number in range(40)]
-    store.transact("enqueue", lambda tx: [tx.work.enqueue(one) for one in drafts])
+    store.transact("enqueue", lambda tx: [tx.work.enqueue(draft) for draft in drafts])
     claimants = [lambda tx, name=name: tx.work.claim(name, ["watch"], LONG, 10) for name in "abcdef"]
     claimed = Counter(item.seq for items in race(store, *claimants) for item in items)
     rest = store.transact("claim", lambda tx: tx.work.claim("g", ["watch"], LONG, 100))
@@ -147,7 +147,7 @@ def test_no_vote_is_lost_among_voters(store):
     approval = store.transact("file", lambda tx: file_approval(tx, needed=5))
     race(store, *[lambda tx, name=name: tx.approvals.vote(approval.seq, vote(name)) for name in "abcde"])
     votes = store.read(lambda tx: tx.approvals.get(approval.seq)).votes
-    assert sorted(one.by for one in votes) == list("abcde")
+    assert sorted(vote.by for vote in votes) == list("abcde")
 
 
 @pytest.mark.req("PRO-12", "PRO-1")

@@ -18,7 +18,7 @@ def write(tx, summary="x"):
 
 
 def summaries(store):
-    return [one.summary for one in store.read(lambda tx: tx.journal.list(Page(limit=500)))]
+    return [entry.summary for entry in store.read(lambda tx: tx.journal.list(Page(limit=500)))]
 
 
 def test_the_value_of_the_function_is_returned_after_the_commit(store):
@@ -137,7 +137,7 @@ def test_a_failure_after_the_commit_is_logged_and_neither_undoes_nor_hides_it(st
     entry = store.transact("write", run)
     assert store.read(lambda tx: tx.journal.list(Page())) == [entry]
     assert heard == ["still runs"]
-    [record] = [one for one in caplog.records if one.name == "fleetwarden.store"]
+    [record] = [record for record in caplog.records if record.name == "fleetwarden.store"]
     assert (record.getMessage(), record.transaction) == ("an after-commit call failed", "write")
 
 

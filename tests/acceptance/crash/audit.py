@@ -99,7 +99,7 @@ def gather(world: World, declared: Mapping[str, int], **more: Any) -> Facts:
     return Facts(
         tables=tables,
         starts=world.starts(),
-        living=[one.start for one in world.living()],
+        living=[instance.start for instance in world.living()],
         lost=world.lost(),
         told=world.told(),
         declared=declared,
@@ -131,7 +131,10 @@ def _asked(record: Row) -> int:
         case "restart_service":
             return 1 if "replica" in params else int(before["total"])
         case "deploy_service" | "rollback_service":
-            return sum(one["version"] != params["version"] or one["status"] == "down" for one in before["instances"])
+            return sum(
+                instance["version"] != params["version"] or instance["status"] == "down"
+                for instance in before["instances"]
+            )
         case _:
             return 0
 
@@ -159,16 +162,16 @@ def every_call_rests_on_a_decision(facts: Facts) -> Iterator[str]:
         elif decision["request_digest"] != record["request_digest"]:
             yield f"{_shown(record)} is not what was decided"
         request = record["request"]
-        said = [request["kind"], request["target"], request.get("identity", {}), request.get("params", {})]
-        if record["request_digest"] != _digest(said):
+        fields = [request["kind"], request["target"], request.get("identity", {}), request.get("params", {})]
+        if record["request_digest"] != _digest(fields):
             yield f"the digest of {_shown(record)} is not that of its request"
     for decision, count in live.items():
         if count > 1:
             yield f"decision D-{decision} led to {count} actions"
 
 
-def _digest(said: list[Any]) -> str:
-    text = json.dumps(said, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
+def _digest(fields: list[Any]) -> str:
+    text = json.dumps(fields, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
     return "sha256:" + hashlib.sha256(text.encode()).hexdigest()
 
 
@@ -374,11 +377,11 @@ def no_budget_slot_leaks(facts: Facts) -> Iterator[str]:
 
 def every_notice_reaches_people(facts: Facts) -> Iterator[str]:
     """Each notification is delivered at least once; a crash may duplicate it."""
-    told = Counter(facts.told)
+    delivered = Counter(facts.told)
     written = Counter(row["summary"] for row in facts.tables["journal"] if row["topic"] == "notice")
     for summary, count in written.items():
-        if told[summary] < count:
-            yield f"{summary!r} was written {count} times and told {told[summary]} times"
+        if delivered[summary] < count:
+            yield f"{summary!r} was written {count} times and told {delivered[summary]} times"
 
 
 def one_action_of_a_target_at_a_time(facts: Facts) -> Iterator[str]:

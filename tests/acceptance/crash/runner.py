@@ -43,7 +43,7 @@ from fleetwarden.ports.system import Notice
 from fleetwarden.store.factory import open_store
 from fleetwarden.store.sql.statements import Statement
 from tests.acceptance.crash import processes
-from tests.acceptance.crash.people import PERSON, People
+from tests.acceptance.crash.clients import PERSON, People
 from tests.acceptance.crash.seams import (
     ObservedActuator,
     ObservedSignaller,
@@ -291,8 +291,11 @@ class Driver(People):
     def _differs(self) -> bool:
         """Whether the processes are not as declared."""
         registry = json.loads((Path(self.plan["config"]) / "fleet.yml").read_text(encoding="utf-8"))
-        declared = {one["name"]: one["replicas"] if one["desired"] == "running" else 0 for one in registry["services"]}
-        living = [one.service for one in processes.instances(self.plan["world"])]
+        declared = {
+            service["name"]: service["replicas"] if service["desired"] == "running" else 0
+            for service in registry["services"]
+        }
+        living = [instance.service for instance in processes.instances(self.plan["world"])]
         return any(living.count(service) != count for service, count in declared.items())
 
     @staticmethod
@@ -300,12 +303,12 @@ class Driver(People):
         """Return a fingerprint that changes whenever the plane makes progress."""
         page = Page(limit=30)
         return [
-            [one.seq for one in tx.decisions.list(Page(limit=1))],
-            [(one.seq, one.state.value) for one in tx.outbox.list(page)],
-            [(one.seq, one.status.value) for one in tx.approvals.list(page)],
-            [one.seq for one in tx.executions.list(Page(limit=1))],
-            [(one.seq, one.state.value) for one in tx.work.list(page)],
-            [(one.seq, one.state.value) for one in tx.intents.list(page)],
+            [decision.seq for decision in tx.decisions.list(Page(limit=1))],
+            [(record.seq, record.state.value) for record in tx.outbox.list(page)],
+            [(approval.seq, approval.status.value) for approval in tx.approvals.list(page)],
+            [execution.seq for execution in tx.executions.list(Page(limit=1))],
+            [(item.seq, item.state.value) for item in tx.work.list(page)],
+            [(intent.seq, intent.state.value) for intent in tx.intents.list(page)],
         ]
 
     def _waits(self) -> bool:
@@ -313,11 +316,11 @@ class Driver(People):
 
         def run(tx: Tx) -> bool:
             states = (*OPEN_RECORDS, OutboxState.RECOVERY_PENDING)
-            work = [one for one in tx.work.list(Page(limit=200)) if one.kind != WATCHES or WATCHES in self.also]
+            work = [item for item in tx.work.list(Page(limit=200)) if item.kind != WATCHES or WATCHES in self.also]
             return (
                 bool(tx.outbox.in_state(*states))
                 or bool(tx.approvals.in_state(ApprovalState.GRANTED))
-                or any(one.state.value in ("ready", "leased") for one in work)
+                or any(item.state.value in ("ready", "leased") for item in work)
             )
 
         states = self.plane.loop.states
@@ -328,7 +331,7 @@ class Driver(People):
     @staticmethod
     def _uses(tx: Tx) -> Json:
         """What the product itself counts against its budgets, for the auditor to compare."""
-        targets = {(one.request.kind, one.request.target) for one in tx.decisions.list(Page(limit=500))}
+        targets = {(decision.request.kind, decision.request.target) for decision in tx.decisions.list(Page(limit=500))}
         return {
             f"{kind} {target}": len(tx.decisions.uses(kind, target, 0, dry_run=False, limit=1000))
             for kind, target in sorted(targets)
@@ -346,10 +349,10 @@ def warm_up() -> None:
     """Warm up before forking: load both engines and compile all statements."""
     for engine in ("sqlite.engine", "postgresql.engine"):
         importlib.import_module(f"fleetwarden.store.{engine}")
-    for one in gc.get_objects():
-        if isinstance(one, Statement):
-            assert one.sqlite
-            assert one.postgresql
+    for item in gc.get_objects():
+        if isinstance(item, Statement):
+            assert item.sqlite
+            assert item.postgresql
 
 
 def serve() -> None:

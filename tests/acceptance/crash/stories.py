@@ -37,7 +37,7 @@ class Story(Scenario):
 
 def _alert(world: World) -> Steps:
     """Only the playbook repairs. A restart that a crash prevented is escalated to an operator."""
-    said = datetime.now(UTC).isoformat()
+    started_at = datetime.now(UTC).isoformat()
     to_the_end = [*WATCHED, "supervision"]  # without a reconciler, health depends on this pass
     return [
         ["look"],
@@ -45,7 +45,7 @@ def _alert(world: World) -> Steps:
         to_the_end,
         ["lose", "shop", 1],
         ["arm"],
-        ["alert", "shop", said],
+        ["alert", "shop", started_at],
         to_the_end,
         ["take_over"],
         to_the_end,

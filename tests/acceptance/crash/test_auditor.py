@@ -57,7 +57,7 @@ def history(tmp_path_factory: pytest.TempPathFactory, plane_server: Server) -> I
     folder: Path = tmp_path_factory.mktemp("auditor") / "world"
     world = World(folder, SqliteDatabase(folder / "data" / "fleet.db"), plane_server)
     try:
-        scenario = next(one for one in SCENARIOS if one.name == "approval")
+        scenario = next(scenario for scenario in SCENARIOS if scenario.name == "approval")
         steps = [*stage(scenario, world), ["freeze"], ["settle", 0], ["thaw"]]
         world.run_on(steps, ["call.after#1", None])
         yield gather(world, scenario.declared)
@@ -184,7 +184,7 @@ def budget_passed(plot: Plot) -> None:
 
 
 def notice_lost(plot: Plot) -> None:
-    plot.told = [one for one in plot.told if one != plot.row("journal", topic="notice")["summary"]]
+    plot.told = [item for item in plot.told if item != plot.row("journal", topic="notice")["summary"]]
 
 
 def two_at_a_time(plot: Plot) -> None:

@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 import pytest
 
+from tests.acceptance.crash.assertions import checked
 from tests.acceptance.crash.audit import gather
 from tests.acceptance.crash.depth import FULL, KINDS, TWICE, on
-from tests.acceptance.crash.judging import checked
 from tests.acceptance.crash.scenarios import ANYWHERE, SCENARIOS, Scenario, stage
 from tests.acceptance.crash.world import NeverCame, World
 
@@ -153,10 +153,10 @@ def test_the_quick_depth_covers_every_step_and_both_databases() -> None:
 
 def test_the_full_depth_covers_every_step_of_every_scenario_and_both_databases() -> None:
     chosen = at_every_step_once()
-    assert {(one.scenario.name, one.kill) for one in chosen} == {
-        (one.scenario.name, one.kill) for one in at_every_step()
+    assert {(case.scenario.name, case.kill) for case in chosen} == {
+        (case.scenario.name, case.kill) for case in at_every_step()
     }
     for side in (".before#1", ".after#1"):
         for scenario in SCENARIOS:
-            databases = [one.database for one in chosen if one.scenario is scenario and one.kill.endswith(side)]
+            databases = [case.database for case in chosen if case.scenario is scenario and case.kill.endswith(side)]
             assert len(databases) < 2 or set(databases) == set(KINDS)

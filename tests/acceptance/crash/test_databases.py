@@ -10,13 +10,13 @@ import pytest
 from tests.acceptance.crash.scenarios import SCENARIOS, stage
 from tests.acceptance.crash.world import World
 
-APPROVAL = next(one for one in SCENARIOS if one.name == "approval")
+APPROVAL = next(scenario for scenario in SCENARIOS if scenario.name == "approval")
 
 
 def contents(world: World) -> dict[str, list[dict[str, Any]]]:
     """Every row of every table, the test's own clock among them."""
     tables = _rows(world, "SELECT tablename AS name FROM pg_tables WHERE schemaname = current_schema()")
-    return {one["name"]: world.database.rows(f'SELECT * FROM "{one["name"]}"') for one in tables}
+    return {table["name"]: world.database.rows(f'SELECT * FROM "{table["name"]}"') for table in tables}
 
 
 def numbers(world: World) -> list[int]:

@@ -51,7 +51,7 @@ def findings_of_up(world: World, declared: dict[str, int]) -> list[str]:
 def test_killing_a_threaded_plane_neither_loses_nor_repeats_an_action(
     story: str, kill: str, database: str, make_world: Callable[..., World]
 ) -> None:
-    scenario = next(one for one in SCENARIOS if one.name == story)
+    scenario = next(scenario for scenario in SCENARIOS if scenario.name == story)
     world = make_world(database, **SHORT)
     steps = stage(scenario, world)
     world.run_on(steps, [kill, None], threads=True)
@@ -98,7 +98,7 @@ def test_of_two_planes_one_dies_and_the_other_takes_over(make_world: Callable[..
     """Both share one database and host. The killed plane holds the leases and has just started a replica."""
     world = make_world("postgresql", **SHORT)
     world.declare(avenging(world), QUEUE)
-    planes = {one.pid: one for one in (world.plane(), world.standby())}
+    planes = {item.pid: item for item in (world.plane(), world.standby())}
     world.wait_for(lambda: len(world.starts()) == 3 and settled(world), "the first start")
     leader = int(
         world.database.rows("SELECT holder FROM leases WHERE cadence = 'action_executor'")[0]["holder"].split(":")[1]

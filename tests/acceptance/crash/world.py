@@ -113,7 +113,7 @@ class Service:
 
 def registry(starts: Path, services: Sequence[Service]) -> str:
     """The text of fleet.yml; JSON is YAML."""
-    return json.dumps({"version": 1, "services": [one.entry(starts) for one in services]})
+    return json.dumps({"version": 1, "services": [service.entry(starts) for service in services]})
 
 
 class NeverCame(AssertionError):
@@ -258,7 +258,9 @@ class World:
     def settle(self) -> None:
         """Wait until every live instance has logged its start; until then its shell may have a child process."""
         until = time.monotonic() + processes.PATIENCE_S
-        while Counter(one.start for one in self.living()) - Counter(self.starts()) and time.monotonic() < until:
+        while (
+            Counter(instance.start for instance in self.living()) - Counter(self.starts()) and time.monotonic() < until
+        ):
             time.sleep(0.05)
 
     def lost(self) -> list[tuple[str, int, str]]:

@@ -25,7 +25,7 @@ def main(url: str, name: str) -> None:
     gate = Gate(store, files, Wakeups(), prepared_ttl_s=3600)
     print("ready", flush=True)
     for line in sys.stdin:
-        service = next(one for one in services if one.name == line.strip())
+        service = next(service for service in services if service.name == line.strip())
         [answer] = gate.admit([a_request(service, key=ids.new(), requested_by=name)], fence=None)
         print(answer.answer.value, flush=True)
     store.close()

@@ -29,7 +29,10 @@ def kill_and_see_it_repaired(hosts: Hosts) -> None:
         os.kill(host.pids(service)[0], signal.SIGKILL)
     eventually(lambda: len(hosts.done()) >= before + 2 and hosts.as_declared(hosts.h1), hosts.told)
     eventually(lambda: (len(hosts.h1.pids("web")), len(hosts.h2.pids("far"))) == (2, 1), hosts.told)
-    assert sorted(one[:2] for one in hosts.done()[before:]) == [("restart_service", "far"), ("restart_service", "web")]
+    assert sorted(action[:2] for action in hosts.done()[before:]) == [
+        ("restart_service", "far"),
+        ("restart_service", "web"),
+    ]
 
 
 @pytest.mark.req("RUN-1")

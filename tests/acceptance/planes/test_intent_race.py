@@ -41,6 +41,6 @@ def test_one_concurrent_revision_is_accepted_and_the_others_are_stale(postgresql
             winners.add(won)
         rows = store.read(lambda tx: tx.intents.list(Page(target=SERVICE, limit=500)))
         decided = store.read(lambda tx: tx.decisions.list(Page(limit=500)))
-        assert [one.intent.revision for one in rows] == list(range(ROUNDS, 0, -1))
+        assert [row.intent.revision for row in rows] == list(range(ROUNDS, 0, -1))
         assert len(decided) == ROUNDS, "a decision whose intent was stale was kept"
         assert len(winners) > 1, "a race in which the same one always wins is none"

@@ -29,7 +29,9 @@ def make(tmp_path: Path) -> Iterator[Make]:
             wires = stack.enter_context(network(names))
             server = stack.enter_context(cluster(wires.address, wires.subnet))
             url = server.url(server.empty_database()).replace("127.0.0.1", wires.address)
-            bound = [f"  - {{name: on-{one}, process: {SLEEPS.replace('{', f'{{host: {one}, ', 1)}}}" for one in names]
+            bound = [
+                f"  - {{name: on-{name}, process: {SLEEPS.replace('{', f'{{host: {name}, ', 1)}}}" for name in names
+            ]
             web = f"  - {{name: web, replicas: 2, process: {SLEEPS}}}"
             registry = "\n".join(["version: 1", "services:", web, *bound, ""])
             hosts = Hosts(tmp_path, url, registry=registry, within=wires.within)

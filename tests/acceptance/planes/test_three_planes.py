@@ -30,14 +30,14 @@ def test_one_of_three_planes_leads_and_a_killed_leader_is_replaced(make_hosts: C
     living = [(hosts.h1, hosts.h1.plane()), (hosts.h2, hosts.h2.plane()), (hosts.h1, hosts.h1.up())]
     token = hosts.lease()[1]
     while len(living) > 1:
-        eventually(lambda: [leads(*one) for one in living].count(True) == 1, hosts.told)
-        host, leader = next(one for one in living if leads(*one))
+        eventually(lambda: [leads(*plane) for plane in living].count(True) == 1, hosts.told)
+        host, leader = next(plane for plane in living if leads(*plane))
         living.remove((host, leader))
         leader.process.kill()
         leader.process.wait()
         eventually(newer(hosts, token), hosts.told)
         token = hosts.lease()[1]
-        eventually(lambda: any(leads(*one) for one in living), hosts.told)
+        eventually(lambda: any(leads(*plane) for plane in living), hosts.told)
     [(host, plane)] = living
     eventually(lambda: leads(host, plane), hosts.told)
     service = {"h1": "web", "h2": "far"}[host.name]

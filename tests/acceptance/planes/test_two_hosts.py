@@ -31,7 +31,9 @@ def test_the_leader_proposes_and_the_plane_of_the_host_executes(make_hosts: Make
     far = hosts.h1.services()["far"]
     assert (far["observed"], far["reason_code"]) == (None, "host_silent")
     assert "no plane of host h2 has ever registered: its services are unobserved" in hosts.h1.ask("/status")["warnings"]
-    assert [one["level"] for one in hosts.h1.ask("/doctor")["findings"] if "host h2" in one["told"]] == ["error"]
+    assert [finding["level"] for finding in hosts.h1.ask("/doctor")["findings"] if "host h2" in finding["told"]] == [
+        "error"
+    ]
 
     second = hosts.h2.up()
     assert re.search(r"✓ web +2 of 2 ready", second.text), second.text
@@ -78,7 +80,7 @@ def test_a_killed_leader_is_replaced_and_its_processes_are_adopted_on_restart(ma
     hosts.h1.up()
     eventually(lambda: hosts.as_declared(hosts.h2) and hosts.as_declared(hosts.h1), hosts.told)
     assert hosts.h1.pids("web") == web
-    assert [one for one in hosts.done() if one[1] == "web"] == [("start_service", "web", "succeeded")]
+    assert [action for action in hosts.done() if action[1] == "web"] == [("start_service", "web", "succeeded")]
     assert hosts.leader() is hosts.h2
 
 

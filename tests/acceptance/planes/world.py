@@ -69,7 +69,7 @@ class Host:
             return json.load(answer)
 
     def services(self, plane: Running | None = None) -> dict[str, Any]:
-        return {one["name"]: one for one in self.ask("/services", plane)["items"]}
+        return {service["name"]: service for service in self.ask("/services", plane)["items"]}
 
     def log(self) -> str:
         return (self.data / "plane.log").read_text(encoding="utf-8")
@@ -142,7 +142,10 @@ class Hosts:
     @staticmethod
     def as_declared(host: Host) -> bool:
         services = host.services()
-        return all(one["status"] == "up" and one["ready"] == one["desired"]["replicas"] for one in services.values())
+        return all(
+            service["status"] == "up" and service["ready"] == service["desired"]["replicas"]
+            for service in services.values()
+        )
 
     def told(self) -> str:
         """Return diagnostics for a failing test."""

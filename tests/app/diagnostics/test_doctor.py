@@ -30,9 +30,9 @@ def folder(tmp_path: Path) -> Path:
 
 def examined(folder: Path, **environ: str) -> dict[str, list[tuple[str, str]]]:
     found: dict[str, list[tuple[str, str]]] = {}
-    for one in doctor.examine_here(folder, environ).findings:
-        assert one.hint or one.level == "ok", one
-        found.setdefault(one.check, []).append((one.level, one.told))
+    for finding in doctor.examine_here(folder, environ).findings:
+        assert finding.hint or finding.level == "ok", finding
+        found.setdefault(finding.check, []).append((finding.level, finding.told))
     return found
 
 
@@ -45,15 +45,15 @@ def with_store(folder: Path) -> None:
 @pytest.mark.req("RUN-11")
 def test_before_the_first_start_there_are_no_findings_and_nothing_is_created(folder: Path) -> None:
     found = examined(folder)
-    assert not [told for rows in found.values() for level, told in rows if level == "error"]
+    assert not [message for rows in found.values() for level, message in rows if level == "error"]
     assert found["plane"] == [("warning", "no plane runs here")]
     assert not (folder / "data").exists()
 
 
 @pytest.mark.req("RUN-11")
 def test_a_selected_playbook_that_is_not_installed_is_a_finding(folder: Path) -> None:
-    [(level, told)] = examined(folder, FLEET_PLAYBOOKS="nobody-brings-this")["playbooks"]
-    assert (level, "FLEET_PLAYBOOKS" in told, "nobody-brings-this" in told) == ("error", True, True)
+    [(level, message)] = examined(folder, FLEET_PLAYBOOKS="nobody-brings-this")["playbooks"]
+    assert (level, "FLEET_PLAYBOOKS" in message, "nobody-brings-this" in message) == ("error", True, True)
 
 
 @pytest.mark.req("RUN-11")
@@ -81,8 +81,8 @@ def test_files_readable_by_others_are_reported(folder: Path) -> None:
     keep_token(settings, "fw_secret")
     (folder / "data").chmod(0o755)
     token_file(settings).chmod(0o644)
-    told = [told for level, told in examined(folder)["data folder"] if level == "warning"]
-    assert [one.split(" can be")[0] for one in told] == [str(folder / "data"), str(token_file(settings))]
+    messages = [messages for level, messages in examined(folder)["data folder"] if level == "warning"]
+    assert [message.split(" can be")[0] for message in messages] == [str(folder / "data"), str(token_file(settings))]
 
 
 @pytest.mark.req("RUN-11")
@@ -123,9 +123,9 @@ def test_a_different_schema_is_reported_and_not_migrated(folder: Path, revision:
     with sqlite3.connect(database) as connection:
         connection.execute("UPDATE fleetwarden_schema SET version_num = ?", [revision])
     connection.close()
-    [(found, told)] = examined(folder)["schema"]
+    [(found, message)] = examined(folder)["schema"]
     assert found == level
-    assert revision in told
+    assert revision in message
     with sqlite3.connect(database) as connection:
         assert connection.execute("SELECT version_num FROM fleetwarden_schema").fetchone() == (revision,)
     connection.close()
@@ -174,10 +174,10 @@ def test_a_rejected_signals_file_is_a_finding_and_a_good_one_is_counted(folder: 
     (folder / "signals.yml").write_text(text)
     assert examined(folder)["signals"] == [("ok", "1 signal is declared")]
     (folder / "signals.yml").write_text(text.replace("kind: queue", "kind: quebe").replace("unit", "unti"))
-    levels, told = zip(*examined(folder)["signals"], strict=True)
+    levels, messages = zip(*examined(folder)["signals"], strict=True)
     assert set(levels) == {"error"}
-    assert all(one.startswith("signals.yml:2  signals.waiting") or "unti" in one for one in told)
-    assert len(told) >= 2
+    assert all(message.startswith("signals.yml:2  signals.waiting") or "unti" in message for message in messages)
+    assert len(messages) >= 2
 
 
 @pytest.mark.req("RUN-11", "RUN-14")
@@ -186,6 +186,6 @@ def test_a_rejected_events_file_is_a_finding_and_a_good_one_is_counted(folder: P
     (folder / "events.yml").write_text("sources: {main: {kind: alertmanager}}")
     assert examined(folder)["events"] == [("ok", "1 source of events is declared")]
     (folder / "events.yml").write_text("sources: {main: {kind: alertmanger}}")
-    [(level, told)] = examined(folder)["events"]
+    [(level, message)] = examined(folder)["events"]
     assert level == "error"
-    assert told.startswith("events.yml:1  sources.main.kind")
+    assert message.startswith("events.yml:1  sources.main.kind")

@@ -65,7 +65,7 @@ class World:
         return self.plane.explaining.explain(local_admin(), "web")
 
     def findings(self) -> list[str]:
-        return [one.told for one in examine_services(self.plane.fleet, local_admin())]
+        return [finding.told for finding in examine_services(self.plane.fleet, local_admin())]
 
 
 @pytest.fixture
@@ -126,8 +126,8 @@ def test_explain_and_doctor_say_that_the_autoscaler_is_off(world: World) -> None
 def test_doctor_reports_a_service_without_samples_until_they_arrive(world: World) -> None:
     world.up(SCALED, FLEET_AUTOSCALER="1")
     world.run(2)
-    [told] = world.findings()
-    assert told.startswith("web cannot be autoscaled: no usable sample")
+    [reported] = world.findings()
+    assert reported.startswith("web cannot be autoscaled: no usable sample")
     world.signals.set("web", "jobs", 80)
     world.run(2)
     assert world.findings() == []
@@ -136,6 +136,6 @@ def test_doctor_reports_a_service_without_samples_until_they_arrive(world: World
 @pytest.mark.req("RUN-11")
 def test_doctor_names_a_few_services_that_are_down_and_counts_the_rest(world: World) -> None:
     world.up(*(f"{{name: s{number}}}" for number in range(10)))  # the blast radius lets three start
-    told = world.findings()
-    assert all("is down: waiting for approval" in one for one in told[:NAMED])
-    assert told[NAMED:] == ["and 2 more"]
+    reported = world.findings()
+    assert all("is down: waiting for approval" in message for message in reported[:NAMED])
+    assert reported[NAMED:] == ["and 2 more"]

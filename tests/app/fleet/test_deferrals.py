@@ -57,9 +57,9 @@ def test_status_and_explain_report_a_backoff_its_end_and_how_to_clear_it(world: 
     item = world.plane.fleet.service(local_admin(), "db")
     assert (item["reason_code"], item["retry_at"] is not None) == ("backing_off", True)
     assert "failed once" in item["reason"]
-    told = world.plane.explaining.explain(local_admin(), "db")
-    assert (told["verdict"], told["reason"]) == ("nothing", item["reason"])
-    assert told["would_change_if"] == [
+    explanation = world.plane.explaining.explain(local_admin(), "db")
+    assert (explanation["verdict"], explanation["reason"]) == ("nothing", item["reason"])
+    assert explanation["would_change_if"] == [
         f"the time is after {item['retry_at']}",
         "db is declared differently (now: fleet.yml:3)",
         "a person proposes it (fleetwarden action propose restart_service db --reason …)",
@@ -74,21 +74,21 @@ def test_status_and_explain_name_what_a_service_waits_for(world: World) -> None:
     world.round()
     item = world.plane.fleet.service(local_admin(), "web")
     assert (item["reason_code"], item["depends_on"]) == ("waits_for", ["db"])
-    told = world.plane.explaining.explain(local_admin(), "web")
-    assert told["verdict"] == "nothing"
-    assert "it depends on db, which is down" in str(told["reason"])
-    assert told["would_change_if"] == ["what it depends on is ready (fleetwarden explain db)"]
+    explanation = world.plane.explaining.explain(local_admin(), "web")
+    assert explanation["verdict"] == "nothing"
+    assert "it depends on db, which is down" in str(explanation["reason"])
+    assert explanation["would_change_if"] == ["what it depends on is ready (fleetwarden explain db)"]
     assert "failed once" in world.plane.explaining.explain(local_admin(), "db")["reason"]
 
 
 @pytest.mark.req("HLT-2", "HLT-1")
 def test_injected_health_can_block_all_actions(tmp_path: Path) -> None:
-    told = [HealthStatus.DEGRADED]
+    statuses = [HealthStatus.DEGRADED]
 
     def health() -> FleetHealthEvidence:
-        well = told[0] is HealthStatus.HEALTHY
+        well = statuses[0] is HealthStatus.HEALTHY
         return FleetHealthEvidence(
-            status=told[0],
+            status=statuses[0],
             ready=True,
             convergence_ready=well,
             autoscaling_ready=well,
@@ -101,7 +101,7 @@ def test_injected_health_can_block_all_actions(tmp_path: Path) -> None:
     made.round()
     assert made.fake.instances("db") == {0: False}
     assert "health is degraded" in made.plane.fleet.service(local_admin(), "db")["reason"]
-    told[0] = HealthStatus.HEALTHY
+    statuses[0] = HealthStatus.HEALTHY
     made.round()
     made.plane.stop()
     assert made.fake.instances("db") == {0: True}
@@ -135,7 +135,9 @@ def test_a_slow_pass_with_fast_observers_is_reported_and_blocks_nothing(world: W
     world.plane.tick("fleet_reconciler")
     world.plane.tick("supervision")
     assert world.plane.fleet.health()[1]
-    [told] = [one for one in world.plane.diagnosis.examine(local_admin())["findings"] if "is slow" in one["told"]]
+    [told] = [
+        finding for finding in world.plane.diagnosis.examine(local_admin())["findings"] if "is slow" in finding["told"]
+    ]
     assert (told["level"], told["told"].split(" took")[0]) == ("warning", "fleet_reconciler is slow: its last pass")
     world.fake.crash("db", 0)
     world.round()

@@ -24,7 +24,7 @@ def service(**fields: Any) -> Service:
 
 
 def limits(**fields: Any) -> dict[str, Any]:
-    return {one["limit"]: one["numbers"] for one in _scaling_limits(service(**fields))}
+    return {item["limit"]: item["numbers"] for item in _scaling_limits(service(**fields))}
 
 
 @pytest.mark.req("ASC-12", "ASC-15")
@@ -46,10 +46,13 @@ def test_percent_steps_and_the_stabilization_window_are_shown() -> None:
 
 @pytest.mark.req("ASC-12")
 def test_at_a_bound_it_is_the_bound_that_would_have_to_change() -> None:
-    told: dict[str, Any] = {"scaling": {"code": "at_max", "until": None, "streak": "", "samples": 0}, "approval": None}
-    assert "scaling.max" in _scaling_would_change(told, service())[0]
-    told["scaling"]["code"] = "deadband"
-    assert "10%" in _scaling_would_change(told, service(behavior={}))[0]
+    result: dict[str, Any] = {
+        "scaling": {"code": "at_max", "until": None, "streak": "", "samples": 0},
+        "approval": None,
+    }
+    assert "scaling.max" in _scaling_would_change(result, service())[0]
+    result["scaling"]["code"] = "deadband"
+    assert "10%" in _scaling_would_change(result, service(behavior={}))[0]
 
 
 @pytest.mark.req("ORC-4")
@@ -69,8 +72,8 @@ def test_policy_check_lists_the_services_that_it_could_not_check(tmp_path: Path)
     policy.write_text("version: 1\noptions: {watch_scale_down: true}\n")
     assert check_policy(policy).warnings == ()
     fleet.write_text("version: 1\nservices:\n  - name: web\n  - nam: db\n")
-    told = check_policy(policy).warnings
-    assert {(Path(one.file).name, one.line) for one in told} == {("fleet.yml", 4)}
+    result = check_policy(policy).warnings
+    assert {(Path(warning.file).name, warning.line) for warning in result} == {("fleet.yml", 4)}
     fleet.write_text("version: [\n")
-    assert all("fleet.yml" in one.file for one in check_policy(policy).problems)
+    assert all("fleet.yml" in problem.file for problem in check_policy(policy).problems)
     assert check_policy(policy).problems

@@ -36,8 +36,8 @@ def logs(*, here: bool = True, source: bool = True) -> ReplicaLogs:
 
 @pytest.mark.req("RUN-5")
 def test_lines_are_redacted() -> None:
-    [told] = cast(Any, logs().of(local_admin(), "web"))["instances"]
-    assert (told["id"], told["lines"][0], "abcdef" in told["lines"][1]) == ("0", "up", False)
+    [replica] = cast(Any, logs().of(local_admin(), "web"))["instances"]
+    assert (replica["id"], replica["lines"][0], "abcdef" in replica["lines"][1]) == ("0", "up", False)
 
 
 @pytest.mark.req("RUN-5")

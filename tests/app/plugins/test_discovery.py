@@ -80,8 +80,8 @@ def test_an_installed_notifier_receives_its_routed_messages(install: Install, tm
     install("[fleetwarden.notifiers]\npagers = acme_fleet_parts:Pager\nempty = acme_fleet_parts:Nothing\n")
     channel = AppriseChannel(tmp_path, discovery.notifier)
     channel.send(Target(name="oncall", plugin="pagers"), Message(severity="error", title="t", body="b"))
-    [told] = sys.modules["acme_fleet_parts"].TOLD
-    assert (told.severity, told.summary, told.detail) == ("error", "t", {"body": "b"})
+    [message] = sys.modules["acme_fleet_parts"].TOLD
+    assert (message.severity, message.summary, message.detail) == ("error", "t", {"body": "b"})
     with pytest.raises(Misconfigured, match=r"'empty' of acme-fleet cannot be used: it has no name, notify"):
         discovery.notifier("empty")
     with pytest.raises(Misconfigured, match=r"provides 'other' in fleetwarden.notifiers \(installed: empty, pagers\)"):
@@ -136,13 +136,13 @@ def test_an_installed_playbook_runs_if_selected(install: Install, tmp_path: Path
     settings = load_settings(tmp_path / "fleet", {"FLEET_PLAYBOOKS": "tells, thinks"}, working_dir=tmp_path)
     [tells, thinks], written = with_installed(settings.fleet_playbooks)
     assert (tells.name, tells.on, tells.services) == ("tells", ("grafana:critical",), ("web*",))
-    assert [one.text for one in tells.steps] == ["call somebody"]
+    assert [item.text for item in tells.steps] == ["call somebody"]
     assert (thinks.name, thinks.steps, set(written)) == ("thinks", (), {"thinks"})
-    for chosen, told in (
+    for chosen, message in (
         (("absent",), "no installed package provides 'absent'"),
         (("wrong",), "the playbook wrong cannot be registered"),
         (("Nothing",), "it has no on, playbook, services"),
         (("tells", "tells"), "already exists"),
     ):
-        with pytest.raises(Misconfigured, match=told):
+        with pytest.raises(Misconfigured, match=message):
             with_installed(chosen)

@@ -193,7 +193,7 @@ def test_an_invalid_value_is_refused_with_its_name_location_and_reason(
         ("environment", problems(folder, **{name: value})),
         (".env:2", problems(folder, f"# settings\n{name}='{value}'")),
     ):
-        assert [f"{one.file}:{one.line}" if one.line else one.file for one in found] == [where]
+        assert [f"{item.file}:{item.line}" if item.line else item.file for item in found] == [where]
         assert found[0].reason.startswith(name)
         assert reason in found[0].reason
 
@@ -226,7 +226,7 @@ def test_all_problems_are_reported_at_once(folder: Path) -> None:
         "fleet_id=x\nRECONCILER\n"
         "ACTION_POLICY_FILE=x\nFLET_RECONCILER=1\n"
     )
-    assert [(one.line, one.reason.split(":")[0][:45]) for one in problems(folder, env)] == [
+    assert [(problem.line, problem.reason.split(":")[0][:45]) for problem in problems(folder, env)] == [
         (1, "unknown setting FLEET_RECONCILER_INTERVL (did"),
         (2, "FLEET_HTTP_PORT '99999'"),
         (3, "FLEET_LOG_LEVEL 'x'"),
@@ -265,7 +265,7 @@ def test_an_unreadable_env_file_is_an_error(folder: Path) -> None:
 # ------------------------------------------------------------------------------------------------ warnings and secrets
 def test_unknown_fleet_variables_are_reported_and_others_ignored(folder: Path) -> None:
     environ = {"FLEET_RECONCILR": "1", "FLEET_PORT": "tcp://10.0.0.1:80", "PATH": "/bin", "SCALING_X": "1"}
-    assert [one.reason for one in load(folder, **environ).warnings] == [
+    assert [problem.reason for problem in load(folder, **environ).warnings] == [
         "FLEET_PORT is not a setting and has no effect (did you mean FLEET_HTTP_PORT?)",
         "FLEET_RECONCILR is not a setting and has no effect (did you mean FLEET_RECONCILER?)",
     ]
@@ -332,7 +332,7 @@ def test_any_environment_is_accepted_or_refused_with_a_location(environ: dict[st
     try:
         settings = load_settings(None, environ, working_dir=Path("/nowhere"))
     except Misconfigured as error:
-        reasons = [one.reason for one in error.problems]
+        reasons = [problem.reason for problem in error.problems]
         assert reasons
         assert all(reason.startswith(tuple(environ)) for reason in reasons)
     else:

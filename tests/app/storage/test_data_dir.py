@@ -55,7 +55,7 @@ def test_the_token_is_written_atomically_and_owner_only(tmp_path: Path) -> None:
         os.umask(old_mask)
     assert mode_of(file) == 0o600
     assert data_dir.kept_token(settings) == "fw_two"
-    assert {one.name for one in file.parent.iterdir()} == {".gitignore", "admin.token"}
+    assert {path.name for path in file.parent.iterdir()} == {".gitignore", "admin.token"}
 
 
 def test_a_missing_token_is_none_and_an_unreadable_one_is_an_error(tmp_path: Path) -> None:

@@ -43,7 +43,7 @@ def test_a_backup_has_a_manifest_and_every_table(source, tmp_path):
     assert set(made["tables"]) == {table.name for table in METADATA.sorted_tables}
     assert made["tables"]["outbox"]["rows"] == 4
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
-    assert [one.name for one in tmp_path.iterdir() if "partial" in one.name] == []
+    assert [path.name for path in tmp_path.iterdir() if "partial" in path.name] == []
     with sqlite3.connect(file) as connection:
         assert connection.execute("SELECT count(*) FROM approvals").fetchone() == (3,)
     connection.close()
@@ -101,8 +101,8 @@ def test_a_backup_is_a_consistent_snapshot_during_writes(source, tmp_path):
 def test_open_actions_are_unknown_after_a_restore_and_settle_only_after_their_horizon(source, target, tmp_path):
     numbers, file = source.filled(), tmp_path / "fleet.backup"
     source.storage.back_up(file)
-    told = target.storage.restore(file, replace=False)
-    assert told["frozen"]
+    result = target.storage.restore(file, replace=False)
+    assert result["frozen"]
     store = target.open()
     now = store.read(lambda tx: tx.now())
     horizons = {}
@@ -120,7 +120,7 @@ def test_open_actions_are_unknown_after_a_restore_and_settle_only_after_their_ho
     assert ended == [ApprovalState.EXPIRED, ApprovalState.EXPIRED, ApprovalState.GRANTED]
     assert len(store.read(lambda tx: tx.tokens.all())) == 1
     entries = store.read(lambda tx: tx.journal.list(Page(kind="notice", limit=500)))
-    assert "naïve ☃ \\ \t tab\nline" in [one.summary for one in entries]
+    assert "naïve ☃ \\ \t tab\nline" in [entry.summary for entry in entries]
 
 
 def said(tx):
@@ -165,7 +165,7 @@ def test_restoring_the_same_backup_again_uses_new_ids(source, tmp_path):
         used.append(store.transact("new", lambda tx: (carried_out(tx, request("new")).seq, *said(tx))))
         store.close()
     assert used[1][0] > used[0][0] + GAP
-    assert [one < other < one + 2 * SMALL_GAP for one, other in zip(*used, strict=True)][1:] == [True, True]
+    assert [item < other < item + 2 * SMALL_GAP for item, other in zip(*used, strict=True)][1:] == [True, True]
 
 
 @pytest.mark.req("RUN-13")
@@ -179,8 +179,8 @@ def test_a_non_empty_store_is_replaced_only_on_request_and_is_backed_up(source, 
         source.storage.restore(file, replace=False)
     assert source.open().read(lambda tx: tx.outbox.get(later)).seq == later
     source.close()
-    told = source.storage.restore(file, replace=True)
-    with sqlite3.connect(told["replaced"]) as connection:
+    result = source.storage.restore(file, replace=True)
+    with sqlite3.connect(result["replaced"]) as connection:
         assert connection.execute("SELECT count(*) FROM outbox WHERE seq = ?", [later]).fetchone() == (1,)
     connection.close()
     restored = source.open()

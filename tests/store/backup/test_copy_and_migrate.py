@@ -48,9 +48,9 @@ def columns(connection, table, dialect):
 def test_a_copy_has_every_row_of_every_table(pair):
     source, target = pair
     source.filled()
-    told = source.storage.copy(target.url)
+    result = source.storage.copy(target.url)
     with sqlite3.connect(source.database) as left, psycopg.connect(target.url) as right:
-        for table in told["tables"]:
+        for table in result["tables"]:
             rows = content(left, table, "sqlite")
             if table == "facts":
                 rows = [row for row in rows if row[0] not in ("store.moved_to", "store.newest_time")]
@@ -59,8 +59,8 @@ def test_a_copy_has_every_row_of_every_table(pair):
                 others = content(right, table, "postgresql")
             assert rows == others, table
     left.close()
-    assert told["rows"] > 20
-    assert told["ledger"]["sound"] is True
+    assert result["rows"] > 20
+    assert result["ledger"]["sound"] is True
 
 
 @pytest.mark.req("RUN-13")
@@ -159,7 +159,7 @@ def test_an_interrupted_copy_leaves_at_most_one_live_store_and_can_be_resumed(pa
     source.storage.copy(target.url)
     store = target.open()
     assert store.read(lambda tx: tx.outbox.get(numbers["running"])).state is OutboxState.RUNNING
-    targets = [one.request.target for one in store.read(lambda tx: tx.outbox.list(Page(limit=100)))]
+    targets = [record.request.target for record in store.read(lambda tx: tx.outbox.list(Page(limit=100)))]
     assert ("more" in targets) == (stage == "load")
 
 
@@ -233,17 +233,17 @@ def test_the_last_released_schema_is_backed_up_and_migrated_with_its_data(releas
         "outdated": True,
         "newer": False,
     }
-    told = released.storage.migrate()
-    assert (told["schema"], told["newest"], told["migrated"]) == ("0001", REVISIONS[-1], True)
+    result = released.storage.migrate()
+    assert (result["schema"], result["newest"], result["migrated"]) == ("0001", REVISIONS[-1], True)
     store = released.open()
     assert store.read(lambda tx: tx.decisions.get(1)).reason == "why"
-    assert [one.name for one in store.read(lambda tx: tx.tokens.all())] == ["ana"]
-    assert [one.reason for one in store.read(lambda tx: tx.freezes.active())] == ["lunch"]
+    assert [token.name for token in store.read(lambda tx: tx.tokens.all())] == ["ana"]
+    assert [freeze.reason for freeze in store.read(lambda tx: tx.freezes.active())] == ["lunch"]
     assert store.read(lambda tx: tx.facts.get("fleet_id")) == "f"
     store.close()
 
     again = places("sqlite")  # the backup has the old schema, and can be restored anywhere
-    restored = again.storage.restore(again.folder / told["backup"], replace=False)
+    restored = again.storage.restore(again.folder / result["backup"], replace=False)
     assert restored["schema"] == "0001"
     assert again.open().read(lambda tx: tx.decisions.get(1)).reason == "why"
 

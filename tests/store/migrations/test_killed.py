@@ -85,7 +85,7 @@ def goes_on(folder: Path, url: str) -> None:
     store.close()
     kept = sorted((folder / "data" / FOLDER).glob("*.backup"))
     assert backup in kept
-    assert {read_manifest(one).revision for one in kept if one.stat().st_size} == {OLD}
+    assert {read_manifest(item).revision for item in kept if item.stat().st_size} == {OLD}
 
 
 def folder_of(tmp_path: Path) -> Path:

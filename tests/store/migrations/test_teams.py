@@ -42,7 +42,7 @@ def counts_on(store):
     granted = store.transact(
         "grant", lambda tx: tx.approvals.move(1, came_from=ApprovalState.PENDING, to=ApprovalState.GRANTED)
     )
-    assert [one.by for one in granted.votes] == ["ann", "bob"]
+    assert [vote.by for vote in granted.votes] == ["ann", "bob"]
     assert store.transact("new", file_approval).votes == ()
 
 

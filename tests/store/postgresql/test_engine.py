@@ -28,7 +28,7 @@ def write(tx, summary="x"):
 
 
 def summaries(store):
-    return [one.summary for one in store.read(lambda tx: tx.journal.list(Page(limit=500)))]
+    return [entry.summary for entry in store.read(lambda tx: tx.journal.list(Page(limit=500)))]
 
 
 def backend(tx):

@@ -69,7 +69,9 @@ def test_a_vote_records_its_author_time_and_reason(store, database):
     approval = store.transact("file", file_approval)
     database.lapse()
     now, voted = store.transact("vote", lambda tx: (tx.now(), tx.approvals.vote(approval.seq, vote("ann"))))
-    assert [(one.by, one.decision, one.reason, one.at) for one in voted.votes] == [("ann", "approved", "fine", now)]
+    assert [(vote.by, vote.decision, vote.reason, vote.at) for vote in voted.votes] == [
+        ("ann", "approved", "fine", now)
+    ]
     assert store.read(lambda tx: tx.approvals.get(approval.seq)) == voted
 
 
@@ -80,7 +82,7 @@ def test_a_person_votes_once(store):
     with pytest.raises(Conflict, match="ann has voted"):
         store.transact("again", lambda tx: tx.approvals.vote(approval.seq, vote("ann", "denied")))
     both = store.transact("other", lambda tx: tx.approvals.vote(approval.seq, vote("bob")))
-    assert [one.by for one in both.votes] == ["ann", "bob"]
+    assert [vote.by for vote in both.votes] == ["ann", "bob"]
 
 
 @pytest.mark.req("POL-7")
@@ -178,7 +180,7 @@ def test_if_the_completion_is_lost_the_approval_stays_visible(store):
 
     with pytest.raises(RuntimeError):
         store.transact("complete", complete)
-    assert [one.seq for one in store.read(lambda tx: tx.approvals.in_state(GRANTED))] == [approval.seq]
+    assert [approval.seq for approval in store.read(lambda tx: tx.approvals.in_state(GRANTED))] == [approval.seq]
     assert store.read(lambda tx: tx.outbox.get(running.seq)) == running
 
 

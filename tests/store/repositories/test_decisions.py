@@ -231,7 +231,7 @@ def test_a_list_is_newest_first_and_pages_by_seq(store):
     seqs = store.transact("write", lambda tx: [decide(tx).seq for _ in range(5)])
     first = store.read(lambda tx: tx.decisions.list(Page(limit=2)))
     rest = store.read(lambda tx: tx.decisions.list(Page(limit=10, before=first[-1].seq)))
-    assert [one.seq for one in [*first, *rest]] == seqs[::-1]
+    assert [decision.seq for decision in [*first, *rest]] == seqs[::-1]
 
 
 def test_a_list_applies_its_filters(store, database):
@@ -245,7 +245,7 @@ def test_a_list_applies_its_filters(store, database):
     late = store.transact("late", lambda tx: decide(tx, request("web")))
 
     def listed(**filters):
-        return [one.seq for one in store.read(lambda tx: tx.decisions.list(Page(**filters)))]
+        return [decision.seq for decision in store.read(lambda tx: tx.decisions.list(Page(**filters)))]
 
     assert listed(target="web", kind="scale_service") == [scaled.seq]
     assert listed(state="allow", target="web") == [late.seq, scaled.seq]

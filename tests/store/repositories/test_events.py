@@ -63,14 +63,14 @@ def test_a_batch_is_correlated_in_order(store: Store) -> None:
         firing(start, fingerprint="f2", service="db"),
         over(start, start + SECOND),
     )
-    assert [one.duplicate for one in made] == [False, False, True, False, False, True]
+    assert [receipt.duplicate for receipt in made] == [False, False, True, False, False, True]
     first, ended, same, again, _, twice = made
     assert (same.seq, twice.seq) == (first.seq, ended.seq)
     assert get(store, first.seq).ended_by == ended.seq
     assert get(store, first.seq).ended_at == start + SECOND
     assert get(store, ended.seq).closes == first.seq
     assert get(store, again.seq).flap
-    assert {one.service: one.firing for one in store.read(lambda tx: tx.events.alerts(["web", "db"]))} == {
+    assert {event.service: event.firing for event in store.read(lambda tx: tx.events.alerts(["web", "db"]))} == {
         "web": True,
         "db": True,
     }
@@ -87,7 +87,7 @@ def test_an_outage_that_recurs_with_the_same_start_time_is_a_new_event(sqlite: D
     [again] = put(store, firing(start))
     assert again.work_seq is not None
     assert get(store, again.seq).flap
-    assert [get(store, one.seq).open for one in (first, again)] == [False, True]
+    assert [get(store, receipt.seq).open for receipt in (first, again)] == [False, True]
     [end] = put(store, over(start, now(store)))
     assert get(store, again.seq).ended_by == end.seq
     assert store.read(lambda tx: tx.events.outages("web", 0)) == 2
@@ -97,7 +97,7 @@ def test_an_outage_that_recurs_with_the_same_start_time_is_a_new_event(sqlite: D
 def test_one_alerts_resolve_does_not_end_anothers_firing(store: Store) -> None:
     start = now(store) - 60 * SECOND
     put(store, firing(start), firing(start, fingerprint="f2"), over(start, start + SECOND))
-    assert sorted(one.firing for one in store.read(lambda tx: tx.events.alerts(["web"]))) == [False, True]
+    assert sorted(event.firing for event in store.read(lambda tx: tx.events.alerts(["web"]))) == [False, True]
 
 
 @pytest.mark.req("OBS-3", "PLB-2")
@@ -112,14 +112,14 @@ def test_repeated_and_late_events_are_not_new_outages(store: Store) -> None:
         firing(start + SECOND, fingerprint="k", repeating=True),
         firing(start, fingerprint="p", class_=EventClass.PRESSURE),
     )
-    assert [one.duplicate for one in made] == [False] * 5
+    assert [receipt.duplicate for receipt in made] == [False] * 5
     assert get(store, made[3].seq).repeat_of == made[2].seq
     assert get(store, made[1].seq).late
     found = store.read(lambda tx: tx.events.down_events("web", 0))
-    assert [one.seq for one in found] == [made[2].seq, made[0].seq]
+    assert [receipt.seq for receipt in found] == [made[2].seq, made[0].seq]
     assert store.read(lambda tx: tx.events.down_events("web", tx.now() + SECOND)) == []
     put(store, over(start, start + 9 * SECOND, fingerprint="k"))
-    assert [get(store, one.seq).ended_at for one in made[2:4]] == [start + 9 * SECOND] * 2
+    assert [get(store, receipt.seq).ended_at for receipt in made[2:4]] == [start + 9 * SECOND] * 2
 
 
 @pytest.mark.req("OBS-3", "PLB-2")
@@ -136,22 +136,22 @@ def test_simultaneous_alerts_are_one_outage(store: Store) -> None:
 
 @pytest.mark.req("PLB-4")
 def test_a_remediation_log_grows_up_to_its_limit(store: Store) -> None:
-    [one] = put(store, firing(now(store)))
-    kept = store.transact("log", lambda tx: tx.events.append_log(one.seq, {"step": "confirm"}, status="running"))
+    [item] = put(store, firing(now(store)))
+    kept = store.transact("log", lambda tx: tx.events.append_log(item.seq, {"step": "confirm"}, status="running"))
     assert (kept.remediation_status, kept.remediation_log[0]["step"]) == ("running", "confirm")
     assert kept.remediation_log[0]["at"].endswith("Z")
-    kept = store.transact("status", lambda tx: tx.events.set_status(one.seq, "done"))
+    kept = store.transact("status", lambda tx: tx.events.set_status(item.seq, "done"))
     assert (kept.remediation_status, len(kept.remediation_log)) == ("done", 1)
 
     def fill(tx: Any) -> None:
         for number in range(LOG_ENTRIES_MAX):
-            tx.events.append_log(one.seq, {"step": str(number)})
+            tx.events.append_log(item.seq, {"step": str(number)})
 
     with pytest.raises(Refused, match="limit"):
         store.transact("fill", fill)
-    assert len(get(store, one.seq).remediation_log) == 1
+    assert len(get(store, item.seq).remediation_log) == 1
     with pytest.raises(NotFound, match="no event"):
-        get(store, one.seq + 1000)
+        get(store, item.seq + 1000)
 
 
 @pytest.mark.req("EVT-1")
@@ -166,10 +166,10 @@ def test_an_oversized_event_rolls_back_its_batch(store: Store) -> None:
 def test_events_are_listed_newest_first_by_service_source_and_phase(store: Store) -> None:
     start = now(store) - 60 * SECOND
     made = put(store, firing(start), over(start, start + 1), firing(start, service=None, source="grafana"))
-    seqs = [one.seq for one in made]
+    seqs = [receipt.seq for receipt in made]
 
     def listed(**page: Any) -> list[int]:
-        return [one.seq for one in store.read(lambda tx: tx.events.list(Page(**page)))]
+        return [event.seq for event in store.read(lambda tx: tx.events.list(Page(**page)))]
 
     assert listed() == seqs[::-1]
     assert listed(limit=1) == [seqs[2]]
@@ -190,7 +190,7 @@ def test_old_events_are_pruned_in_bounded_batches_and_ids_are_not_reused(store: 
     assert store.transact("prune", lambda tx: tx.events.prune(oldest + 1)) == 1
     assert store.read(lambda tx: (tx.events.oldest(), tx.events.alerts(["web"]))) == (None, [])
     [again] = put(store, firing(9))
-    assert again.seq > max(one.seq for one in made)
+    assert again.seq > max(receipt.seq for receipt in made)
 
 
 @pytest.mark.req("EVT-1")
@@ -199,5 +199,5 @@ def test_many_rows_are_numbered_above_an_epochs_floor(sqlite: Any) -> None:
     store._connection.execute("INSERT INTO number_floors (name, floor) VALUES ('events', 500), ('work_items', 700)")
     first = put(store, *(firing(at, fingerprint=f"f{at}") for at in range(1, 4)))
     second = put(store, firing(9))
-    assert [one.seq for one in (*first, *second)] == [501, 502, 503, 504]
-    assert [one.work_seq for one in (*first, *second)] == [701, 702, 703, 704]
+    assert [receipt.seq for receipt in (*first, *second)] == [501, 502, 503, 504]
+    assert [receipt.work_seq for receipt in (*first, *second)] == [701, 702, 703, 704]

@@ -35,7 +35,7 @@ def draft(record, state=ExecutionState.EXECUTED, at=1_000, **changed):
 
 
 def written(store, *drafts):
-    return store.transact("write", lambda tx: [tx.executions.append(one) for one in drafts])
+    return store.transact("write", lambda tx: [tx.executions.append(draft) for draft in drafts])
 
 
 def test_an_execution_is_read_back_as_it_was_written(store):

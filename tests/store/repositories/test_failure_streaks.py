@@ -38,7 +38,7 @@ def test_consecutive_failures_are_counted_per_request(store, ledger):
     web: dict[str, Any] = {}
     other: dict[str, Any] = {"params": {"replica": 1}}
     ledger((FAILED, 10, web), (FAILED, 20, web), (FAILED, 30, other), (FAILED, 40, {"target": "db"}))
-    found = {(one.target, one.digest): one for one in failing(store, "web", "db", "none")}
+    found = {(streak.target, streak.digest): streak for streak in failing(store, "web", "db", "none")}
     row = found["web", request().digest()]
     assert (row.kind, row.count, row.first_at, row.last_at) == ("restart_service", 2, 10, 20)
     assert found["web", request(**other).digest()].count == 1
@@ -52,9 +52,9 @@ def test_a_success_resets_the_streaks_of_its_request_and_of_other_kinds(store, l
     second: dict[str, Any] = {"params": {"replica": 1}}
     start = {"kind": "start_service"}
     ledger((FAILED, 10, first), (FAILED, 11, second), (FAILED, 12, start), (DONE, 20, second))
-    assert [(one.digest, one.count) for one in failing(store, "web")] == [(request(**first).digest(), 1)]
+    assert [(streak.digest, streak.count) for streak in failing(store, "web")] == [(request(**first).digest(), 1)]
     ledger((FAILED, 30, second), (FAILED, 40, first), (DONE, 50, start), (FAILED, 60, first))
-    assert [(one.digest, one.count) for one in failing(store, "web")] == [(request(**first).digest(), 1)]
+    assert [(streak.digest, streak.count) for streak in failing(store, "web")] == [(request(**first).digest(), 1)]
 
 
 @pytest.mark.req("REC-6")
@@ -62,6 +62,6 @@ def test_dry_runs_unknown_outcomes_and_old_failures_are_ignored(store, ledger):
     ledger((FAILED, 10, {}), (FAILED, 20, {}), (SIMULATED, 30, {}))
     record = store.transact("act", carried_out)
     written(store, draft(record, UNKNOWN, at=40))
-    assert [one.count for one in failing(store, "web")] == [2]
-    assert [one.count for one in failing(store, "web", since=10)] == [1]
+    assert [streak.count for streak in failing(store, "web")] == [2]
+    assert [streak.count for streak in failing(store, "web", since=10)] == [1]
     assert failing(store) == []

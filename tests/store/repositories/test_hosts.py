@@ -16,7 +16,7 @@ def sight(name, at, status=ServiceStatus.UP, **more):
 
 
 def publish(store, host, at, *sights, holder="p1"):
-    seen = {one.name: one for one in sights}
+    seen = {item.name: item for item in sights}
     return store.transact("publish", lambda tx: tx.hosts.publish(host, holder, at, seen))
 
 
@@ -49,7 +49,7 @@ def test_published_observations_keep_their_time_and_omitted_services_are_unobser
 
     assert publish(store, "h1", 2_000, sight("web", 2_000, ready=2), sight("db", 700)) is False
     elsewhere = store.read(lambda tx: tx.hosts.seen(besides="h2"))
-    assert {name: one.observed_at for (_, name), one in elsewhere.items()} == {"web": 2_000, "db": 700}
+    assert {name: item.observed_at for (_, name), item in elsewhere.items()} == {"web": 2_000, "db": 700}
 
     assert publish(store, "h1", 3_000, sight("web", 3_000, ServiceStatus.DOWN)) is True
     assert store.read(lambda tx: tx.hosts.seen(besides="h2")) == {
@@ -64,7 +64,7 @@ def test_an_older_observation_never_replaces_a_newer_one(store):
     assert publish(store, "h1", 1_000, sight("web", 1_000, ServiceStatus.DOWN)) is None
     assert publish(store, "h1", 2_000, sight("web", 2_000, ServiceStatus.DOWN)) is None
     assert store.read(lambda tx: tx.hosts.seen(besides="")) == {("h1", "web"): sight("web", 2_000)}
-    assert [one.holder for one in store.read(lambda tx: tx.hosts.all())] == ["p2"]
+    assert [host.holder for host in store.read(lambda tx: tx.hosts.all())] == ["p2"]
 
 
 def feed(store, mark):
@@ -88,14 +88,14 @@ def test_a_reader_of_the_journal_skips_nothing_that_is_committed_late(server):
     try:
         assert written.wait(30)
         other.transact("fast", lambda tx: tx.journal.write(topic="notice", actor="p2", summary="late number"))
-        told = list(feed(other, FeedMark()))
-        assert told == []  # not even the visible entry, since lower numbers may still commit
+        entries = list(feed(other, FeedMark()))
+        assert entries == []  # not even the visible entry, since lower numbers may still commit
     finally:
         may_commit.set()
         thread.join(30)
-    told = feed(other, FeedMark())
-    assert {one.summary for one in told} == {"early number, late commit", "late number"}
-    assert feed(other, told[-1].mark) == []
+    entries = feed(other, FeedMark())
+    assert {entry.summary for entry in entries} == {"early number, late commit", "late number"}
+    assert feed(other, entries[-1].mark) == []
 
 
 @pytest.mark.req("RUN-1")
@@ -125,7 +125,7 @@ def test_a_number_that_was_taken_before_its_transaction_began_to_count_is_not_sk
     try:
         threads[0].join(30)
         first = list(feed(store, FeedMark()))
-        assert [one.summary for one in first] == ["older transaction, higher number"]
+        assert [entry.summary for entry in first] == ["older transaction, higher number"]
     finally:
         may_commit.set()
         threads[1].join(30)

@@ -114,16 +114,16 @@ def test_putting_an_identical_intent_returns_the_existing_row(store):
 @pytest.mark.req("AUT-4", "AUT-20")
 def test_one_concurrent_revision_is_accepted_and_the_rest_are_stale(store):
     ends = race(store, *[lambda tx, n=n: put(tx, intent(desired=n)) for n in range(2, 8)])
-    accepted = [one for one in ends if isinstance(one, IntentRow)]
+    accepted = [result for result in ends if isinstance(result, IntentRow)]
     assert len(accepted) == 1
-    assert [type(one) for one in ends if isinstance(one, FleetError)] == [StaleRevision] * 5
+    assert [type(result) for result in ends if isinstance(result, FleetError)] == [StaleRevision] * 5
     assert store.read(lambda tx: tx.intents.latest("web")) == accepted[0]
 
 
 @pytest.mark.req("AUT-4")
 def test_concurrent_identical_intents_share_one_row(store):
     ends = race(store, *[put] * 5)
-    assert len({one.seq for one in ends}) == 1
+    assert len({result.seq for result in ends}) == 1
 
 
 @pytest.mark.req("AUT-5")
@@ -202,7 +202,7 @@ def test_lists_and_states(store):
         store.transact("bring", lambda tx, s=state, n=name: brought_to(tx, s, n))
         for state, name in ((S.PROPOSED, "a"), (S.EXECUTED, "b"), (S.FAILED, "c"))
     ]
-    assert [one.intent.service for one in store.read(lambda tx: tx.intents.in_state(S.PROPOSED, S.EXECUTED))] == [
+    assert [intent.intent.service for intent in store.read(lambda tx: tx.intents.in_state(S.PROPOSED, S.EXECUTED))] == [
         "a",
         "b",
     ]
@@ -223,14 +223,14 @@ def test_observations_are_stored_without_a_transition(store):
 
 
 def accepted_together(tx: Tx, *wanted: ScaleIntent) -> list[IntentRow]:
-    asked = [request(one.service, "scale_service", params={"replicas": one.desired_replicas}) for one in wanted]
-    decided = tx.decisions.append_many([decision_draft(one) for one in asked])
-    latest = tx.intents.latest_of([one.service for one in wanted])
+    asked = [request(item.service, "scale_service", params={"replicas": item.desired_replicas}) for item in wanted]
+    decided = tx.decisions.append_many([decision_draft(item) for item in asked])
+    latest = tx.intents.latest_of([item.service for item in wanted])
     return list(
         tx.intents.accept_many(
             [
-                NextRevision(intent=one, decision_seq=of.seq, latest=latest.get(one.service))
-                for one, of in zip(wanted, decided, strict=True)
+                NextRevision(intent=item, decision_seq=of.seq, latest=latest.get(item.service))
+                for item, of in zip(wanted, decided, strict=True)
             ]
         )
     )
@@ -242,18 +242,20 @@ def test_a_batch_of_revisions_equals_single_writes_and_enters_the_ledger(store):
         return [put(tx, intent("a")), *accepted_together(tx, intent("b"), intent("c")), put(tx, intent("d"))]
 
     rows = store.transact("put", run)
-    assert [store.read(lambda tx, one=one: tx.intents.get(one.seq)) for one in rows] == rows
-    assert [one.seq for one in rows] == sorted({one.seq for one in rows})
+    assert [store.read(lambda tx, item=item: tx.intents.get(item.seq)) for item in rows] == rows
+    assert [row.seq for row in rows] == sorted({row.seq for row in rows})
     entered = store.read(lambda tx: tx.ledger.tail(0, 0, 100))
-    assert sorted(one["ref"] for one in entered if one["kind"] == "decisions") == [one.decision_seq for one in rows]
-    events = [one["row"] for one in entered if one["kind"] == "ledger_events"]
-    assert [(one["topic"], one["ref"]) for one in events] == [("intent", one.seq) for one in rows]
-    assert [msgspec.json.decode(one["body"]) for one in events] == [
-        {"state": "intent_accepted", "intent": msgspec.to_builtins(one.intent), "decision_seq": one.decision_seq}
-        for one in rows
+    assert sorted(entry["ref"] for entry in entered if entry["kind"] == "decisions") == [
+        row.decision_seq for row in rows
     ]
-    for one in entered:
-        assert one["digest"] == content_digest(one["kind"], one["row"])
+    events = [entry["row"] for entry in entered if entry["kind"] == "ledger_events"]
+    assert [(event["topic"], event["ref"]) for event in events] == [("intent", row.seq) for row in rows]
+    assert [msgspec.json.decode(event["body"]) for event in events] == [
+        {"state": "intent_accepted", "intent": msgspec.to_builtins(row.intent), "decision_seq": row.decision_seq}
+        for row in rows
+    ]
+    for item in entered:
+        assert item["digest"] == content_digest(item["kind"], item["row"])
 
 
 @pytest.mark.req("AUT-4")
@@ -269,4 +271,4 @@ def test_a_batch_is_numbered_above_the_epoch_floor(sqlite):
     store = sqlite.open()
     store._connection.execute("INSERT INTO number_floors (name, floor) VALUES ('decisions', 500), ('intents', 700)")
     rows = store.transact("put", lambda tx: [*accepted_together(tx, intent("a"), intent("b")), put(tx, intent("c"))])
-    assert [(one.decision_seq, one.seq) for one in rows] == [(501, 701), (502, 702), (503, 703)]
+    assert [(row.decision_seq, row.seq) for row in rows] == [(501, 701), (502, 702), (503, 703)]

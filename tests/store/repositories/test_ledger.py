@@ -41,14 +41,14 @@ def verified(store, folder):
 
 @given(st.dictionaries(TEXT, st.none() | TEXT | st.integers(-(2**63), 2**63 - 1)))
 def test_the_verifier_and_the_store_write_values_in_the_same_form(row):
-    told = domain_ledger.content_digest("journal", row)
-    assert told == ledger_verifier.digest({"row": row, "table": "journal"})
+    expected = domain_ledger.content_digest("journal", row)
+    assert expected == ledger_verifier.digest({"row": row, "table": "journal"})
 
 
 @given(st.lists(TEXT, min_size=1, max_size=40))
 def test_the_verifier_and_the_sealer_find_the_same_root(digests):
-    leaves = [Leaf(position=at, kind="votes", ref=at, digest=one) for at, one in enumerate(digests, 1)]
-    plain = [ledger_verifier.canonical([at, "votes", at, one]) for at, one in enumerate(digests, 1)]
+    leaves = [Leaf(position=at, kind="votes", ref=at, digest=item) for at, item in enumerate(digests, 1)]
+    plain = [ledger_verifier.canonical([at, "votes", at, item]) for at, item in enumerate(digests, 1)]
     assert domain_ledger.merkle_root(leaves) == ledger_verifier.root_of(plain)
 
 
@@ -63,7 +63,7 @@ def test_every_row_is_entered_by_the_transaction_that_writes_it(store, tmp_path)
     report = verified(store, tmp_path)
     assert report.told == []
     assert (report.seals, report.sealed) == (0, 0)
-    counts = {kind: sum(one == kind for one, _ in report.tail) for kind in ledger.SEALED}
+    counts = {kind: sum(item == kind for item, _ in report.tail) for kind in ledger.SEALED}
     assert counts == {"decisions": 6, "executions": 1, "journal": 2, "approvals": 3, "votes": 3, "ledger_events": 4}
 
 
@@ -83,9 +83,9 @@ def test_ranges_are_sealed_without_a_gap_and_each_names_the_one_before(store, tm
     store.transact("happenings", ledgers.happenings)
     seal_all(store, most=5)
     seals = store.read(lambda tx: tx.ledger.seals(0, 1_000))
-    assert [one.number for one in seals] == [1, 2, 3, 4]
-    assert [(one.first, one.last) for one in seals] == [(1, 5), (6, 10), (11, 15), (16, 19)]
-    assert [one.previous for one in seals] == ["", *(one.digest for one in seals[:-1])]
+    assert [seal.number for seal in seals] == [1, 2, 3, 4]
+    assert [(seal.first, seal.last) for seal in seals] == [(1, 5), (6, 10), (11, 15), (16, 19)]
+    assert [seal.previous for seal in seals] == ["", *(seal.digest for seal in seals[:-1])]
     report = verified(store, tmp_path)
     assert (report.told, report.sealed, report.tail) == ([], 19, [])
 

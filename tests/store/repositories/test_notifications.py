@@ -34,8 +34,10 @@ def a_message(now: int, *, target: str = "oncall", subject: str = "web", due: in
 
 def put(store: Store, *rows: Delivery) -> list[Delivery]:
     store.transact("put", lambda tx: tx.deliveries.put(rows))
-    every = store.read(lambda tx: [one for name in tx.deliveries.open_targets() for one in tx.deliveries.open(name)])
-    return sorted(every, key=lambda one: one.seq)
+    every = store.read(
+        lambda tx: [delivery for name in tx.deliveries.open_targets() for delivery in tx.deliveries.open(name)]
+    )
+    return sorted(every, key=lambda item: item.seq)
 
 
 def now_of(store: Store) -> int:
@@ -93,7 +95,7 @@ def test_a_message_waits_until_due_and_can_be_expedited_after_a_failure(store: S
     now = now_of(store)
     later = now + 3600 * SECOND
     rows = put(store, a_message(now), a_message(now, subject="api", due=later), a_message(now, target="chat"))
-    assert [one.subject for one in rows] == ["web", "api", "web"]
+    assert [row.subject for row in rows] == ["web", "api", "web"]
     assert store.read(lambda tx: tx.deliveries.open_targets()) == ["chat", "oncall"]
     with pytest.raises(Conflict):
         claim(store, rows[1], 60)
@@ -112,7 +114,7 @@ def test_recent_returns_unattempted_and_newly_created_messages(store: Store) -> 
     claim(store, tried, 60)
     claim(store, fresh, 60)
     recent = store.read(lambda tx: tx.deliveries.recent("oncall", now - 50))
-    assert [one.seq for one in recent] == [old.seq, fresh.seq]
+    assert [delivery.seq for delivery in recent] == [old.seq, fresh.seq]
     assert store.read(lambda tx: tx.deliveries.recent("chat", 0)) == []
 
 
@@ -123,24 +125,26 @@ def test_messages_are_listed_counted_and_pruned(store: Store) -> None:
     claimed = claim(store, first, 60)
     store.transact("end", lambda tx: tx.deliveries.finish(claimed, state=DEAD, not_before=now, error="gone"))
     listed = store.read(lambda tx: tx.deliveries.list(Page(limit=10)))
-    assert [one.seq for one in listed] == [second.seq, first.seq]
-    assert [one.seq for one in store.read(lambda tx: tx.deliveries.list(Page(state="dead")))] == [first.seq]
-    assert [one.seq for one in store.read(lambda tx: tx.deliveries.list(Page(target="chat")))] == [second.seq]
-    counted = {(one.target, one.state): one.count for one in store.read(lambda tx: tx.deliveries.counts())}
+    assert [delivery.seq for delivery in listed] == [second.seq, first.seq]
+    assert [delivery.seq for delivery in store.read(lambda tx: tx.deliveries.list(Page(state="dead")))] == [first.seq]
+    assert [delivery.seq for delivery in store.read(lambda tx: tx.deliveries.list(Page(target="chat")))] == [second.seq]
+    counted = {
+        (delivery.target, delivery.state): delivery.count for delivery in store.read(lambda tx: tx.deliveries.counts())
+    }
     assert counted == {("oncall", "dead"): 1, ("chat", "waiting"): 1}
     prune = partial(store.transact, "prune")
     assert prune(lambda tx: tx.deliveries.prune(now)) == 0
     assert prune(lambda tx: tx.deliveries.prune(tx.now() + SECOND)) == 1
-    assert [one.seq for one in store.read(lambda tx: tx.deliveries.list(Page()))] == [second.seq]
+    assert [delivery.seq for delivery in store.read(lambda tx: tx.deliveries.list(Page()))] == [second.seq]
 
 
 @pytest.mark.req("REC-12")
 def test_a_blocked_service_is_one_row_replaced_and_removed(store: Store) -> None:
     row = BlockedRow(service="web", since=5, code="denied", reason="because")
     store.transact("put", lambda tx: tx.blocked.put(row))
-    told = msgspec.structs.replace(row, told_at=9, times=1)
-    store.transact("put", lambda tx: tx.blocked.put(told))
-    assert store.read(lambda tx: tx.blocked.all()) == {"web": told}
+    notified = msgspec.structs.replace(row, told_at=9, times=1)
+    store.transact("put", lambda tx: tx.blocked.put(notified))
+    assert store.read(lambda tx: tx.blocked.all()) == {"web": notified}
     store.transact("forget", lambda tx: tx.blocked.forget([]))
     store.transact("forget", lambda tx: tx.blocked.forget(["web", "nobody"]))
     assert store.read(lambda tx: tx.blocked.all()) == {}

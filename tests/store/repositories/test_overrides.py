@@ -42,7 +42,7 @@ def test_the_newest_override_of_a_service_is_the_only_one(store):
     store.transact("put", lambda tx: tx.service_overrides.put(wish("web")))
     store.transact("put", lambda tx: tx.service_overrides.put(wish("api")))
     newer = store.transact("put", lambda tx: tx.service_overrides.put(wish("web", replicas=0, by="bob")))
-    assert [one.service for one in store.read(lambda tx: tx.service_overrides.standing())] == ["api", "web"]
+    assert [override.service for override in store.read(lambda tx: tx.service_overrides.standing())] == ["api", "web"]
     kept, old = store.read(lambda tx: tx.service_overrides.list(Page(target="web")))
     assert kept == newer
     assert (old.ended_how, old.ended_by) == ("replaced", "bob")
@@ -57,7 +57,7 @@ def test_an_expired_override_is_inactive_even_before_its_end_is_recorded(store, 
     longer = store.transact("put", run)
     database.lapse()
     assert store.read(lambda tx: tx.service_overrides.standing()) == [longer]
-    assert [one.service for one in store.read(lambda tx: tx.service_overrides.due())] == ["api"]
+    assert [override.service for override in store.read(lambda tx: tx.service_overrides.due())] == ["api"]
 
 
 @pytest.mark.req("REC-9")
@@ -94,7 +94,7 @@ def test_the_drift_baseline_is_stored_per_service(store, database):
     store.transact("put", lambda tx: tx.baselines.put(first))
     newer = Baseline(service="web", at=9)
     other = Baseline(service="api", replicas=0, at=8)
-    store.transact("put", lambda tx: [tx.baselines.put(one) for one in (newer, other)])
+    store.transact("put", lambda tx: [tx.baselines.put(item) for item in (newer, other)])
     store.close()
     again = database.open()
     assert again.read(lambda tx: tx.baselines.all()) == {"web": newer, "api": other}

@@ -70,7 +70,7 @@ class Bench:
         return SentSample(**(fields | over))
 
     def take(self, *samples: SentSample) -> list[tuple[int, str]]:
-        return [(one.index, one.code.value) for one in self.intake.take(samples)]
+        return [(sample.index, sample.code.value) for sample in self.intake.take(samples)]
 
     def read(self, service: str = "web") -> Sample | NoSample:
         pair = Pair(service=service, signal="waiting")
@@ -212,7 +212,7 @@ def test_kept_samples_are_read_in_pages_and_each_service_gets_its_sum(
         bench.document = SignalsDocument(definitions={"waiting": WAITING}, caps=SignalCaps(page_size=size))
         pairs = {Pair(service=name, signal="waiting"): WAITING for name in ("web", "api")}
         found = bench.pushed.read(pairs)
-        assert {pair.service: one.value for pair, one in found.items() if isinstance(one, Sample)} == {
+        assert {pair.service: reading.value for pair, reading in found.items() if isinstance(reading, Sample)} == {
             "web": 15.0,
             "api": 150.0,
         }
@@ -222,7 +222,7 @@ def test_kept_samples_are_read_in_pages_and_each_service_gets_its_sum(
     after = "begin"
     while after:
         page = pages.page(asked, asked.digest(), after.removeprefix("begin"), 3, 1.0)
-        walked += [(one.service, one.source) for one in page.samples]
+        walked += [(sample.service, sample.source) for sample in page.samples]
         after = page.next
     assert walked == [(service, f"shop-{number}") for service in ("web", "api") for number in range(1, 6)]
 
@@ -236,8 +236,8 @@ def test_a_read_that_hits_its_sample_limit_resumes_without_skipping_services(ben
     seen: list[set[str]] = []
     for _ in range(3):
         found = bench.pushed.read(pairs)
-        seen.append({pair.service for pair, one in found.items() if isinstance(one, Sample)})
-        none = {one.fault for one in found.values() if isinstance(one, NoSample)}
+        seen.append({pair.service for pair, reading in found.items() if isinstance(reading, Sample)})
+        none = {reading.fault for reading in found.values() if isinstance(reading, NoSample)}
         assert none == {SampleFault.NOT_ASKED}  # services that it did not reach have no data
     assert set().union(*seen) == {"api", "web"}
 
@@ -252,7 +252,7 @@ def test_a_read_that_times_out_returns_its_samples_and_resumes(bench: Bench) -> 
     slow = PushedSignals(bench.store, monotonic=lambda: float(next(ticks)), caps=lambda: bench.document.caps)
     pairs = {Pair(service=name, signal="waiting"): WAITING for name in ("web", "api", "cron")}
     for _ in range(2):
-        found = {pair.service: one for pair, one in slow.read(pairs).items()}
+        found = {pair.service: reading for pair, reading in slow.read(pairs).items()}
         assert isinstance(found["web"], Sample)
         none = found["cron"]
         assert isinstance(none, NoSample)

@@ -48,7 +48,7 @@ def test_a_service_has_at_most_one_open_run(store: Store) -> None:
 def test_a_run_never_ends_before_it_began(store: Store) -> None:
     begin(store, a_run(10))
     store.transact("end", lambda tx: tx.shadows.end("web", 3))
-    assert [one.until for one in store.read(lambda tx: tx.shadows.of("web"))] == [10]
+    assert [run.until for run in store.read(lambda tx: tx.shadows.of("web"))] == [10]
     assert store.read(lambda tx: tx.shadows.open()) == {}
 
 
@@ -63,9 +63,9 @@ def test_only_old_closed_runs_are_pruned_in_bounded_batches(store: Store) -> Non
 
     assert store.transact("prune", lambda tx: prune(tx.shadows, 20, 9)) == 0
     assert store.transact("prune", lambda tx: prune(tx.shadows, 31, 1)) == 1
-    assert [one.at for one in store.read(lambda tx: tx.shadows.of("web"))] == [20, 30, 40]
+    assert [run.at for run in store.read(lambda tx: tx.shadows.of("web"))] == [20, 30, 40]
     assert store.transact("prune", lambda tx: prune(tx.shadows, 10**15, 9)) == 2
-    assert [one.at for one in store.read(lambda tx: tx.shadows.of("web"))] == [40]  # an open run is kept, however old
+    assert [run.at for run in store.read(lambda tx: tx.shadows.of("web"))] == [40]  # an open run is kept, however old
     assert store.read(lambda tx: tx.shadows.oldest()) is None
     assert begin(store, a_run(50), ending=True).number == 5
 
@@ -82,5 +82,5 @@ def test_a_service_keeps_a_bounded_number_of_runs(store: Store, monkeypatch: pyt
             tx.shadows.begin(a_run(at))
 
     store.transact("many", many)
-    assert [one.number for one in store.read(lambda tx: tx.shadows.of("web"))] == list(range(15, 25))
+    assert [run.number for run in store.read(lambda tx: tx.shadows.of("web"))] == list(range(15, 25))
     assert len(store.read(lambda tx: tx.shadows.of("api"))) == 1

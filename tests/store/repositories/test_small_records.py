@@ -53,13 +53,13 @@ def test_a_freeze_expiry_is_reported_once_and_not_for_active_or_lifted_ones(stor
     ends, lifted, stands = store.transact("freeze", run)
     assert (ends.scope, ends.value) == ("group", "web")
     database.lapse()
-    assert [one.seq for one in store.read(lambda tx: tx.freezes.ended())] == [ends.seq]
-    told = store.transact("tell", lambda tx: tx.freezes.told(ends.seq))
-    assert told.told_at is not None
+    assert [freeze.seq for freeze in store.read(lambda tx: tx.freezes.ended())] == [ends.seq]
+    reported = store.transact("tell", lambda tx: tx.freezes.told(ends.seq))
+    assert reported.told_at is not None
     assert store.read(lambda tx: tx.freezes.ended()) == []
-    for one in (ends, lifted, stands):
+    for item in (ends, lifted, stands):
         with pytest.raises(Conflict):
-            store.transact("again", lambda tx, one=one: tx.freezes.told(one.seq))
+            store.transact("again", lambda tx, item=item: tx.freezes.told(item.seq))
 
 
 @pytest.mark.req("POL-12")
@@ -165,7 +165,7 @@ def test_the_journal_is_read_after_a_given_entry(store):
     [first] = store.read(lambda tx: tx.journal.after(FeedMark(), topic="notice", limit=1))
     assert first.seq == seqs[0]
     after = store.read(lambda tx: tx.journal.after(first.mark, topic="notice", limit=10))
-    assert [one.seq for one in after] == [seqs[2], seqs[4]]
+    assert [item.seq for item in after] == [seqs[2], seqs[4]]
     assert store.read(lambda tx: tx.journal.after(after[-1].mark, topic="notice", limit=10)) == []
 
 

@@ -16,7 +16,7 @@ def draft(key="w1", kind="watch", **changed):
 
 
 def enqueue(store, *drafts):
-    return store.transact("enqueue", lambda tx: [tx.work.enqueue(one) for one in drafts])
+    return store.transact("enqueue", lambda tx: [tx.work.enqueue(draft) for draft in drafts])
 
 
 def claim(store, kinds=("watch",), lease=LONG, limit=10, holder="plane-1"):

@@ -29,7 +29,7 @@ PATIENT: Steps = [["settle"]]
 
 
 def slots(world: World) -> list[tuple[str, int]]:
-    return [(one.service, one.index) for one in world.living()]
+    return [(instance.service, instance.index) for instance in world.living()]
 
 
 def outbox(world: World) -> list[str]:
@@ -46,7 +46,7 @@ def approvals(world: World) -> list[str]:
 def test_on_sqlite_the_leases_of_a_dead_plane_are_free_at_once(
     story: str, kill: str, make_world: Callable[..., World]
 ) -> None:
-    scenario = next(one for one in SCENARIOS if one.name == story)
+    scenario = next(scenario for scenario in SCENARIOS if scenario.name == story)
     world = make_world("sqlite")
     steps = stage(scenario, world)
     assert world.run(steps, kill=kill)
@@ -91,8 +91,8 @@ def killed_in_a_granted_restart(world: World, kill: str) -> int:
 def command(world: World, *words: str) -> subprocess.CompletedProcess[str]:
     """A command of the product, while no plane runs."""
     process = world.command(*words)
-    said, _ = process.communicate(timeout=60)
-    return subprocess.CompletedProcess(words, process.returncode, said)
+    output, _ = process.communicate(timeout=60)
+    return subprocess.CompletedProcess(words, process.returncode, output)
 
 
 @pytest.mark.req("PRO-7", "PRO-11", "PRO-12", "AUT-10", "AUT-15")
@@ -105,8 +105,8 @@ def test_an_operator_settles_an_action_as_succeeded(database: str, make_world: C
     assert approvals(world)[2] == "granted", "an approval whose action is open neither ends nor expires"
     listed = json.loads(command(world, "recover", "list", "--json").stdout)
     assert [item["id"] for item in listed["items"]] == [f"X-{action}"]
-    told = command(world, "recover", "settle", f"X-{action}", "--as", "succeeded", "--reason", "I saw it run")
-    assert told.returncode == 0, told.stdout
+    result = command(world, "recover", "settle", f"X-{action}", "--as", "succeeded", "--reason", "I saw it run")
+    assert result.returncode == 0, result.stdout
     again = command(world, "recover", "settle", f"X-{action}", "--as", "failed", "--reason", "or not")
     assert again.returncode == 1, again.stdout
     world.declare(SHOP, QUEUE)

@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 import pytest
 
+from tests.acceptance.crash.assertions import checked
 from tests.acceptance.crash.audit import gather
 from tests.acceptance.crash.depth import FULL, KINDS, on
-from tests.acceptance.crash.judging import checked
 from tests.acceptance.crash.scenarios import ANYWHERE, stage
 from tests.acceptance.crash.stories import STORIES, Story
 from tests.acceptance.crash.world import World
@@ -43,8 +43,10 @@ def deaths(*, full: bool) -> Iterator[Death]:
 
 def parameters() -> list[object]:
     return [
-        pytest.param(one, id=f"{one.database}-{one.story.name.replace(' ', '_')}-{one.kill}", marks=on(one.database))
-        for one in deaths(full=FULL)
+        pytest.param(
+            case, id=f"{case.database}-{case.story.name.replace(' ', '_')}-{case.kill}", marks=on(case.database)
+        )
+        for case in deaths(full=FULL)
     ]
 
 
@@ -82,6 +84,6 @@ def test_an_uninterrupted_workflow_passes_its_listed_kill_points(
 
 def test_the_quick_depth_covers_every_workflow_both_sides_and_both_databases() -> None:
     chosen = list(deaths(full=False))
-    assert {one.story.name for one in chosen} == {story.name for story in STORIES}
-    assert {one.database for one in chosen} == set(KINDS)
-    assert {one.kill.partition("#")[0].rpartition(".")[2] for one in chosen} == set(SIDES)
+    assert {case.story.name for case in chosen} == {story.name for story in STORIES}
+    assert {case.database for case in chosen} == set(KINDS)
+    assert {case.kill.partition("#")[0].rpartition(".")[2] for case in chosen} == set(SIDES)

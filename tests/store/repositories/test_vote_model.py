@@ -53,7 +53,7 @@ def say(store, seq, person, teams, said):
         voted = tx.approvals.vote(seq, vote(person, said, teams=teams))
         if said == "denied":
             tx.approvals.move(seq, came_from=ApprovalState.PENDING, to=ApprovalState.REJECTED)
-        elif sum(one.decision == "approved" for one in voted.votes) >= voted.needed.count:
+        elif sum(vote.decision == "approved" for vote in voted.votes) >= voted.needed.count:
             tx.approvals.move(seq, came_from=ApprovalState.PENDING, to=ApprovalState.GRANTED)
 
     try:
@@ -76,7 +76,7 @@ def test_the_store_matches_the_model_for_any_sequence_of_votes(store, count, tea
     for person, member_of, answer in said:
         assert say(store, approval.seq, person, member_of, answer) == model.hears(person, member_of, answer)
     now = store.read(lambda tx: tx.approvals.get(approval.seq))
-    assert (now.status.value, {one.by for one in now.votes}) == (model.state, model.spoke)
+    assert (now.status.value, {vote.by for vote in now.votes}) == (model.state, model.spoke)
 
 
 @pytest.mark.req("POL-18", "POL-7")

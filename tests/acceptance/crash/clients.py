@@ -77,7 +77,7 @@ class People:
             sampled_at=self.plane.store.read(lambda tx: tx.now()),
         )
         rejected = self.plane.signals.push(PERSON, [sample])
-        assert not rejected, [msgspec.to_builtins(one) for one in rejected]
+        assert not rejected, [msgspec.to_builtins(item) for item in rejected]
 
     # --- an external action, from proposal to result
 
@@ -86,28 +86,28 @@ class People:
 
     def do_outside_claim(self, target: str) -> None:
         """Claim the action. An existing claim in our own name means that the response was lost."""
-        told = self._outside(target)
-        if told["state"] == "authorised":
-            self.plane.remedies.outside.claim(PIPELINE, told["action_id"])
+        action = self._outside(target)
+        if action["state"] == "authorised":
+            self.plane.remedies.outside.claim(PIPELINE, action["action_id"])
 
     def do_outside_deed(self, target: str) -> None:
         """Act, but only under a claim that is ours."""
-        told = self.plane.remedies.outside.show(PIPELINE, self._outside(target)["action_id"])
-        assert (told["state"], told["claimed_by"]) == ("running", PIPELINE.person), told
+        action = self.plane.remedies.outside.show(PIPELINE, self._outside(target)["action_id"])
+        assert (action["state"], action["claimed_by"]) == ("running", PIPELINE.person), action
         with (self.folder / "deeds").open("a", encoding="utf-8") as deeds:
             deeds.write(f"{OUTSIDE} {target}\n")
 
     def do_outside_result(self, target: str) -> None:
         """Report the result. A conflict means that it was already reported."""
-        told = self._outside(target)
+        action = self._outside(target)
         try:
-            self.plane.remedies.outside.report(PIPELINE, told["action_id"], ok=True, detail="merged")
+            self.plane.remedies.outside.report(PIPELINE, action["action_id"], ok=True, detail="merged")
         except Conflict as error:
             if error.code != "already_reported":
                 raise
 
     def _outside(self, target: str) -> dict[str, Any]:
-        told: dict[str, Any] = self.plane.remedies.outside.propose(
+        action: dict[str, Any] = self.plane.remedies.outside.propose(
             PIPELINE, kind=OUTSIDE, target=target, params={}, reason="tests are green", key=target
         )
-        return told
+        return action

@@ -89,7 +89,9 @@ def test_a_custom_provider_drives_a_manual_tick(tmp_path: Path) -> None:
         plane.tick("fleet_reconciler")
         report = autoscaler.autoscale_fleet(plane)
         assert report is not None
-        assert [(one.service, one.desired, one.answer) for one in report.verdicts] == [("web", 5, "accepted")]
+        assert [(verdict.service, verdict.desired, verdict.answer) for verdict in report.verdicts] == [
+            ("web", 5, "accepted")
+        ]
         plane.tick("fleet_reconciler")
         plane.tick("action_executor")
         assert len(fake.instances("web")) == 5
@@ -111,7 +113,7 @@ def test_a_catalogue_is_checked_as_a_whole() -> None:
         pools={"edge": pool}, workloads={"api": workload}, domains={"hall": contract.FailureDomain(name="hall")},
         units={"web": unit}, registrations=contract.registrations_for(unit),
     )  # fmt: skip
-    assert {one.code for one in contract.check(made)} == {"capacity", "quota"}
+    assert {problem.code for problem in contract.check(made)} == {"capacity", "quota"}
 
 
 class Pager:
@@ -132,12 +134,12 @@ class Pager:
 @pytest.mark.req("RUN-16")
 def test_a_custom_notice_uses_the_default_notifier() -> None:
     pager = Pager()
-    told = notify.Notice(severity="warning", subject="shop", summary="the till is open")
+    notice = notify.Notice(severity="warning", subject="shop", summary="the till is open")
     try:
-        assert notify.send_notification(told)  # logged, since no notifier is set
+        assert notify.send_notification(notice)  # logged, since no notifier is set
         notify.set_default_notifier(pager)
-        assert notify.send_notification(told)
-        assert not notify.send_notification(told)  # a delivery that fails raises nothing
+        assert notify.send_notification(notice)
+        assert not notify.send_notification(notice)  # a delivery that fails raises nothing
     finally:
         injection.reset()
     assert pager.heard == ["the till is open"] * 2
