@@ -15,6 +15,7 @@ from tests.docker_rig import IMAGE, NEXT_IMAGE
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("ACT-3")]
 HEALTHY = {"test": "true", "interval": "300ms"}
+LINGERS = "rm -f /tmp/exit; until test -e /tmp/exit; do sleep 0.1; done"
 
 
 def compose(rig, *words, **fields):
@@ -76,6 +77,41 @@ def test_compose_accepts_our_replicas_and_each_has_its_own_anonymous_volume(benc
     succeeds(bench.act(Kind.SCALE, service, replicas=2))
     compose(rig, "down")
     assert rig.names() == []
+
+
+def test_a_replica_does_not_share_an_anonymous_volume_that_compose_1_passed_as_a_bind(bench, rig):
+    volume = rig.docker("volume", "create")
+    found = {"project": "web", "service": "web", "oneoff": "False", "container-number": "1"}
+    labels = [f"--label=com.docker.compose.{key}={value}" for key, value in found.items()]
+    container(bench, f"--volume={volume}:/own:rw", *labels, name="web_web_1")
+    succeeds(bench.act(Kind.SCALE, bench.service(), replicas=2))
+    assert len(set(rig.inspect("(index .Mounts 0).Name", "web_web_1", "web_web_2"))) == 2
+
+
+def test_a_cleared_entrypoint_stays_cleared(bench, rig):
+    old, new = (rig.build(f"localhost/entry:{tag}", f'ENV VERSION={tag}\nENTRYPOINT ["false"]') for tag in "12")
+    fields = {"image": old, "entrypoint": [""], "command": ["sleep", "600"], "stop_grace_period": "1s"}
+    rig.compose("web", replicas=1, probe=False, **fields)
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=new))
+    succeeds(bench.act(Kind.SCALE, bench.service(), replicas=2))
+    assert rig.inspect(".Path", "web-web-1", "web-web-2") == ["sleep", "sleep"]
+
+
+def test_two_services_that_select_one_container_do_not_both_restart_it(bench, rig):
+    _, (name,) = rig.compose("web", replicas=1, probe=False, command=["sh", "-c", LINGERS], stop_grace_period="300s")
+    by_service, by_name = bench.service(), bench.service("alias", docker={"container": name})
+    calls = [bench.call(Kind.RESTART, service, left_s=400) for service in (by_service, by_name)]
+    history = bench.substrate.observer.endpoint(by_name.spec).state.history
+    (container_id,) = rig.inspect(".Id", name)
+    with ThreadPoolExecutor(1) as pool:
+        first = pool.submit(bench.actuator.actuate, calls[0])
+        try:
+            eventually(lambda: history(container_id).signalled_at > 0)  # it ignores the signal
+            second = bench.actuator.actuate(calls[1])
+        finally:
+            rig.docker("exec", "--detach", name, "touch", "/tmp/exit")
+    succeeds(first.result())
+    assert (second.code, "only one service" in second.detail) == ("target_changed", True)
 
 
 def test_scaling_down_removes_unhealthy_replicas_first_keeps_volumes_and_can_reach_zero(bench, rig):

@@ -123,7 +123,7 @@ class DockerActuator:
             act_on_swarm(operation, swarm)
         else:
             guards.check_containers(request, spec, endpoint)
-            with endpoint.acting_on(spec):
+            with endpoint.acting_on(spec, replicas):
                 ContainerActions(operation, replicas).run()
 
 

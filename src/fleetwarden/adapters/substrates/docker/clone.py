@@ -13,6 +13,7 @@ from fleetwarden.adapters.substrates.docker.engine import Json
 __all__ = ["replacement", "sibling", "with_image"]
 
 _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
+_NO_ENTRYPOINT = [""]  # an inspection shows this as null, which in a request selects the image's entrypoint
 
 
 def replacement(source: Json, defaults: Json) -> Json:
@@ -37,9 +38,15 @@ def replacement(source: Json, defaults: Json) -> Json:
 def sibling(source: Json, number: int) -> Json:
     """Another replica of a Compose service, with anonymous volumes of its own."""
     body = _copy(source, same_replica=False)
-    for mount in body["HostConfig"]["Mounts"]:
+    host = body["HostConfig"]
+    for mount in host["Mounts"]:
         if mount["Type"] == "volume" and _ANONYMOUS.fullmatch(mount.get("Source", "")):
             del mount["Source"]
+    for bind in list(host["Binds"]):  # Compose 1 passes inherited anonymous volumes this way
+        volume, target, *_ = bind.split(":")
+        if _ANONYMOUS.fullmatch(volume):
+            host["Binds"].remove(bind)
+            host["Mounts"].append({"Type": "volume", "Target": target})
     body["Labels"][labels.NUMBER] = str(number)
     return body
 
@@ -55,6 +62,7 @@ def _copy(source: Json, *, same_replica: bool) -> Json:
     body: Json = deepcopy({**source["Config"], "HostConfig": source["HostConfig"]})
     host = body["HostConfig"]
     mode = host["NetworkMode"]
+    body["Entrypoint"] = body.get("Entrypoint") or _NO_ENTRYPOINT
     host["Mounts"] = host.get("Mounts") or []
     host["Mounts"] += [{"Type": "volume", "Target": bind} for bind in host.get("Binds") or () if ":" not in bind]
     host["Binds"] = [bind for bind in host.get("Binds") or () if ":" in bind]
@@ -98,8 +106,9 @@ def _generated_macs(source: Json) -> set[str]:
 def _subtract(body: Json, defaults: Mapping[str, Json]) -> None:
     """The engine merges an image's defaults into Config, where they would override those of the next image."""
     inherited = ["User", "WorkingDir", "StopSignal", "Shell"]
-    if body.get("Entrypoint") == defaults.get("Entrypoint"):  # a custom entrypoint inherits no command
-        inherited += ["Entrypoint", "Cmd"]
+    if body["Entrypoint"] == (defaults.get("Entrypoint") or _NO_ENTRYPOINT):
+        del body["Entrypoint"]
+        inherited.append("Cmd")  # a custom entrypoint inherits no command
     for key in inherited:
         if body.get(key) == defaults.get(key):
             body.pop(key, None)

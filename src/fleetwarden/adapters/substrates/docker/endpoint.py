@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from threading import Lock
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.container import UNFINISHED, Container, ExitCause
@@ -14,6 +15,7 @@ from fleetwarden.adapters.substrates.docker.inventory import Inventory, Listed
 from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.state import EndpointState
+from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.ports.system import Clock
 
@@ -32,11 +34,12 @@ class Endpoint:
         self.listed: Sequence[Listed] = ()
         self.healers: Sequence[Container] = ()
         self.last: dict[str, Sequence[Replica]] = {}
-        self._acting: set[str] = set()
+        self._lock = Lock()
+        self._acting: list[set[str]] = []  # for each action in progress, the selectors of its containers
 
     def replicas(self, selectors: Collection[str]) -> Mapping[str, Sequence[Replica]]:
         """The replicas of each selector, in the order of their numbers."""
-        acting, remembered = set(self._acting), self.state.container_ids()
+        acting, remembered = self._in_action(), self.state.container_ids()
         self.listed = listed = self.inventory.list()
         self.state.forget(remembered.difference(entry.id for entry in listed))
         self.healers = [healer for entry in listed if entry.is_healer and (healer := self.inventory.details(entry))]
@@ -45,7 +48,7 @@ class Endpoint:
             for spec in labels.specs_of(entry.name, entry.labels or {}):
                 if (group := groups.get(spec.selector)) is not None and (container := self.inventory.details(entry)):
                     group.append(container)
-        acting |= self._acting
+        acting |= self._in_action()
         found = {selector: self._pair(group, acting=selector in acting) for selector, group in groups.items()}
         self.last.update(found)
         return found
@@ -66,13 +69,27 @@ class Endpoint:
         return Replica(container=container, leftover=leftover, cause=cause, status=status, detail=detail)
 
     @contextmanager
-    def acting_on(self, spec: DockerSpec) -> Iterator[None]:
-        """Within this block the workload's intermediate states are not failures."""
-        self._acting.add(spec.selector)
+    def acting_on(self, spec: DockerSpec, replicas: Sequence[Replica]) -> Iterator[None]:
+        """Within this block the workload's intermediate states are not failures, and no other action may change it.
+
+        A second service can select the same container: by its name instead of its Compose service, or the reverse.
+        """
+        aliases = {alias for replica in replicas for alias in labels.specs_of(replica.name, replica.container.labels)}
+        selectors = {spec.selector, *(alias.selector for alias in aliases)}
+        with self._lock:
+            if any(spec.selector in other for other in self._acting):
+                reason = f"another action is changing {spec.selector}; check that only one service selects it"
+                raise Refused(reason, code="target_changed")
+            self._acting.append(selectors)
         try:
             yield
         finally:
-            self._acting.discard(spec.selector)
+            with self._lock:
+                self._acting.remove(selectors)
+
+    def _in_action(self) -> set[str]:
+        with self._lock:
+            return set().union(*self._acting)
 
     def not_found(self, spec: DockerSpec) -> str:
         command = "docker service ls" if spec.swarm else "docker ps --all"
