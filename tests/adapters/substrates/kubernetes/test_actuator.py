@@ -1,5 +1,6 @@
 """Writes, refusals and unknown outcomes on a real cluster, under the chart's RBAC."""
 
+import dataclasses
 import json
 from contextlib import closing
 from itertools import count
@@ -9,8 +10,12 @@ import pytest
 from msgspec.structs import replace
 
 from fleetwarden.actuation import KubernetesActuator, NotCalled
+from fleetwarden.adapters.substrates.kubernetes import kubeconfig
+from fleetwarden.adapters.substrates.kubernetes.discovery import autoscaler_manifest
+from fleetwarden.adapters.substrates.kubernetes.objects import SCALERS
 from fleetwarden.adapters.substrates.kubernetes.readers import Clusters
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import InstanceStatus, Presence
 from tests.kubernetes_rig.cluster import MISSING, V1, V2, until, workload_spec
 from tests.kubernetes_rig.proxy import DROP, on_write
@@ -169,6 +174,55 @@ def test_a_stateful_set_shrinks_only_with_quorum_evidence(bench, kube):
     refused(bench, bench.call(Kind.SCALE, service, replicas=1), "quorum_unsafe", "keep more")
     assert bench.act(Kind.SCALE, service, replicas=2).ok
     assert kube.settle(kind=STATEFUL)["spec"]["replicas"] == 2
+
+
+def test_a_stateful_set_that_would_lose_its_volumes_is_not_stopped(bench, kube):
+    kube.create(replicas=1, kind=STATEFUL, persistentVolumeClaimRetentionPolicy={"whenScaled": "Delete"})
+    service = bench.declare(kind=STATEFUL, quorum=0)
+    refused(bench, bench.call(Kind.STOP, service), "deletes_volumes", "whenScaled to Retain")
+    kube.patch({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"}}}, kind=STATEFUL)
+    kube.settle(kind=STATEFUL)
+    assert bench.act(Kind.STOP, service).ok
+
+
+@pytest.mark.req("ACT-7")
+def test_the_plane_takes_down_neither_itself_nor_its_store(bench, kube, tmp_path, monkeypatch):
+    kube.create(replicas=1, kind=STATEFUL)
+    service = bench.declare(kind=STATEFUL, quorum=0)
+    monkeypatch.setattr(kubeconfig, "SERVICE_ACCOUNT", tmp_path)
+
+    def run_as(pod, namespace, store):
+        (tmp_path / "namespace").write_text(namespace)
+        clusters.environment = {**kube.environment, "KUBERNETES_SERVICE_HOST": "127.0.0.1", "HOSTNAME": pod}
+        bench.actuator = KubernetesActuator(clusters=clusters, store_url=f"postgresql://plane@{store}/plane")
+
+    with closing(Clusters(kube.environment)) as clusters:
+        for pod, namespace, store, role in [
+            ("web-0", kube.name, "db", "this plane"),
+            ("plane-1", kube.name, "web:5432", "store"),
+            ("plane-1", kube.name, "web-0.members", "store"),
+            ("plane-1", "other", f"web.{kube.name}.svc.cluster.local", "store"),
+        ]:
+            run_as(pod, namespace, store)
+            for kind, params in {Kind.STOP: {}, Kind.RESTART: {}, Kind.DEPLOY: {"version": V2}}.items():
+                refused(bench, bench.call(kind, service, **params), "self_target", role, "kubectl")
+        assert bench.act(Kind.SCALE, service, replicas=2).ok, "growth takes no pod down"
+        run_as("web-0", "other", "web")
+        assert bench.act(Kind.RESTART, service).ok, "the same names in another namespace"
+        kube.patch({"metadata": {"labels": {"fleetwarden.protected": "true"}}}, kind=STATEFUL)
+        refused(bench, bench.call(Kind.RESTART, service), "self_target", "labelled")
+
+
+def test_no_permission_is_needed_for_an_autoscaler_that_is_not_installed(bench, kube, monkeypatch):
+    kube.create(replicas=0)
+    keda = SCALERS["external_keda"]
+    monkeypatch.setitem(SCALERS, "external_keda", dataclasses.replace(keda, api="/apis/absent.example/v1"))
+    assert bench.provider.discover("kubernetes", kube.environment, {"namespace": kube.name}).services
+    with pytest.raises(NotFound, match="no HorizontalPodAutoscaler or ScaledObject"):
+        autoscaler_manifest(kube.environment, "", kube.name, "typo")
+    assert bench.act(Kind.SCALE, bench.declare(), replicas=1).ok
+    monkeypatch.setitem(SCALERS, "external_keda", dataclasses.replace(keda, api="/apis/batch/v1", plural="jobs"))
+    refused(bench, bench.call(Kind.SCALE, bench.declare(), replicas=2), "missing_permission", "jobs")
 
 
 @pytest.mark.req("K8S-8")

@@ -18,6 +18,7 @@ from fleetwarden.adapters.substrates.kubernetes import drain
 from fleetwarden.adapters.substrates.kubernetes.api import WRITE_TIMEOUT_S
 from fleetwarden.adapters.substrates.kubernetes.objects import ACTION, PODS, USED_VERSION, WORKLOADS, ZEROED, Workload
 from fleetwarden.adapters.substrates.kubernetes.readers import Clusters, Reader
+from fleetwarden.adapters.substrates.kubernetes.self_target import SelfTarget
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.kubernetes.status import pod_status
 from fleetwarden.adapters.system import SystemClock
@@ -47,11 +48,17 @@ class KubernetesActuator:
     acknowledged_is_final = True
 
     def __init__(
-        self, clock: Clock | None = None, clusters: Clusters | None = None, drain_provider: DrainProvider | None = None
+        self,
+        clock: Clock | None = None,
+        clusters: Clusters | None = None,
+        drain_provider: DrainProvider | None = None,
+        *,
+        store_url: str = "",
     ) -> None:
         self._clock = clock or SystemClock()
         self._clusters = clusters or Clusters(os.environ)
         self._drain_provider = drain_provider
+        self._self_target = SelfTarget(self._clusters.environment, store_url)
 
     def deadline_s(self, request: ActionRequest, service: Service) -> float:  # noqa: ARG002
         return DEADLINE_S
@@ -62,6 +69,7 @@ class KubernetesActuator:
             _check_request(request, service)
             cache = self._clusters.cached(spec_of(service))
             workload = cache.workload(spec_of(service))
+            self._check_not_self(request, service, workload, cache)
             _check_workload(request, service, workload, cache)
             if self._drain_provider is None:
                 self._drain(request, service, workload, cache)
@@ -94,6 +102,7 @@ class KubernetesActuator:
         self._check_deadline(call)
         workload = reader.workload(spec)
         _check_fence(call, workload)
+        self._check_not_self(request, call.service, workload, reader)
         _check_workload(request, call.service, workload, reader)
         drained = self._drain(request, call.service, workload, reader)
         patch, detail = _patch(call, workload)
@@ -113,6 +122,12 @@ class KubernetesActuator:
     def _check_deadline(self, call: ActuationCall) -> None:
         if self._clock.monotonic() >= call.deadline:
             raise NotCalled(f"the deadline for changing {call.service.spec} has passed")
+
+    def _check_not_self(self, request: ActionRequest, service: Service, workload: Workload, reader: Reader) -> None:
+        """Every action but growth takes a pod down."""
+        spec, count = spec_of(service), _count(request, service)
+        if count is None or count < workload.spec.replicas:
+            self._self_target.check(spec, workload, reader.pods(spec, workload))
 
     def _drain(
         self, request: ActionRequest, service: Service, workload: Workload, reader: Reader
@@ -200,6 +215,9 @@ def _check_workload(request: ActionRequest, service: Service, workload: Workload
     if spec.resource_version not in ("", found.resource_version, found.annotations.used_version):
         message = f"{spec} is at resourceVersion {found.resource_version}, not {spec.resource_version}"
         raise Refused(message, code="stale_version", hint="update or remove kubernetes.resource_version")
+    if request.kind == Kind.STOP and workload.spec.persistent_volume_claim_retention_policy.when_scaled == "Delete":
+        hint = "set persistentVolumeClaimRetentionPolicy.whenScaled to Retain"
+        raise Refused(f"stopping {spec} would delete its volumes", code="deletes_volumes", hint=hint)
     if _count(request, service) is not None:
         for mode, scaler in reader.scalers(spec).items():
             raise Refused(

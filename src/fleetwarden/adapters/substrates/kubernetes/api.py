@@ -83,14 +83,26 @@ class Api:
         while True:
             try:
                 page = decode(self._page(resource.path(namespace), params), model)
-            except NotFound:
-                if resource.optional:
+            except Refused as error:
+                if self.not_installed(resource, error):
                     return [], ""
                 raise
             items += page.items or ()
             if not page.metadata.next:
                 return items, page.metadata.resource_version
             params["continue"] = page.metadata.next
+
+    def not_installed(self, resource: Resource[T], error: Refused) -> bool:
+        """Whether a request failed because the cluster lacks a custom resource.
+
+        RBAC answers 403 before the server would answer 404.  API discovery, which every user may read, tells which.
+        """
+        if resource.optional and error.code == "missing_permission":
+            try:
+                self.request("GET", resource.api)
+            except Refused as discovery:
+                error = discovery
+        return resource.optional and isinstance(error, NotFound)
 
     def _page(self, path: str, params: Mapping[str, str]) -> bytes:
         """Streamed, because a response is in a reference cycle and would retain its body until the next collection."""

@@ -8,6 +8,7 @@ from contextlib import closing, suppress
 
 from fleetwarden.adapters.substrates.kubernetes.api import Api
 from fleetwarden.adapters.substrates.kubernetes.objects import SCALERS, WORKLOADS, Object, Resource, Workload
+from fleetwarden.adapters.substrates.kubernetes.self_target import PROTECTED
 from fleetwarden.adapters.substrates.kubernetes.spec import OBJECT_NAME
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
 from fleetwarden.domain.identifiers import name_problem
@@ -75,15 +76,19 @@ def _skipped(workload: Workload, namespace: str) -> str:
         return "system namespace; select it with --namespace"
     if found.owner_references:
         return f"managed by {found.owner_references[0].kind} {found.owner_references[0].name}"
-    return "this is a fleetwarden plane" if found.labels.get("app.kubernetes.io/name") == "fleetwarden" else ""
+    own = found.labels.get("app.kubernetes.io/name") == "fleetwarden" or found.labels.get(PROTECTED) == "true"
+    return "it is part of a fleetwarden plane" if own else ""
 
 
 def autoscaler_manifest(environment: Mapping[str, str], context: str, namespace: str, name: str) -> bytes:
     """The HorizontalPodAutoscaler of that name as JSON, else the ScaledObject."""
     with closing(Api(environment, context)) as api:
         for resource in reversed(SCALERS.values()):
-            with suppress(NotFound):
+            try:
                 return api.request("GET", resource.path(namespace, name)).content
+            except Refused as error:
+                if not (isinstance(error, NotFound) or api.not_installed(resource, error)):
+                    raise
         raise NotFound(
             f"no HorizontalPodAutoscaler or ScaledObject {namespace}/{name} in context {api.context().name!r}",
             hint="list them with kubectl get hpa --all-namespaces",

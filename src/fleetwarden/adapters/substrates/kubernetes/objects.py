@@ -165,6 +165,10 @@ class _Ordinals(Fields):
     start: int = 0
 
 
+class _Retention(Fields):
+    when_scaled: str = "Retain"
+
+
 class _WorkloadSpec(Fields):
     selector: Selector
     template: Template
@@ -172,6 +176,7 @@ class _WorkloadSpec(Fields):
     paused: bool = False
     update_strategy: _UpdateStrategy | None = None
     ordinals: _Ordinals = msgspec.field(default_factory=_Ordinals)
+    persistent_volume_claim_retention_policy: _Retention = msgspec.field(default_factory=_Retention)
 
 
 class _WorkloadStatus(Fields):

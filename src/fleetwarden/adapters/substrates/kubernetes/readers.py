@@ -167,7 +167,7 @@ class Clusters:
     """The readers of all declared contexts, created on first use."""
 
     def __init__(self, environment: Mapping[str, str], on_change: Callable[[str], None] = lambda _: None) -> None:
-        self._environment = environment
+        self.environment = environment
         self._on_change = on_change
         self._readers: dict[tuple[str, str], CachedReader] = {}
         self.written: dict[KubernetesSpec, tuple[float, Workload]] = {}  # our last write: monotonic time and result
@@ -175,7 +175,7 @@ class Clusters:
     def cached(self, spec: KubernetesSpec) -> CachedReader:
         key = spec.context, spec.cluster
         if key not in self._readers:
-            self._readers.setdefault(key, CachedReader(Api(self._environment, *key), self._on_change))
+            self._readers.setdefault(key, CachedReader(Api(self.environment, *key), self._on_change))
         return self._readers[key]
 
     def direct(self, spec: KubernetesSpec) -> Reader:

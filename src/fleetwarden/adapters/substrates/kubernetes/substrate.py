@@ -27,7 +27,9 @@ class KubernetesSubstrate:
             require_client()
         self._clusters = Clusters(context.environment, context.on_change)
         self.observer = KubernetesFleetObserver(self._clusters)
-        self.actuator = KubernetesActuator(context.clock, self._clusters, context.drain_provider)
+        self.actuator = KubernetesActuator(
+            context.clock, self._clusters, context.drain_provider, store_url=context.store_url
+        )
         self.evidence = PodLogs(self._clusters)
 
     def judge(self, record: OutboxRecord, observed: ObservedService) -> Judgement:
