@@ -494,6 +494,7 @@ class Plane:
             self.reconciler,
             here=lambda service: shared is None or shared.configuration.is_here(service),
             stoppable={name for name, actuator in self._actuators.items() if Kind.STOP in actuator.kinds},
+            refusal=self.executor.refusal,
         )
 
     def authenticate(self, secret: str) -> Caller:

@@ -14,7 +14,8 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import Reconciler, request_for
-from fleetwarden.domain.actions import Kind, Source
+from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.domain.actions import ActionRequest, Kind, Source
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.reconciliation.planner import PlannedAction
@@ -41,8 +42,10 @@ class FleetShutdown:
         here: Callable[[Service], bool] = lambda _: True,
         *,
         stoppable: Collection[str],
+        refusal: Callable[[ActionRequest, Service], str | None],
     ) -> None:
         """`here`: whether a service is this plane's to stop; `stoppable`: the substrates that support a stop."""
+        self._refusal = refusal
         self._stoppable = stoppable
         self._here = here
         self._clock = clock
@@ -79,15 +82,18 @@ class FleetShutdown:
         require(caller, Role.ADMIN)
         self._until = self._clock.monotonic() + PAUSE_S
         self._reconciler.paused = True
+        files = self._configuration.current()
+        effective = self._store.read(lambda tx: effective_configuration(tx, files))  # as the executor will see it
         services = [
             candidate
-            for candidate in self._configuration.current().last_good_fleet.services.values()
+            for candidate in effective.last_good_fleet.services.values()
             if candidate.spec is not None and self._here(candidate)
         ]
         observation = self._sightings.look(services)
         requests = []
         running = []
         unsupported = []
+        refused = {}
         for service in services:
             seen = observation.seen.get(service.name)
             if seen is None or seen.existing == 0 or service.mode is not Mode.LIVE or service.substrate not in acting:
@@ -95,7 +101,6 @@ class FleetShutdown:
             if service.substrate not in self._stoppable:
                 unsupported.append(service.name)
                 continue
-            running.append(service.name)
             need = PlannedAction(kind=Kind.STOP, params={}, direction="down", reason=reason)
             request = request_for(
                 need,
@@ -106,6 +111,10 @@ class FleetShutdown:
                 by=caller.person,
                 acting=acting,
             )
+            if why := self._refusal(request, service):
+                refused[service.name] = why
+                continue
+            running.append(service.name)
             requests.append(msgspec.structs.replace(request, reason=reason))
         # Dependants stop first; a later call finds their dependencies free.
         stopping = set(running)
@@ -121,6 +130,7 @@ class FleetShutdown:
         return {
             "running": sorted(running),
             "unsupported": sorted(unsupported),
+            "refused": refused,
             "asked": [_admission_view(admission) for admission in admissions],
             "blocked": [admission.request.target for admission in blocked],
         }

@@ -73,7 +73,7 @@ def stop_services(call: Call, ask: Ask, clock: Clock) -> list[str]:
     while True:
         body = ask()
         running = set(body["running"])
-        for name in sorted(before - running):
+        for name in sorted(before - running - set(body.get("refused", ()))):
             stopped.append(name)
             call.progress(f"✓ {name} stopped", tone="good")
             moved_at = clock.monotonic()
@@ -84,6 +84,8 @@ def stop_services(call: Call, ask: Ask, clock: Clock) -> list[str]:
         if not running:
             for name in body.get("unsupported", ()):
                 call.progress(f"{name} keeps running: its substrate does not support stop")
+            for name, reason in body.get("refused", {}).items():
+                call.progress(f"{name} keeps running: {reason}")
             return stopped
         if clock.monotonic() - moved_at > STALLED_AFTER_S:
             raise FleetError(
