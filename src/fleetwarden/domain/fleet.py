@@ -372,6 +372,7 @@ class ObservedService(Record, gc=False):
     precondition: str = ""  # opaque token for a conditional write, passed to the actuator in `ActuationCall.observed`
     template: str = ""  # digest of the definition of its replicas, where that is kept outside the registry
     action_key: str = ""  # outbox key of our last write, where the workload records it
+    reverted: str = ""  # set if the substrate has undone its latest rollout, with the reason
     rolling_out: bool = False  # the substrate is replacing its replicas
     scalers: Mapping[str, str] | None = None  # external autoscalers that target it, by controller mode; None: unknown
     stopped_from: int | None = None  # its count before our stop, where the workload records it

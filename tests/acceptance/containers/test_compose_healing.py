@@ -1,8 +1,11 @@
 """The shipped program heals a Compose service on a real engine."""
 
+import json
+
 import pytest
 
 from tests.acceptance.cli.world import eventually
+from tests.docker_rig import IMAGE, NEXT_IMAGE
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("OBS-2", "ACT-3")]
 
@@ -117,6 +120,35 @@ def test_a_manual_scale_of_a_declared_count_is_drift_until_it_is_reasserted(worl
     assert (actions(world), rig.names()) == ([], names)
     assert world.run("reassert", "web").code == 0
     eventually(lambda: rig.names() == names[:1])
+
+
+def test_down_stops_a_service_whose_version_has_drifted_and_names_one_that_cannot_be_stopped(world, rig):
+    project, names = rig.compose(replicas=1, probe=False)
+    rig.docker("run", "--detach", "--rm", "--network=none", "--name=job", IMAGE)
+    services = [
+        {"name": "web", "version": IMAGE, "docker": {"compose": {"project": project, "service": "web"}}},
+        {"name": "job", "docker": {"container": "job"}},
+    ]
+    world.write("fleet.yml", json.dumps({"version": 1, "services": services}))
+    world.up()
+    await_passes(world)
+    rig.compose(project, replicas=1, probe=False, image=NEXT_IMAGE)
+    eventually(lambda: [drift["field"] for drift in web(world)["foreign"]] == ["version"] and web(world)["ready"])
+    down = world.run("down", "--services")
+    assert (down.code, "job keeps running: unsupported" in down.out + down.err) == (0, True), down
+    assert rig.inspect(".State.Status", *names, "job") == ["exited", "running"]
+
+
+def test_a_release_that_swarm_rolls_back_itself_is_quarantined_and_not_deployed_again(world, rig):
+    rig.swarm("api", "--update-failure-action=rollback", "--update-monitor=60s", "--rollback-monitor=1ms", replicas=1)
+    watch = {"window_s": 600, "poll_s": 1, "grace_s": 1}
+    entry = {"name": "web", "version": rig.broken_image(), "watch": watch, "docker": {"swarm": "api"}}
+    world.write("fleet.yml", json.dumps({"version": 1, "services": [entry]}))
+    world.up()
+    eventually(lambda: [found["version"] for found in world.ask("/quarantines")["items"]] == [entry["version"]])
+    eventually(lambda: [rig.version(task) for task in rig.tasks("api")] == ["1"] and web(world)["status"] == "up")
+    await_passes(world)
+    assert [kind for kind, *_ in actions(world)].count("deploy_service") == 1
 
 
 @pytest.mark.req("REC-9")

@@ -208,6 +208,8 @@ def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str
     if watch.changes_version and watch.version and versions and watch.version not in versions:
         if observed.version == watch.version:  # an orchestrator accepted it and has not started a replica yet
             return Sight.DEGRADED, f"rollout pending, version {', '.join(versions)} runs"
+        if observed.reverted:
+            return Sight.DOWN, observed.reverted
         return Sight.AWAY, f"version {', '.join(versions)} runs"
     ours = _of_version(watch, observed)
     if ours and all(instance.status is InstanceStatus.DOWN for instance in ours):

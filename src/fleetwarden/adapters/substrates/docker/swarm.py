@@ -83,7 +83,7 @@ class SwarmService:
         instances = tuple(self.instance(name) for name in self.slots)
         total = len(instances) if self.replicas is None else self.replicas
         ready = sum(instance.status is InstanceStatus.UP for instance in instances)
-        presence = Presence.STARTED
+        presence, reverted = Presence.STARTED, self.update_state.startswith("rollback")
         if self.replicas == 0 and self.labels.get(labels.STOPPED) != "0":
             presence = Presence.STOPPED_BY_US if labels.STOPPED in self.labels else Presence.STOPPED_BY_OTHER
         status, detail = roll_up(instances, total=total, wanted=service.wanted, presence=presence)
@@ -108,7 +108,8 @@ class SwarmService:
             rolling_out=self.update_state == "updating",
             action_key=self.labels.get(labels.ACTION, ""),
             since=failing_since if any(instance.status is InstanceStatus.DOWN for instance in instances) else None,
-            writer="Swarm's rollback" if self.update_state.startswith("rollback") else "",
+            writer="Swarm's rollback" if reverted else "",
+            reverted="Swarm rolled the update back" if reverted else "",
             uid=self.body["ID"],
             precondition=self.precondition,
         )
