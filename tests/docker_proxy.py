@@ -7,7 +7,7 @@ import socketserver
 import threading
 from contextlib import contextmanager, suppress
 
-REQUEST = re.compile(rb"(GET|POST|DELETE) (?:/v[\d.]+)?(/\S*) HTTP/1.1\r\n")
+REQUEST = re.compile(rb"(GET|POST|PUT|DELETE) (?:/v[\d.]+)?(/\S*) HTTP/1.1\r\n")
 DENIED = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 6\r\n\r\ndenied"
 
 

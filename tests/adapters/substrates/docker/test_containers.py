@@ -15,6 +15,10 @@ from tests.docker_rig import IMAGE, NEXT_IMAGE
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("ACT-3")]
 HEALTHY = {"test": "true", "interval": "300ms"}
+FIRST_REPLICA = [
+    f"--label=com.docker.compose.{label}"
+    for label in ("project=web", "service=web", "oneoff=False", "container-number=1")
+]
 LINGERS = "rm -f /tmp/exit; until test -e /tmp/exit; do sleep 0.1; done"
 
 
@@ -81,11 +85,36 @@ def test_compose_accepts_our_replicas_and_each_has_its_own_anonymous_volume(benc
 
 def test_a_replica_does_not_share_an_anonymous_volume_that_compose_1_passed_as_a_bind(bench, rig):
     volume = rig.docker("volume", "create")
-    found = {"project": "web", "service": "web", "oneoff": "False", "container-number": "1"}
-    labels = [f"--label=com.docker.compose.{key}={value}" for key, value in found.items()]
-    container(bench, f"--volume={volume}:/own:rw", *labels, name="web_web_1")
+    container(bench, f"--volume={volume}:/own:rw", *FIRST_REPLICA, name="web_web_1")
     succeeds(bench.act(Kind.SCALE, bench.service(), replicas=2))
     assert len(set(rig.inspect("(index .Mounts 0).Name", "web_web_1", "web_web_2"))) == 2
+
+
+def test_new_containers_get_the_secrets_that_compose_copied_and_those_that_it_mounted(bench, rig, tmp_path):
+    (tmp_path / "mounted").write_text("from-file\n")
+    secrets = {"copied": {"environment": "TOKEN"}, "mounted": {"file": str(tmp_path / "mounted")}}
+    web = {"image": IMAGE, "network_mode": "none", "secrets": [{"source": "copied", "uid": "7"}, "mounted"]}
+    file = json.dumps({"services": {"web": web}, "secrets": secrets})
+    rig.script(
+        "run", "env", "TOKEN=from-environment", "docker", "compose", "-p", "web", "-f", "-", "up", "-d", stdin=file
+    )
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
+    succeeds(bench.act(Kind.SCALE, bench.service(), replicas=2))
+    for name in ("web-web-1", "web-web-2"):
+        found = rig.docker("exec", name, "sh", "-c", "cd /run/secrets; stat -c %u:%a copied; cat mounted copied")
+        assert found.split() == ["7:444", "from-file", "from-environment"]
+
+
+def test_volumes_from_follows_an_owner_that_was_recreated(bench, rig):
+    owner = container(bench, "--volume=/data")
+    rig.docker("exec", "app", "touch", "/data/kept")
+    container(bench, f"--volumes-from={rig.inspect('.Id', 'app')[0]}:ro", *FIRST_REPLICA, name="web-web-1")
+    for version in (NEXT_IMAGE, IMAGE):
+        succeeds(bench.act(Kind.DEPLOY, owner, version=version))
+    succeeds(bench.act(Kind.SCALE, bench.service(), replicas=2))
+    succeeds(bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE))
+    assert {rig.docker("exec", f"web-web-{number}", "ls", "/data") for number in (1, 2)} == {"kept"}
+    assert rig.inspect("(index .Mounts 0).RW", "web-web-1", "web-web-2") == ["false", "false"]
 
 
 def test_a_cleared_entrypoint_stays_cleared(bench, rig):

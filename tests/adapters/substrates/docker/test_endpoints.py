@@ -94,6 +94,17 @@ def test_a_pass_over_unchanged_containers_is_one_call(bench, rig, proxy):
     assert bench.see(service).instances[0].identity != before
 
 
+def test_the_repair_of_one_replica_lists_no_containers_after_its_observation(bench, rig, proxy):
+    service = container(bench, script="echo last words; exec sleep 600")
+    eventually(lambda: "last words" in rig.docker("logs", "app"))
+    call, started = bench.call(Kind.RESTART, service, replica="app"), rig.started("app")
+    proxy.requests.clear()
+    [evidence] = bench.substrate.evidence.capture(service, frozenset({"app"}), lines_max=5, bytes_max=500)
+    assert (evidence.lines, bench.actuator.actuate(call).ok) == (("last words",), True)
+    assert rig.started("app") != started
+    assert not [path for _, path in proxy.requests if path.startswith("/containers/json")]
+
+
 def test_without_the_event_stream_every_pass_is_a_full_read_and_a_reconnect_catches_up(bench, rig, proxy):
     proxy.fault = lambda _, path: "drop" if path.startswith("/events") else None
     service = container(bench)

@@ -110,13 +110,13 @@ class DockerActuator:
     def _run(self, operation: Operation) -> None:
         endpoint, spec, request = operation.endpoint, operation.spec, operation.call.request
         swarm = read_services(endpoint.engine, [spec.swarm]).get(spec.swarm) if spec.swarm else None
-        replicas = () if spec.swarm else endpoint.replicas_of(spec)
+        # The restart of one replica depends on no other, and inspects that one again before the write.
+        single = request.kind == Kind.RESTART and "replica" in request.params and operation.call.observed is not None
+        replicas = () if spec.swarm else endpoint.replicas_of(spec, observed=single)
         if swarm is None and not replicas:
             raise Refused(endpoint.not_found(spec), code="no_such_replica")
         count = len(replicas if swarm is None else swarm.slots)
-        if (
-            request.kind not in (Kind.START, Kind.SCALE) or operation.count < count
-        ):  # every action but growth takes a replica down
+        if request.kind not in (Kind.START, Kind.SCALE) or operation.count < count:  # takes a replica down
             check_not_self(endpoint, spec, swarm, self._store_url)
         if swarm is not None:
             guards.check_swarm(request, spec, swarm)

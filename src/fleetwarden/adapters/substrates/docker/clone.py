@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from copy import deepcopy
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.engine import Json
+from fleetwarden.adapters.substrates.docker.inventory import Listed
 
-__all__ = ["replacement", "sibling", "with_image"]
+__all__ = ["replacement", "sibling", "with_image", "with_successors"]
 
 _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
+_FORMER_IDS_MAX = 100
 _NO_ENTRYPOINT = [""]  # an inspection shows this as null, which in a request selects the image's entrypoint
 
 
@@ -31,7 +33,8 @@ def replacement(source: Json, defaults: Json) -> Json:
         {"Type": "volume", "Source": volume["Name"], "Target": target, "ReadOnly": not volume["RW"]}
         for target, volume in volumes.items()
     ]
-    body["Labels"][labels.REPLACES] = source["Id"]
+    former = [source["Id"][:12], *(source["Config"].get("Labels") or {}).get(labels.FORMER_IDS, "").split()]
+    body["Labels"] |= {labels.REPLACES: source["Id"], labels.FORMER_IDS: " ".join(former[:_FORMER_IDS_MAX])}
     return body
 
 
@@ -58,6 +61,18 @@ def with_image(body: Json, *, version: str, image_id: str, tag_moved: bool, key:
     return {**body, "Image": image_id if tag_moved else version, "Labels": body["Labels"] | own}
 
 
+def with_successors(body: Json, listed: Iterable[Listed]) -> Json:
+    """Compose stores `volumes_from` as container ids.  Follow those that the plane has replaced since."""
+    names = {
+        former: labels.replica_name(entry.name)
+        for entry in listed
+        for former in (entry.labels or {}).get(labels.FORMER_IDS, "").split()
+    }
+    owners = [entry.partition(":") for entry in body["HostConfig"].get("VolumesFrom") or ()]
+    current = [names.get(owner[:12], owner) + colon + mode for owner, colon, mode in owners]
+    return {**body, "HostConfig": body["HostConfig"] | {"VolumesFrom": current}}
+
+
 def _copy(source: Json, *, same_replica: bool) -> Json:
     body: Json = deepcopy({**source["Config"], "HostConfig": source["HostConfig"]})
     host = body["HostConfig"]
@@ -78,7 +93,8 @@ def _copy(source: Json, *, same_replica: bool) -> Json:
     # Before API 1.44, a container is created with one network.
     body["NetworkingConfig"] = {"EndpointsConfig": dict(list(networks.items())[:1])}
     body["Labels"] = {**(body.get("Labels") or {}), labels.NETWORKS: json.dumps(dict(list(networks.items())[1:]))}
-    for label in (labels.REPLACES, f"{labels.COMPOSE}replace"):
+    body["Labels"][labels.SOURCE] = source["Id"]
+    for label in (labels.REPLACES, labels.FORMER_IDS, f"{labels.COMPOSE}replace"):
         body["Labels"].pop(label, None)
     return body
 

@@ -53,7 +53,11 @@ class Endpoint:
         self.last.update(found)
         return found
 
-    def replicas_of(self, spec: DockerSpec) -> Sequence[Replica]:
+    def replicas_of(self, spec: DockerSpec, *, observed: bool = False) -> Sequence[Replica]:
+        """With `observed`, reuse the observation that the caller has just made: a list is the engine's slowest read."""
+        known = self.last.get(spec.selector, ()) if observed else ()
+        if known and all(replica.leftover is None for replica in known):
+            return known
         return self.replicas([spec.selector])[spec.selector]
 
     def replica(self, container: Container, leftover: Container | None = None, *, acting: bool = False) -> Replica:

@@ -54,7 +54,7 @@ class Engine:
         self.address = redact(own["DOCKER_HOST"])
         self._connected: APIClient | None = None
 
-    def read(self, path: str, **query: object) -> bytes:
+    def read(self, path: str, /, **query: object) -> bytes:
         with self._client() as client:
             return _request(client, "GET", path, params=query, timeout=READ_TIMEOUT_S).content
 
@@ -70,9 +70,12 @@ class Engine:
                 return None
             raise
 
-    def write(self, method: str, path: str, body: Json | None, query: Mapping[str, object], timeout_s: float) -> Json:
+    def write(
+        self, method: str, path: str, body: Json | bytes | None, query: Mapping[str, object], timeout_s: float
+    ) -> Json:
+        content = {"data" if isinstance(body, bytes) else "json": body}
         with self._client() as client:
-            response = _request(client, method, path, params=query, json=body, timeout=timeout_s)
+            response = _request(client, method, path, params=query, timeout=timeout_s, **content)
             return dict(response.json()) if response.content else {}
 
     def registry_digest(self, image: str) -> str:

@@ -24,7 +24,7 @@ class Capture:
         self._bytes_max = bytes_max
 
     def containers(self, spec: DockerSpec) -> Iterator[InstanceEvidence]:
-        for replica in self._endpoint.replicas_of(spec):
+        for replica in self._endpoint.replicas_of(spec, observed=self._only is not None):
             if self._only is None or replica.name in self._only:
                 container = replica.container
                 lines, cut = self.tail(f"/containers/{container.id}", container.env)

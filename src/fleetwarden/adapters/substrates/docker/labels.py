@@ -16,6 +16,8 @@ ACTION = "fleetwarden.action"  # the key of the action that created a container 
 VERSIONS = "fleetwarden.versions"  # JSON: for an image id or digest, the reference that it was deployed as
 NETWORKS = "fleetwarden.networks"  # JSON: the networks to connect before a container's first start
 REPLACES = "fleetwarden.replaces"  # the id of the container that this one replaces
+FORMER_IDS = "fleetwarden.former-ids"  # the short ids of the containers that this one has replaced, newest first
+SOURCE = "fleetwarden.source"  # the id of the container that this one was cloned from
 STOPPED = "fleetwarden.stopped"  # on a Swarm service that the plane emptied: its count before a stop, 0 after a scale
 
 NEW, OLD = "_fleetwarden-new", "_fleetwarden-old"  # name suffixes during a replacement

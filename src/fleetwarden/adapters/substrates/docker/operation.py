@@ -51,7 +51,7 @@ class Operation:
         if self.left_s <= 0:
             raise NotCalled("the action's deadline has passed")
 
-    def write(self, path: str, body: Json | None = None, *, method: str = "POST", **query: object) -> Json:
+    def write(self, path: str, /, body: Json | bytes | None = None, *, method: str = "POST", **query: object) -> Json:
         """Raises NotCalled, NoResponse, or Refused if the engine rejects the write."""
         self.check_deadline()
         self.wrote = True

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 
 from fleetwarden.adapters.substrates.docker import clone, labels
+from fleetwarden.adapters.substrates.docker.compose_secrets import copy_secrets
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.engine import Json
 from fleetwarden.adapters.substrates.docker.evidence import Capture
@@ -30,6 +31,7 @@ def start(operation: Operation, container_id: str) -> None:
         for name, settings in json.loads(body["Config"]["Labels"].get(labels.NETWORKS, "{}")).items():
             if name not in body["NetworkSettings"]["Networks"]:
                 operation.write(f"/networks/{name}/connect", {"Container": container_id, "EndpointConfig": settings})
+        copy_secrets(operation, body)
     operation.write(f"/containers/{container_id}/{'unpause' if body['State']['Paused'] else 'start'}")
 
 
@@ -106,6 +108,7 @@ def _revert(operation: Operation, old_id: str, new_id: str, *, restart: bool) ->
 def _create(operation: Operation, name: str, body: Json, version: str, image_id: str) -> str:
     moved = local_id(operation, version) != image_id
     body = clone.with_image(body, version=version, image_id=image_id, tag_moved=moved, key=operation.call.key)
+    body = clone.with_successors(body, operation.endpoint.listed)
     return str(operation.write("/containers/create", body, name=name)["Id"])
 
 
