@@ -203,7 +203,8 @@ class ObservationCollector:
         kept: dict[str, ObservedService] = {}
         for name, observed in answers.items():
             if name in names and observed.name == name and at - self._max_age <= observed.observed_at <= at:
-                kept[name] = observed
+                uncounted = observed.existing < observed.ready  # a custom observer may omit it; a ready replica exists
+                kept[name] = msgspec.structs.replace(observed, existing=observed.ready) if uncounted else observed
             else:
                 log.warning("no evidence", observer=observer, service=name, age_us=at - observed.observed_at)
         return kept
