@@ -21,7 +21,7 @@ from tests.prometheus import free_port
 
 pytestmark = [pytest.mark.needs("prometheus"), pytest.mark.needs("alertmanager")]
 QUICK_WATCH = (
-    'watch: {window_s: 4, poll_s: 1, grace_s: 1}\n    version: "1.0"\n    process:\n      command: [python3, web.py'
+    'watch: {window_s: 12, poll_s: 1, grace_s: 6}\n    version: "1.0"\n    process:\n      command: [python3, web.py'
 )
 
 

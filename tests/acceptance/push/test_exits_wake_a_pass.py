@@ -94,6 +94,11 @@ def is_anew(plane: Plane, killed: int) -> bool:
     return pids(plane, "web").get("1") not in (None, killed)
 
 
+def reports_of(plane, action):
+    reports = plane.store.read(lambda tx: tx.reports.list(Page(limit=100)))
+    return [report.body for report in reports if action in report.body["prepared"]]
+
+
 @pytest.mark.req("REC-7", "REC-10")
 def test_a_killed_replica_is_repaired_by_a_targeted_pass_of_its_service_alone(plane: Plane) -> None:
     mine: Mapping[str, Any] = {}
@@ -108,8 +113,8 @@ def test_a_killed_replica_is_repaired_by_a_targeted_pass_of_its_service_alone(pl
         assert pids(plane, "web")["0"] == before["0"]
         record = plane.store.read(lambda tx: tx.outbox.list(Page(target="web")))[0]
         assert (record.request.kind, dict(record.request.params)) == ("restart_service", {"replica": 1})
-        reports = plane.store.read(lambda tx: tx.reports.list(Page(limit=100)))
-        [mine] = [one.body for one in reports if record.id in one.body["prepared"]]
+        eventually(partial(reports_of, plane, record.id))  # the action may finish before its pass does
+        [mine] = reports_of(plane, record.id)
         if mine["targets"]:
             break
     assert list(mine["targets"]) == ["web"]

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import random
 import signal
 import socket
 import sys
@@ -11,11 +12,11 @@ from tests.scenarios.stages import Stage
 
 SERVER = """\
 import os, socket, sys, time
-name, port, version = sys.argv[1:]
+name, host, port, version = sys.argv[1:]
 if version == "bad" or os.path.exists(name + ".fault"):
     sys.exit(1)
 time.sleep(0.5)
-server = socket.create_server(("127.0.0.1", int(port)))
+server = socket.create_server((host, int(port)))
 while True:
     try:
         with server.accept()[0] as client:
@@ -33,14 +34,16 @@ class ProcessStage(Stage):
     def __init__(self, request, world):
         super().__init__(request, world)
         self.first_port, self.ports = free_ports(2 * REPLICAS_MAX), {}
+        # Its own loopback address: otherwise a parallel test's server on an unused port would count as a replica.
+        self.host = f"127.{random.randint(1, 254)}.{random.randint(1, 254)}.{random.randint(1, 254)}"
         world.write("server.py", SERVER)
 
     def create(self, service, replicas):
         self.ports[service] = self.first_port + REPLICAS_MAX * len(self.ports)
         process = {
-            "command": [sys.executable, "-S", "server.py", "{name}", "{port}", "{version}"],
+            "command": [sys.executable, "-S", "server.py", "{name}", self.host, "{port}", "{version}"],
             "port": self.ports[service],
-            "health": {"http": "http://127.0.0.1:{port}/"},
+            "health": {"http": f"http://{self.host}:{{port}}/"},
             "versions": {release: {} for release in ("1", "2", "3", "bad")},
         }
         return {"process": process}
@@ -48,7 +51,7 @@ class ProcessStage(Stage):
     def answers(self, service):
         bodies = []
         for port in range(self.ports[service], self.ports[service] + REPLICAS_MAX):
-            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=10) as connection:
+            with contextlib.suppress(OSError), socket.create_connection((self.host, port), timeout=10) as connection:
                 connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
                 bodies.append(connection.recv(4096).decode().partition("\r\n\r\n")[2])
         return [body for body in bodies if body]
