@@ -21,7 +21,7 @@ from fleetwarden.controllers.state.watch_finish import PENDING, FollowUpResult, 
 from fleetwarden.controllers.state.watch_start import WORK_KIND, had_no_effect
 from fleetwarden.domain.actions import Kind, LeaseFence
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
-from fleetwarden.domain.fleet import Fleet, ObservedService, Service
+from fleetwarden.domain.fleet import Fleet, InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.records import Record
@@ -291,7 +291,8 @@ class _Batch:
         new = last is None or not _same(last, probe) or judged != adopted.judged
         after = _counted(adopted, probe, judged, changed=last is None or not _same(last, probe))
         earliest_end = now + PROBES_AFTER_ROLLOUT * after.poll
-        if after.deadline < earliest_end and _progressing(service, self._seen.get(watch.service)):
+        undecided = now >= after.deadline and not after.healthy
+        if after.deadline < earliest_end and _progressing(service, self._seen.get(watch.service), undecided=undecided):
             after, new = msgspec.structs.replace(after, deadline=earliest_end), True
         ends = verdict(after, now, checks)
         if ends is not None:
@@ -346,9 +347,15 @@ def _of_version(watch: DeployWatch, service: Service | None, version: str) -> De
     return msgspec.structs.replace(watch, version=version, definition=made_from)
 
 
-def _progressing(service: Service | None, observed: ObservedService | None) -> bool:
-    """Whether an orchestrator is still replacing replicas. A slow rollout must not count against its version."""
-    if service is None or observed is None or not observed.rolling_out:
+def _progressing(service: Service | None, observed: ObservedService | None, *, undecided: bool) -> bool:
+    """Whether replicas are still being replaced or, for an `undecided` watch, within their start grace.
+
+    A slow rollout or start must not count against its version.
+    """
+    if service is None or observed is None:
+        return False
+    starting = any(replica.status is InstanceStatus.STARTING for replica in observed.instances)
+    if not (observed.rolling_out or (undecided and starting and not service.capabilities.async_rollout)):
         return False
     newest = max((replica.started_at or 0 for replica in observed.instances), default=0)
     return max(0, observed.observed_at - newest) < service.capabilities.progress_deadline_s * SECOND
