@@ -91,7 +91,7 @@ TOPICS: dict[str, Topic] = {
         "C",
         lambda tx, page: tx.foreign.list(page),
         overrides.change_view,
-        lambda tx, n: _exactly(tx.foreign.list(_at(n)), n, f"change C-{n} by somebody else"),
+        lambda tx, n: _exactly(tx.foreign.list(_at(n)), n, f"external change C-{n}"),
     ),
     "watches": Topic("V", lambda tx, page: tx.watches.list(page), watch_view, lambda tx, n: tx.watches.get(n)),
     "quarantines": Topic(

@@ -1,7 +1,7 @@
 """Serialize records to the JSON that both the HTTP API and `--json` return.
 
-Times are RFC 3339 in UTC.  Every item of a list has `id` and `at`.  No view reads anything; no view hides a field that
-would change what a person does.
+Times are RFC 3339 in UTC. Every item of a list has `id` and `at`. Serializers do no I/O, and include every field that
+could affect an operator's decision.
 """
 
 from __future__ import annotations
@@ -37,158 +37,158 @@ __all__ = [
 Item: TypeAlias = dict[str, JsonValue]
 
 
-def decision(one: ActionDecision) -> core.Decision:
+def decision(row: ActionDecision) -> core.Decision:
     return {
-        "id": one.id,
-        "at": rfc3339(one.at),
-        "kind": one.request.kind,
-        "target": one.request.target,
-        "params": dict(one.request.params),
-        "verdict": one.verdict,
-        "code": one.code,
-        "rule": one.rule,
-        "rule_source": one.rule_source,
-        "policy_digest": one.policy_digest,
-        "numbers": dict(one.numbers),
-        "reason": one.reason,
-        "source": one.request.source,
-        "requested_by": one.request.requested_by,
-        "request_reason": one.request.reason,
-        "group": one.request.group,
-        "substrate": one.request.substrate,
-        "direction": one.request.direction,
-        "break_glass": one.request.break_glass,
-        "request_digest": one.request_digest,
-        "dry_run": one.request.dry_run,
+        "id": row.id,
+        "at": rfc3339(row.at),
+        "kind": row.request.kind,
+        "target": row.request.target,
+        "params": dict(row.request.params),
+        "verdict": row.verdict,
+        "code": row.code,
+        "rule": row.rule,
+        "rule_source": row.rule_source,
+        "policy_digest": row.policy_digest,
+        "numbers": dict(row.numbers),
+        "reason": row.reason,
+        "source": row.request.source,
+        "requested_by": row.request.requested_by,
+        "request_reason": row.request.reason,
+        "group": row.request.group,
+        "substrate": row.request.substrate,
+        "direction": row.request.direction,
+        "break_glass": row.request.break_glass,
+        "request_digest": row.request_digest,
+        "dry_run": row.request.dry_run,
         "evidence": {
-            "observed_at": rfc3339(one.request.evidence.observed_at),
-            "reason": one.request.evidence.reason,
-            **one.request.evidence.facts,
+            "observed_at": rfc3339(row.request.evidence.observed_at),
+            "reason": row.request.evidence.reason,
+            **row.request.evidence.facts,
         },
-        "approval_id": None if one.approval_seq is None else show_id("A", one.approval_seq),
-        "action_id": None if one.action_seq is None else show_id("X", one.action_seq),
+        "approval_id": None if row.approval_seq is None else show_id("A", row.approval_seq),
+        "action_id": None if row.action_seq is None else show_id("X", row.action_seq),
     }
 
 
-def approval(one: ActionApproval) -> core.Approval:
+def approval(row: ActionApproval) -> core.Approval:
     return {
-        "id": one.job_id,
-        "job_id": one.job_id,
-        "short_id": one.id,
-        "at": rfc3339(one.created_at),
-        "kind": one.request.kind,
-        "target": one.request.target,
-        "params": dict(one.request.params),
-        "status": one.status,
-        "digest": one.digest,
-        "decision_id": show_id("D", one.decision_seq),
-        "reason": one.reason,
-        "request_reason": one.request.reason,
-        "waives": list(one.waives),
-        "requested_by": one.request.requested_by,
-        "source": one.request.source,
-        "dry_run": one.request.dry_run,
-        "evidence": dict(one.request.evidence.facts),
-        "expires_at": rfc3339(one.expires_at),
-        "needed": {"count": one.needed.count, "teams": list(one.needed.teams), "nobody": one.needed.nobody},
-        "votes": [_vote(vote) for vote in one.votes],
-        "break_glass": one.request.break_glass,
-        "note": one.note,
-        "ended_at": rfc3339(one.ended_at),
-        "superseded_by": None if one.superseded_by is None else show_id("A", one.superseded_by),
+        "id": row.job_id,
+        "job_id": row.job_id,
+        "short_id": row.id,
+        "at": rfc3339(row.created_at),
+        "kind": row.request.kind,
+        "target": row.request.target,
+        "params": dict(row.request.params),
+        "status": row.status,
+        "digest": row.digest,
+        "decision_id": show_id("D", row.decision_seq),
+        "reason": row.reason,
+        "request_reason": row.request.reason,
+        "waives": list(row.waives),
+        "requested_by": row.request.requested_by,
+        "source": row.request.source,
+        "dry_run": row.request.dry_run,
+        "evidence": dict(row.request.evidence.facts),
+        "expires_at": rfc3339(row.expires_at),
+        "needed": {"count": row.needed.count, "teams": list(row.needed.teams), "nobody": row.needed.nobody},
+        "votes": [_vote(vote) for vote in row.votes],
+        "break_glass": row.request.break_glass,
+        "note": row.note,
+        "ended_at": rfc3339(row.ended_at),
+        "superseded_by": None if row.superseded_by is None else show_id("A", row.superseded_by),
     }
 
 
-def _vote(one: Vote) -> core.Vote:
+def _vote(row: Vote) -> core.Vote:
     return {
-        "by": one.by,
-        "decision": cast("core.VoteDecision", one.decision),
-        "reason": one.reason,
-        "at": rfc3339(one.at),
-        "teams": list(one.teams),
+        "by": row.by,
+        "decision": cast("core.VoteDecision", row.decision),
+        "reason": row.reason,
+        "at": rfc3339(row.at),
+        "teams": list(row.teams),
     }
 
 
-def execution(one: ActionExecution) -> core.Execution:
+def execution(row: ActionExecution) -> core.Execution:
     return {
-        "id": one.id,
-        "action_id": one.id,
-        "at": rfc3339(one.at),
-        "decision_id": show_id("D", one.decision_seq),
-        "kind": one.kind,
-        "target": one.target,
-        "source": one.source,
-        "state": one.state,
-        "ok": one.ok,
-        "dry_run": one.dry_run,
-        "code": one.code or None,
-        "detail": one.detail,
-        "started_at": rfc3339(one.started_at),
-        "finished_at": rfc3339(one.finished_at),
-        "evidence": dict(one.evidence),
+        "id": row.id,
+        "action_id": row.id,
+        "at": rfc3339(row.at),
+        "decision_id": show_id("D", row.decision_seq),
+        "kind": row.kind,
+        "target": row.target,
+        "source": row.source,
+        "state": row.state,
+        "ok": row.ok,
+        "dry_run": row.dry_run,
+        "code": row.code or None,
+        "detail": row.detail,
+        "started_at": rfc3339(row.started_at),
+        "finished_at": rfc3339(row.finished_at),
+        "evidence": dict(row.evidence),
     }
 
 
-def record(one: OutboxRecord) -> core.Action:
+def record(row: OutboxRecord) -> core.Action:
     """An action: its outbox record."""
     return {
-        "id": one.id,
-        "action_id": one.id,
-        "at": rfc3339(one.prepared_at),
-        "kind": one.request.kind,
-        "target": one.request.target,
-        "params": dict(one.request.params),
-        "state": one.state,
-        "key": one.key,
-        "digest": one.request_digest,
-        "decision_id": show_id("D", one.decision_seq),
-        "approval_id": None if one.approval_seq is None else show_id("A", one.approval_seq),
-        "source": one.request.source,
-        "requested_by": one.request.requested_by,
-        "dry_run": one.request.dry_run,
-        "prepared_at": rfc3339(one.prepared_at),
-        "expires_at": rfc3339(one.expires_at),
-        "started_at": rfc3339(one.started_at),
-        "horizon_at": rfc3339(one.horizon_at),
-        "finished_at": rfc3339(one.finished_at),
-        "ok": None if one.outcome is None or one.outcome.unknown_outcome else one.outcome.ok,
-        "code": None if one.outcome is None else one.outcome.code or None,
-        "detail": "" if one.outcome is None else one.outcome.detail,
-        "settled_by": one.settled_by or None,
-        "note": one.note,
+        "id": row.id,
+        "action_id": row.id,
+        "at": rfc3339(row.prepared_at),
+        "kind": row.request.kind,
+        "target": row.request.target,
+        "params": dict(row.request.params),
+        "state": row.state,
+        "key": row.key,
+        "digest": row.request_digest,
+        "decision_id": show_id("D", row.decision_seq),
+        "approval_id": None if row.approval_seq is None else show_id("A", row.approval_seq),
+        "source": row.request.source,
+        "requested_by": row.request.requested_by,
+        "dry_run": row.request.dry_run,
+        "prepared_at": rfc3339(row.prepared_at),
+        "expires_at": rfc3339(row.expires_at),
+        "started_at": rfc3339(row.started_at),
+        "horizon_at": rfc3339(row.horizon_at),
+        "finished_at": rfc3339(row.finished_at),
+        "ok": None if row.outcome is None or row.outcome.unknown_outcome else row.outcome.ok,
+        "code": None if row.outcome is None else row.outcome.code or None,
+        "detail": "" if row.outcome is None else row.outcome.detail,
+        "settled_by": row.settled_by or None,
+        "note": row.note,
     }
 
 
-def work(one: WorkItem) -> core.Work:
+def work(row: WorkItem) -> core.Work:
     return {
-        "id": show_id("W", one.seq),
-        "at": rfc3339(one.created_at),
-        "kind": one.kind,
-        "target": one.target,
-        "params": dict(one.payload),
-        "state": one.state,
-        "attempts": one.attempts,
-        "attempts_max": one.max_attempts,
-        "not_before": rfc3339(one.not_before),
-        "deadline": rfc3339(one.deadline),
-        "lease_until": rfc3339(one.lease_until),
-        "holder": one.holder,
-        "error": one.error or None,
-        "result": dict(one.result),
+        "id": show_id("W", row.seq),
+        "at": rfc3339(row.created_at),
+        "kind": row.kind,
+        "target": row.target,
+        "params": dict(row.payload),
+        "state": row.state,
+        "attempts": row.attempts,
+        "attempts_max": row.max_attempts,
+        "not_before": rfc3339(row.not_before),
+        "deadline": rfc3339(row.deadline),
+        "lease_until": rfc3339(row.lease_until),
+        "holder": row.holder,
+        "error": row.error or None,
+        "result": dict(row.result),
     }
 
 
-def freeze(one: Freeze) -> core.Freeze:
+def freeze(row: Freeze) -> core.Freeze:
     return {
-        "id": show_id("F", one.seq),
-        "at": rfc3339(one.at),
-        "scope": cast("core.FreezeScope", one.scope),
-        "value": one.value,
-        "owner": one.owner,
-        "reason": one.reason,
-        "until": rfc3339(one.until),
-        "lifted_at": rfc3339(one.lifted_at),
-        "lifted_by": one.lifted_by or None,
+        "id": show_id("F", row.seq),
+        "at": rfc3339(row.at),
+        "scope": cast("core.FreezeScope", row.scope),
+        "value": row.value,
+        "owner": row.owner,
+        "reason": row.reason,
+        "until": rfc3339(row.until),
+        "lifted_at": rfc3339(row.lifted_at),
+        "lifted_by": row.lifted_by or None,
     }
 
 
@@ -207,69 +207,69 @@ def freeze_file(path: str) -> core.Freeze:
     }
 
 
-def override(one: StoredOverride) -> core.Override:
+def override(row: StoredOverride) -> core.Override:
     return {
-        "id": one.id,
-        "at": rfc3339(one.at),
+        "id": row.id,
+        "at": rfc3339(row.at),
         "type": "governance_rule",
         "scope": "action_policy",
-        "active": one.active,
-        "rule": dict(one.rule),
-        "written_by": one.written_by,
+        "active": row.active,
+        "rule": dict(row.rule),
+        "written_by": row.written_by,
     }
 
 
-def token(one: StoredToken) -> core.Token:
+def token(row: StoredToken) -> core.Token:
     return {
-        "id": one.name,
-        "at": rfc3339(one.created_at),
-        "name": one.name,
-        "person": one.person,
-        "roles": list(one.roles),
-        "teams": list(one.teams),
-        "expires_at": rfc3339(one.expires_at),
-        "revoked_at": rfc3339(one.revoked_at),
+        "id": row.name,
+        "at": rfc3339(row.created_at),
+        "name": row.name,
+        "person": row.person,
+        "roles": list(row.roles),
+        "teams": list(row.teams),
+        "expires_at": rfc3339(row.expires_at),
+        "revoked_at": rfc3339(row.revoked_at),
     }
 
 
-def report(one: StoredReport) -> Item:
-    body = {key: value for key, value in one.body.items() if key != "at"}
-    return {"id": show_id("R", one.seq), "at": rfc3339(one.at), "kind": one.kind, **body}
+def report(row: StoredReport) -> Item:
+    body = {key: value for key, value in row.body.items() if key != "at"}
+    return {"id": show_id("R", row.seq), "at": rfc3339(row.at), "kind": row.kind, **body}
 
 
-def journal(one: JournalEntry) -> core.Journal:
+def journal(row: JournalEntry) -> core.Journal:
     return {
-        "id": show_id("N", one.seq),
-        "at": rfc3339(one.at),
-        "kind": one.topic,
-        "target": one.subject,
-        "actor": one.actor,
-        "severity": one.severity,
-        "summary": one.summary,
-        "detail": dict(one.detail),
+        "id": show_id("N", row.seq),
+        "at": rfc3339(row.at),
+        "kind": row.topic,
+        "target": row.subject,
+        "actor": row.actor,
+        "severity": row.severity,
+        "summary": row.summary,
+        "detail": dict(row.detail),
     }
 
 
-def instance(one: ObservedInstance) -> core.Instance:
+def instance(row: ObservedInstance) -> core.Instance:
     return {
-        "id": one.id,
-        "pid": one.pid,
-        "port": one.port,
-        "status": one.status,
-        "version": one.version,
-        "started_at": rfc3339(one.started_at),
-        "detail": one.detail,
+        "id": row.id,
+        "pid": row.pid,
+        "port": row.port,
+        "status": row.status,
+        "version": row.version,
+        "started_at": rfc3339(row.started_at),
+        "detail": row.detail,
     }
 
 
-def health(one: FleetHealthEvidence) -> core.Health:
+def health(row: FleetHealthEvidence) -> core.Health:
     return {
         "schema_version": "fleet.health.v1",
-        "status": one.status,
-        "ready": one.ready,
-        "convergence_ready": one.convergence_ready,
-        "autoscaling_ready": one.autoscaling_ready,
-        "generated_at": rfc3339(one.generated_at),
+        "status": row.status,
+        "ready": row.ready,
+        "convergence_ready": row.convergence_ready,
+        "autoscaling_ready": row.autoscaling_ready,
+        "generated_at": rfc3339(row.generated_at),
         "dependencies": {
             name: {
                 "status": dependency.status,
@@ -279,16 +279,16 @@ def health(one: FleetHealthEvidence) -> core.Health:
                 "error_class": dependency.error_class,
                 "diagnostics": list(dependency.diagnostics),
             }
-            for name, dependency in one.dependencies.items()
+            for name, dependency in row.dependencies.items()
         },
     }
 
 
-def capture_view(one: StoredCapture) -> Item:
+def capture_view(row: StoredCapture) -> Item:
     """`{at, digest, instances: [{id, status, pid, version, started_at, ended, lines, cut}], problem?}`."""
     instances = [
         {**replica, "started_at": rfc3339(replica.get("started_at"))}
-        for replica in one.body.get("instances", ())
+        for replica in row.body.get("instances", ())
         if isinstance(replica, dict)
     ]
-    return {"at": rfc3339(one.at), "digest": one.digest, **one.body, "instances": instances}
+    return {"at": rfc3339(row.at), "digest": row.digest, **row.body, "instances": instances}

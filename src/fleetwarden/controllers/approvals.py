@@ -199,7 +199,7 @@ class ApprovalService:
             note = (
                 "not approved or rejected in time"
                 if now.status is ApprovalState.PENDING
-                else "granted, but not begun in time"
+                else "granted, but not started in time"
             )
             approval_ended(tx, now, f"{now.id} expired: {note}")
             tx.approvals.move(seq, came_from=now.status, to=ApprovalState.EXPIRED, note=note)

@@ -66,7 +66,7 @@ def alternative(text: str, service: str, declared: ScalingBlock | None) -> tuple
     if text.lstrip().startswith("{"):
         node = yaml_tree.parse(text, "--compare")
         if not node.mapping:
-            raise Misconfigured(f"--compare {text}: a mapping such as {{cooldown_s: 60}} is needed")
+            raise Misconfigured(f"--compare {text}: expected a mapping such as {{cooldown_s: 60}}")
         return _short(text), _read(_laid_over(node, declared), f"--compare {_short(text)}")
     path = Path(text)
     node = read_tree(path)

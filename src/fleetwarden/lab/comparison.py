@@ -112,7 +112,9 @@ def _caveats(ticks: Ticks, blocks: Sequence[tuple[str, ScalingBlock]], ready_aft
         if block.controller_mode != NATIVE:
             notes.append(f"{name} leaves the count to {block.controller_mode}: simulated as if fleetwarden managed it")
         if block.schedules and int(ticks.times[0]) < 86_400 * 365 * SECOND:
-            notes.append(f"{name} has schedules, and the recording's times lie in 1970: they hold at those hours")
+            notes.append(
+                f"{name} has schedules, and the recording's times are in 1970: the schedules apply at those hours"
+            )
     ready = "at once" if not ready_after_s else f"{ready_after_s:g} s later"
     notes.append(
         f"a change is executed in the tick that recommends it, new replicas are ready {ready}; policy, approvals, "

@@ -152,5 +152,5 @@ def _few_enough(name: str, ticks: int) -> None:
     if ticks > TICKS_MAX:
         raise Misconfigured(
             f"{name} would be {ticks:,} ticks, at most {TICKS_MAX:,} can be replayed",
-            hint="take a part of it, or a longer --every; times in milliseconds look like this, too",
+            hint="use a shorter recording or a longer --every; also check whether the times are in milliseconds",
         )

@@ -183,7 +183,7 @@ def _cooling(world: _World) -> None:
     for _ in range(3):
         world.round()
     actual = f"{world.count()} ({world.code()})"
-    world.look("each at 40: 4 × 40 / 60 = 2.7, three samples in a row ask for 3", "4 (skip_cooldown)", actual)
+    world.look("each at 40: 4 × 40 / 60 = 2.7, three samples in a row recommend 3", "4 (skip_cooldown)", actual)
     world.until(world.scaled_at() + round(COOLDOWN_S * SECOND) - JUST_US)
     world.round(0)
     actual = f"{world.count()} ({world.code()})"
@@ -209,7 +209,7 @@ def _missing(world: _World) -> None:
     world.load(10)
     world.round()
     world.round()
-    world.look("and the row begins anew", "3 (stabilizing)", f"{world.count()} ({world.code()})")
+    world.look("and the streak starts again", "3 (stabilizing)", f"{world.count()} ({world.code()})")
     world.round()
     world.look("three in a row", 2, world.count())
     world.values["calm", "load"] = 0.0  # no effect: FakeSignals copied this mapping

@@ -262,7 +262,7 @@ class FakeSubstrate:
         self._at("call")
         if self._clock.monotonic() >= call.deadline:
             self._note(call, "answered", detail="not_called")
-            raise NotCalled(f"the deadline of {call.key} had passed before anything was begun")
+            raise NotCalled(f"the deadline of {call.key} had passed before it started")
         try:
             delivery = self._deliver(call)
         except Exception:

@@ -48,11 +48,11 @@ def document(app: FastAPI) -> dict[str, Any]:
     components[SCHEMA] = problem
     for path in spec["paths"].values():
         for method, operation in path.items():
-            _tell_refusals(method, operation)
+            _add_error_responses(method, operation)
     return spec
 
 
-def _tell_refusals(method: str, operation: dict[str, Any]) -> None:
+def _add_error_responses(method: str, operation: dict[str, Any]) -> None:
     responses = operation["responses"]
     responses.pop("422", None)
     unsent = frozenset[str]() if operation.get("security") else frozenset(REFUSALS) - OF_OPEN_ROUTES

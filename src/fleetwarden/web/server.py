@@ -87,11 +87,11 @@ def _refused(address: str, port: int, error: OSError) -> Misconfigured:
     if error.errno == errno.EADDRINUSE:
         return Misconfigured(
             f"port {port} on {address} is in use already",
-            hint=f"something else holds it (ss -ltnp shows what); FLEET_HTTP_PORT={port + 50} in the environment, or "
-            "--port N, takes another, 0 any that is free",
+            hint=f"another process uses it (see ss -ltnp); set FLEET_HTTP_PORT={port + 50} or --port N to use another, "
+            "or 0 for any free port",
         )
     if error.errno == errno.EACCES:
-        return Misconfigured(f"port {port} on {address} is not allowed for this user", hint="take one above 1023")
+        return Misconfigured(f"port {port} on {address} is not allowed for this user", hint="use a port above 1023")
     return Misconfigured(f"the API cannot listen on {address} port {port}: {error.strerror}")
 
 

@@ -33,7 +33,7 @@ def test_a_granted_approval_is_carried_out_once_and_a_rejected_one_never(asking:
     assert grant == "fleetwarden approvals grant A-1"
     assert "A-1  start_service  web  requested by reconciler" in asking.run("approvals").out
     assert (
-        "It would be allowed if: a person grants it (fleetwarden approvals grant A-1)"
+        "It would be allowed if: an approver grants it (fleetwarden approvals grant A-1)"
         in asking.run("explain", "web").out
     )
     granted = asking.shell(f'{grant} --reason "first start"')
@@ -84,8 +84,8 @@ def test_a_freeze_holds_while_it_lasts_and_is_seen_everywhere(world: World) -> N
     assert "denied, frozen by admin: lunch [b]" in status.out
     told = world.run("explain", "worker").out
     assert (
-        "It would be allowed if: the freeze ends (fleetwarden freeze off, for that of a part with its --group, "
-        "--service or --kind; or the FREEZE file is removed)."
+        "It would be allowed if: the freeze ends (fleetwarden freeze off, with --group, --service or --kind "
+        "for a partial freeze; or the FREEZE file is removed)."
     ) in told
     assert plane.ends(signal.SIGTERM) == 0
 

@@ -40,7 +40,7 @@ def test_the_last_lines_of_each_replica_are_shown_without_secrets(world: World) 
     assert (body["service"], [len(each["lines"]) for each in body["instances"]]) == ("web", [1, 1])
 
     assert "no output" in world.run("logs", "mute").out
-    assert "nothing of off is there" in world.run("logs", "off").out
+    assert "off has no replicas" in world.run("logs", "off").out
     for words, says in (
         (("logs", "nobody"), "no service 'nobody' in the registry"),
         (("logs", "web", "--replica", "7"), "web has no replica 7"),

@@ -17,7 +17,7 @@ def test_an_override_is_set_survives_the_plane_and_is_cleared(world: World) -> N
     made = world.run("override", "set", "web", "--replicas", "3", "--reason", "sale", "--for", "2h")
     assert made.code == 0, made.err
     assert made.lines[0].startswith("O-1: web: 3 replicas, until ")
-    assert made.lines[-1] == "take it back:  fleetwarden override clear web"
+    assert made.lines[-1] == "undo it:  fleetwarden override clear web"
     eventually(lambda: len(world.pids("web")) == 3)
     assert "override O-1 of admin" in world.run("status").out
     assert "override O-1 of admin" in world.run("explain", "web").out

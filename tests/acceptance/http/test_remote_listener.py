@@ -97,8 +97,8 @@ def test_a_page_that_came_by_tls_through_the_proxy_gets_a_cookie_for_tls_only(wo
 @pytest.mark.parametrize(
     ("env", "told"),
     [
-        ("FLEET_HTTP_PROXY=0.0.0.0/0", "is everybody"),
-        ("FLEET_HTTP_PROXY=proxy.example", "no address and no network"),
+        ("FLEET_HTTP_PROXY=0.0.0.0/0", "matches every address"),
+        ("FLEET_HTTP_PROXY=proxy.example", "not an address or a network"),
         ("FLEET_HTTP_TLS_CERT_FILE=cert.pem", "belong together"),
     ],
 )

@@ -363,7 +363,7 @@ def test_a_folder_that_cannot_be_looked_into_counts_as_frozen(folder: Path) -> N
     files = ConfigurationFolder(
         FakeClock(), parsers=BUILT_IN, registry=folder / "fleet.yml", freeze_folders=(folder / "data",)
     )
-    assert "cannot be looked for" in files.freeze_file()
+    assert "cannot be checked" in files.freeze_file()
 
 
 @pytest.mark.req("POL-12")

@@ -257,7 +257,7 @@ def test_content_outranks_what_the_caller_calls_it() -> None:
     assert one(heartbeat(), source="alertmanager").source == "uptime-kuma"
     assert one(group(alert()), source="grafana").source == "alertmanager"
     assert one({"message": "x"}, source="backup-jobs").source == "backup-jobs"
-    with pytest.raises(UnreadableEvents, match="name of the source"):
+    with pytest.raises(UnreadableEvents, match="source name"):
         one({"message": "x"}, source="../etc")
 
 
@@ -296,8 +296,8 @@ def test_secrets_are_taken_out_wherever_they_stand() -> None:
         (b'{"a": 1', "not JSON"),
         (b'{"a":' * 40 + b"1" + b"}" * 40, "deeper"),
         (b"[" * 200_000, "deeper"),
-        (encoded({"version": "4", "alerts": {"a": 1}}), "no list"),
-        (encoded({"version": "4", "alerts": [1]}), "no JSON object"),
+        (encoded({"version": "4", "alerts": {"a": 1}}), "not a list"),
+        (encoded({"version": "4", "alerts": [1]}), "not a JSON object"),
     ],
 )
 def test_what_cannot_be_read_is_refused_with_its_reason(body: bytes, why: str) -> None:

@@ -96,7 +96,7 @@ def test_explain_does_not_offer_the_grant_of_a_stop_as_the_way_to_a_restart(worl
     world.fake.crash("web", 0)
     world.run(2)
     world.plane.proposing.propose(local_admin(), kind="stop_service", target="web", params={}, reason="going home")
-    assert world.explained()["would_change_if"][0] == "a person grants it (fleetwarden approvals grant A-1)"
+    assert world.explained()["would_change_if"][0] == "an approver grants it (fleetwarden approvals grant A-1)"
     assert why(world.web(), None) == "waiting for approval A-1"
     assert world.web()["notes"] == ["web: A-2 also waits for approval: stop_service (fleetwarden approvals show A-2)"]
 
@@ -108,7 +108,7 @@ def test_a_pending_scale_approval_is_reported_at_every_tick(world: World, measur
     world.signals.set("web", "jobs", 240, observed_at=None if measured_again else world.clock.now())
     world.run(4)
     assert why(world.web(), None) == "waiting for approval A-1: 1 → 3 replicas"
-    assert world.explained()["would_change_if"] == ["a person grants it (fleetwarden approvals grant A-1)"]
+    assert world.explained()["would_change_if"] == ["an approver grants it (fleetwarden approvals grant A-1)"]
     world.plane.approving.answer(local_admin(), "A-1", decision="approved", reason="yes")
     world.run(4)
     assert last_action(world.web(), None).startswith("scaled 1→3 ")

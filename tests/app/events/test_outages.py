@@ -92,6 +92,6 @@ def test_one_bad_alert_does_not_lose_its_batch(blind):
     response = send(
         blind, alert(blind, "A", note="\ud83d cut, \U0001f600 whole, \\ud83d text"), None, alert(blind, "B")
     )
-    assert (response["accepted"], response["skipped"]) == (2, ["alert 2 of the notification is no JSON object"])
+    assert (response["accepted"], response["skipped"]) == (2, ["alert 2 of the notification is not a JSON object"])
     stored = blind.plane.store.read(lambda tx: tx.events.get(1))
     assert stored.event.labels["note"] == "\ufffd cut, \U0001f600 whole, \\ud83d text"

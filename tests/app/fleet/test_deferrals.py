@@ -62,7 +62,7 @@ def test_status_and_explain_report_a_backoff_its_end_and_how_to_clear_it(world: 
     assert explanation["would_change_if"] == [
         f"the time is after {item['retry_at']}",
         "db is declared differently (now: fleet.yml:3)",
-        "a person proposes it (fleetwarden action propose restart_service db --reason …)",
+        "an operator proposes it (fleetwarden action propose restart_service db --reason …)",
     ]
 
 
@@ -77,7 +77,7 @@ def test_status_and_explain_name_what_a_service_waits_for(world: World) -> None:
     explanation = world.plane.explaining.explain(local_admin(), "web")
     assert explanation["verdict"] == "nothing"
     assert "it depends on db, which is down" in str(explanation["reason"])
-    assert explanation["would_change_if"] == ["what it depends on is ready (fleetwarden explain db)"]
+    assert explanation["would_change_if"] == ["its dependency is ready (fleetwarden explain db)"]
     assert "failed once" in world.plane.explaining.explain(local_admin(), "db")["reason"]
 
 

@@ -12,9 +12,9 @@ from tests.controllers.scaling import scaled
 @pytest.mark.parametrize(
     ("streak", "samples", "told"),
     [
-        ("down", 1, "2 more samples in a row say the same"),
-        ("down", 2, "1 more sample in a row say the same"),
-        ("up", 1, "4 more samples in a row say the same"),
+        ("down", 1, "2 more samples in a row agree"),
+        ("down", 2, "1 more sample in a row agree"),
+        ("up", 1, "4 more samples in a row agree"),
     ],
 )
 @pytest.mark.parametrize("needed", [0, 3])  # a row stored by another plane does not include the required count

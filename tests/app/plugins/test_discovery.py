@@ -106,7 +106,7 @@ def test_an_installed_observer_is_used_and_a_broken_one_is_reported(install: Ins
 @pytest.mark.req("ACT-5")
 def test_an_installed_actuator_acts_only_if_selected(install: Install, tmp_path: Path) -> None:
     (tmp_path / "fleet").mkdir()
-    with pytest.raises(Misconfigured, match="'portal' is no actuator"):
+    with pytest.raises(Misconfigured, match="'portal' is not a known actuator"):
         load_settings(tmp_path / "fleet", {"FLEET_ACTUATOR": "portal"}, working_dir=tmp_path)
     install("[fleetwarden.actuators]\nportal = acme_fleet_parts:substrate\nother = acme_fleet_parts:broken\n")
     settings = load_settings(tmp_path / "fleet", {"FLEET_ACTUATOR": "portal"}, working_dir=tmp_path)

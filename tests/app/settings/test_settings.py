@@ -180,10 +180,10 @@ def test_the_env_file_cannot_name_its_own_folder(folder: Path) -> None:
         ("FLEET_STORE_URL", "mysql://h/d", "neither sqlite:///PATH nor postgresql://"),
         ("FLEET_STORE_URL", "sqlite://", "neither sqlite:///PATH nor postgresql://"),
         ("FLEET_STORE_URL", "sqlite://x.db", "three slashes"),
-        ("FLEET_STORE_URL", "sqlite:///:memory:", "forgets what was done"),
-        ("FLEET_ACTUATOR", "prozess", "'prozess' is no actuator; known: dryrun, process, docker, kubernetes"),
-        ("FLEET_ACTUATOR", "process,dryrun", "dryrun changes nothing and stands alone"),
-        ("FLEET_ACTUATOR", "process,", "'' is no actuator"),
+        ("FLEET_STORE_URL", "sqlite:///:memory:", "would lose the ledger"),
+        ("FLEET_ACTUATOR", "prozess", "'prozess' is not a known actuator; known: dryrun, process, docker, kubernetes"),
+        ("FLEET_ACTUATOR", "process,dryrun", "dryrun cannot be combined"),
+        ("FLEET_ACTUATOR", "process,", "'' is not a known actuator"),
     ],
 )
 def test_an_invalid_value_is_refused_with_its_name_location_and_reason(

@@ -91,7 +91,7 @@ def test_the_screen_names_file_line_limits_and_what_the_others_say(shell: Shell,
     assert any(re.match(r"1\. .*policy\.yml:3  restart_service web-\*, auto", line) for line in lines)
     assert "   rate_limit max 2, window_s 1800 (fleet/policy.yml:3)" in lines
     assert "   decides: the strongest source, and its most specific rule" in lines
-    assert any(line.startswith("   stricter: would say deny, denied by fleet/policy.yml:5") for line in lines)
+    assert any(line.startswith("   stricter: would decide deny, denied by fleet/policy.yml:5") for line in lines)
     assert lines[-1].startswith("Files only:")
 
 

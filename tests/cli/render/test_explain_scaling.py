@@ -31,9 +31,9 @@ def told(**scaling: Any) -> list[str]:
 def test_the_load_and_what_it_makes() -> None:
     assert told() == [
         "Load: jobs_waiting 240 jobs in all (target 50 a replica, 0.0 s old then, queue)",
-        "  5 replicas would carry it, 4 are there; at least 1, at most 6",
+        "  the load needs 5 replicas, current 4; at least 1, at most 6",
     ]
-    assert told(raw=1, current=1)[1] == "  1 replica would carry it, 1 is there; at least 1, at most 6"
+    assert told(raw=1, current=1)[1] == "  the load needs 1 replica, current 1; at least 1, at most 6"
 
 
 @pytest.mark.parametrize("code", ["skip_metrics", "skip_down", "skip_unobserved"])
@@ -41,16 +41,16 @@ def test_without_a_usable_sample_no_count_is_shown(code: str) -> None:
     missing = {**SIGNAL, "value": None, "reason": "missing: no sample of kind queue"}
     assert told(code=code, raw=0, signals=[missing]) == [
         "Load: jobs_waiting: no usable sample (missing: no sample of kind queue); target 50 a replica",
-        "  no recommendation; 4 are there; at least 1, at most 6",
+        "  no recommendation; current 4; at least 1, at most 6",
     ]
 
 
 @pytest.mark.parametrize(
     ("samples", "words"),
     [
-        (1, "1 of 3 samples in a row say down"),
-        (3, "enough samples in a row say down (3 samples needed)"),
-        (18, "enough samples in a row say down (3 samples needed)"),
+        (1, "1 of 3 consecutive samples point down"),
+        (3, "enough consecutive samples point down (3 samples needed)"),
+        (18, "enough consecutive samples point down (3 samples needed)"),
     ],
 )
 def test_more_samples_than_needed_are_enough(samples: int, words: str) -> None:

@@ -258,7 +258,7 @@ def test_a_change_between_the_decision_and_its_fence_is_not_undone_either(bench)
     assert bench.calls() == 0
     [record] = bench.records()
     assert record.state.value == "abandoned"
-    assert "somebody else changed web" in record.note
+    assert "an external client changed web" in record.note
     bench.settle_down(2)
     assert len(bench.substrate.instances("web")) == 6
     assert [(one.before, one.after) for one in changes(bench)] == [("2", "6")]

@@ -96,7 +96,7 @@ def test_a_bad_file_keeps_the_last_good_one_and_a_first_bad_one_makes_notices_wa
     assert file.stays == "the last good one stays in force"
     later = NotifyFile(tmp_path)
     assert (later.unreadable, later.current()) == (True, NotifyDocument())
-    assert "notices wait" in later.stays
+    assert "notifications wait" in later.stays
     path.write_text("nonsense: 1\n")
     later.refresh()
     assert later.unreadable

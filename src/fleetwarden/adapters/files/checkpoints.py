@@ -133,7 +133,7 @@ class CheckpointFile:
         if self.key_file.stat().st_mode & 0o077:
             raise Misconfigured(
                 f"{self.key_file} can be read by others: checkpoints signed with it prove nothing",
-                hint="chmod 600, or remove it: a new key is made, and the old checkpoints no longer verify with it",
+                hint="chmod 600, or remove it to generate a new key, which cannot verify the old checkpoints",
             )
         found = self.key_file.read_bytes().strip()
         if len(found) < KEY_BYTES:

@@ -135,7 +135,7 @@ class ConfigurationFolder:
                 elif folder in self._folders_seen:
                     return f"{path} (the folder is gone)"
             except OSError as error:
-                return f"{path} (cannot be looked for: {error.strerror or error})"
+                return f"{path} (cannot be checked: {error.strerror or error})"
             else:
                 return str(path)
         return ""

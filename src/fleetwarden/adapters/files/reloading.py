@@ -150,7 +150,7 @@ class NotifyFile(ReloadingFile[NotifyDocument]):
 
     @property
     def stays(self) -> str:
-        return "none is in force: notices wait in the journal until it can be used" if self.unreadable else LAST_GOOD
+        return "none is in force: notifications wait in the journal until it is valid" if self.unreadable else LAST_GOOD
 
 
 class SignalsFile(ReloadingFile[SignalsDocument]):
@@ -169,5 +169,5 @@ class SignalsFile(ReloadingFile[SignalsDocument]):
         if self._from_file:
             return LAST_GOOD
         if self._current.sources:
-            return "none is in force: only the shipped signals answer"
+            return "none is in force: only the built-in signals are available"
         return "none is in force: no signal is declared, and nothing scales"

@@ -62,18 +62,18 @@ def read_events(
     entries = document["alerts"] if mapping is None and alertmanager.is_envelope(document) else [document] * len(events)
     if len(entries) > EVENTS_MAX:
         raise Refused(
-            f"the body has {len(entries):,} alerts, at most {EVENTS_MAX:,} can be taken at once",
+            f"the body has {len(entries):,} alerts, at most {EVENTS_MAX:,} are accepted per request",
             code="too_large",
             hint="let the sender group them into smaller notifications",
         )
     parsed, kept, problems = iter(events), list[FleetEvent](), list[FleetError]()
     for number, entry in enumerate(entries, 1):
         if not isinstance(entry, dict):
-            problems.append(UnreadableEvents(f"alert {number} of the notification is no JSON object"))
+            problems.append(UnreadableEvents(f"alert {number} of the notification is not a JSON object"))
             continue
         event = next(parsed)
         if len(body) > EVENT_BYTES_MAX and len(_ENCODE(event)) > EVENT_BYTES_MAX:
-            reason = f"alert {number} of the body is too large to be kept (limit {EVENT_BYTES_MAX:,} bytes)"
+            reason = f"alert {number} of the body is too large to store (limit {EVENT_BYTES_MAX:,} bytes)"
             problems.append(Refused(reason, code="too_large", hint="shorten its labels and annotations"))
         else:
             kept.append(event)
@@ -91,7 +91,7 @@ def _named(source: str | None) -> str:
         return ""
     if not _NAME.fullmatch(name):
         raise UnreadableEvents(
-            "the name of the source cannot be used",
+            "invalid source name",
             hint="1 to 63 letters, digits, '.', '_' or '-', such as alertmanager",
         )
     return name
@@ -111,7 +111,7 @@ def _decoded(body: bytes) -> Mapping[str, Any]:
     if isinstance(value, str) and value.startswith("{"):  # a template that encodes its JSON twice
         return _decoded(value.encode())
     if not isinstance(value, dict):
-        raise UnreadableEvents(f"the body is {_shape(value)}, a JSON object is needed")
+        raise UnreadableEvents(f"the body is {_shape(value)}, expected a JSON object")
     return value
 
 
@@ -177,7 +177,7 @@ def _read(body: Mapping[str, Any], name: str, mapping: Mapping[str, str] | None)
     if alertmanager.is_envelope(body):
         return _alerts(body, name)
     if "alerts" in body and ("version" in body or "groupKey" in body):
-        raise UnreadableEvents("alerts of the notification is no list")
+        raise UnreadableEvents("alerts of the notification is not a list")
     if grafana.is_legacy(body):
         return grafana.read_legacy(body)
     if uptime_kuma.is_heartbeat(body):

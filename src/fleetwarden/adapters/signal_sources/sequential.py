@@ -54,7 +54,7 @@ class SequentialProvider:
             self._stopped_at(None)
         if pairs and failed == sum(not _is_unqueried(result) for result in readings.values()) > 0:
             first = next(result for result in readings.values() if isinstance(result, NoSample) and _failed(result))
-            raise Retryable(f"{self.name} answers for no pair: {first.reason}")
+            raise Retryable(f"{self.name} failed for every signal: {first.reason}")
         return readings
 
     def _in_turn(self, pairs: Sequence[Pair]) -> list[Pair]:

@@ -225,7 +225,7 @@ def _contract(tx: Tx, row: IntentRow) -> dict[str, JsonValue]:
                 revision=intent.revision,
                 status=status,
                 fence=intent.fence,
-                evidence=_looks(row),
+                evidence=_outcome_evidence(row),
                 rollback=RollbackEvidence(from_replicas=intent.observed_replicas, to_replicas=intent.desired_replicas)
                 if rolls_back
                 else None,
@@ -240,7 +240,7 @@ def _failure(phase: ExecutionPhase, code: str) -> str:
     return _FAILURES.get(code, "refused")
 
 
-def _looks(row: IntentRow) -> tuple[OutcomeEvidence, ...]:
+def _outcome_evidence(row: IntentRow) -> tuple[OutcomeEvidence, ...]:
     known = row.convergence
     count, source = row.intent.desired_replicas, str(known.evidence.get("seen_by", ""))
     times = [at for at in (known.observed_at, known.verified_at) if at is not None]

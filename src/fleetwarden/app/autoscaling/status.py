@@ -84,7 +84,7 @@ class ScalingViews:
         if item["reason_code"] in _AT_REST:
             item["reason"], item["reason_code"] = scaling["reason"], scaling["code"]
             item["retry_at"] = scaling["until"]
-            if scaling["code"] in _CHANGES_NOTHING and (pending := _asked(item)):
+            if scaling["code"] in _CHANGES_NOTHING and (pending := _pending_count(item)):
                 item["reason"], item["reason_code"] = pending, "waiting_for_approval"
 
     def warnings(self, fleet: Fleet, *, reconciler_on: bool) -> list[str]:
@@ -124,7 +124,7 @@ class ScalingViews:
         return [*warnings, f"pushed samples of {more} more sources had none either"] if more else warnings
 
 
-def _asked(item: core.Service) -> str:
+def _pending_count(item: core.Service) -> str:
     """Describe the replica count that is pending approval, or return ""."""
     waiting, intent = item["approval"], item["intent"]
     if waiting is None or intent is None or waiting["status"] != "pending":
@@ -134,23 +134,23 @@ def _asked(item: core.Service) -> str:
     return f"waiting for approval {waiting['short_id']}: {intent['observed']} → {intent['desired']} replicas"
 
 
-def evaluation_view(one: ServiceEvaluation) -> Evaluation:
+def evaluation_view(evaluation: ServiceEvaluation) -> Evaluation:
     """Serialise a live evaluation."""
     return {
-        "at": rfc3339(one.at),
-        "code": one.code,
-        "reason": one.reason,
-        "current": one.current,
-        "desired": one.desired,
-        "raw": one.raw,
-        "streak": one.streak,
-        "samples": one.samples,
-        "needed": one.needed,
-        "until": rfc3339(one.until),
-        "intent": one.intent or None,
-        "observe_only": one.code == Reason.EXTERNAL.code,
-        "signals": [dict(signal) for signal in one.signals],
-        "limits": dict(one.limits),
+        "at": rfc3339(evaluation.at),
+        "code": evaluation.code,
+        "reason": evaluation.reason,
+        "current": evaluation.current,
+        "desired": evaluation.desired,
+        "raw": evaluation.raw,
+        "streak": evaluation.streak,
+        "samples": evaluation.samples,
+        "needed": evaluation.needed,
+        "until": rfc3339(evaluation.until),
+        "intent": evaluation.intent or None,
+        "observe_only": evaluation.code == Reason.EXTERNAL.code,
+        "signals": [dict(signal) for signal in evaluation.signals],
+        "limits": dict(evaluation.limits),
     }
 
 

@@ -34,12 +34,12 @@ def unblocked_by(held: Deferral, service: Service) -> list[str]:
     if held.code == "waits_for" and held.kind == Kind.STOP:
         return ["the services that depend on it have stopped"]
     if held.code == "waits_for":
-        return [f"what it depends on is ready (fleetwarden explain {name})" for name in service.depends_on]
+        return [f"its dependency is ready (fleetwarden explain {name})" for name in service.depends_on]
     conditions = [] if held.until is None else [f"the time is after {rfc3339(held.until)}"]
     return [
         *conditions,
         f"{service.name} is declared differently (now: {service.source})",
-        f"a person proposes it (fleetwarden action propose {held.kind} {service.name} --reason …)",
+        f"an operator proposes it (fleetwarden action propose {held.kind} {service.name} --reason …)",
     ]
 
 
@@ -78,7 +78,7 @@ class Explainer:
             "limits": [],
             "would_change_if": [],
             "evidence": _evidence(seen, last),
-            "decision": self._told(last),
+            "decision": self._decision_with_rule(last),
             "signals": _signals(item),
             "scaling": item["scaling"],
             "intent": item["intent"],
@@ -89,7 +89,7 @@ class Explainer:
             "foreign": item["foreign"],
             "notes": [*item["notes"], *filter(None, [item.get("scaling_warning")])],
         }
-        deferral = self._store.read(lambda tx: self._held(tx, service, seen, need))
+        deferral = self._store.read(lambda tx: self._deferral(tx, service, seen, need))
         if deferral is not None:
             return {
                 **explanation,
@@ -102,7 +102,7 @@ class Explainer:
             scaled = item["scaling"] is not None and not isinstance(need, PlannedAction)
             reason = item["reason"] if unready or scaled or isinstance(need, PlannedAction) else need.reason
             if off and not unready and isinstance(need, NoAction):
-                reason = f"{need.reason}; the reconciler is off, so it is looked at and nothing more"
+                reason = f"{need.reason}; the reconciler is off, so it is only observed"
             return {
                 **explanation,
                 "reason": reason,
@@ -114,7 +114,7 @@ class Explainer:
             "verdict": ruling.verdict.value,
             "reason": ruling.reason,
             "proposed": {"kind": need.kind.value, "params": dict(need.params), "reason": need.reason},
-            "decision": self._told(standing_decision or last),
+            "decision": self._decision_with_rule(standing_decision or last),
             "now": {
                 "code": ruling.code,
                 "rule": ruling.rule,
@@ -125,7 +125,7 @@ class Explainer:
             "would_change_if": [*off, *_would_change(ruling, item, name, need.kind.value)],
         }
 
-    def _held(self, tx: Tx, service: Service, seen: ObservedService | None, need: object) -> Deferral | None:
+    def _deferral(self, tx: Tx, service: Service, seen: ObservedService | None, need: object) -> Deferral | None:
         """Return why a pass would defer the planned action, or None."""
         if not isinstance(need, PlannedAction) or seen is None:
             return None
@@ -135,11 +135,11 @@ class Explainer:
         request = self._request(need, service, seen)
         return self._restraint.one(tx, request, fleet, known)
 
-    def _told(self, one: ActionDecision | None) -> JsonValue:
+    def _decision_with_rule(self, decision: ActionDecision | None) -> JsonValue:
         """A decision, with the text of its rule as it was then."""
-        if one is None:
+        if decision is None:
             return None
-        return {**_decision(one), "rule_text": self._store.read(lambda tx: rule_text(tx, one))}
+        return {**_decision(decision), "rule_text": self._store.read(lambda tx: rule_text(tx, decision))}
 
     def _request(self, need: PlannedAction, service: Service, seen: ObservedService) -> ActionRequest:
         return request_for(
@@ -184,10 +184,10 @@ def _evidence(seen: ObservedService | None, last: ActionDecision | None) -> list
     return evidence
 
 
-def _decision(one: ActionDecision) -> serializers.Item:
-    full = dict(serializers.decision(one))
+def _decision(decision: ActionDecision) -> serializers.Item:
+    full = dict(serializers.decision(decision))
     kept = ("id", "at", "kind", "params", "verdict", "code", "rule", "numbers", "reason", "approval_id", "action_id")
-    return {**{key: full[key] for key in kept}, "source": one.rule_source, "policy_digest": one.policy_digest}
+    return {**{key: full[key] for key in kept}, "source": decision.rule_source, "policy_digest": decision.policy_digest}
 
 
 def _limits(ruling: Ruling) -> list[JsonValue]:
@@ -201,14 +201,14 @@ def _would_change(ruling: Ruling, item: core.Service, name: str, kind: str) -> l
     conditions = {
         "freeze": [
             (
-                "the freeze ends (fleetwarden freeze off, for that of a part with its --group, --service or --kind; "
-                "or the FREEZE file is removed)"
+                "the freeze ends (fleetwarden freeze off, with --group, --service or --kind for a partial freeze; or "
+                "the FREEZE file is removed)"
             )
         ],
         "tier": [f"a rule in the policy gives {ruling.numbers.get(IMPLIED_KIND, kind)} on {name} another tier"],
         "rate": [f"the time is after {_next_slot(ruling)}"],
         "window": [f"the maintenance window is open (next at {_number(ruling, 'window', 'opens_at')})"],
-        "storm": ["the storm ends (by itself after 5 calm minutes, or: fleetwarden storm clear --reason …)"],
+        "storm": ["the storm ends (after 5 stable minutes, or: fleetwarden storm clear --reason …)"],
         "structure": ["the request is well-formed"],
         "error": ["the policy overrides can be read again (fleetwarden status names the problem)"],
     }.get(ruling.code, [])
@@ -221,8 +221,8 @@ def _a_grant(item: core.Service, kind: str) -> str:
     """Describe the required approval. Include a pasteable command only if the pending one is of this kind."""
     waiting = item["approval"]
     if waiting is None or waiting["kind"] != kind:
-        return "a person grants it"
-    return f"a person grants it (fleetwarden approvals grant {waiting['short_id']})"
+        return "an approver grants it"
+    return f"an approver grants it (fleetwarden approvals grant {waiting['short_id']})"
 
 
 def _signals(item: core.Service) -> list[JsonValue]:
@@ -289,9 +289,9 @@ def _scaling_would_change(item: core.Service, service: Service) -> list[str]:
         needed = block.up_samples if scaling["streak"] == "up" else block.down_samples  # not in stored rows
         needed = 1 if block.behavior is not None else needed
         left = max(1, needed - scaling["samples"])
-        return [f"{left} more sample{'' if left == 1 else 's'} in a row say the same"]
+        return [f"{left} more sample{('' if left == 1 else 's')} in a row agree"]
     if code == "skip_override" and service.desired is DesiredState.STOPPED:
-        return ["it is to be running again (desired: running, or its override is cleared)"]
+        return ["its desired state is running again (desired: running, or its override is cleared)"]
     if code == "skip_override":
         return [f"the override ends (fleetwarden override clear {service.name})"]
     if code in ("at_max", "at_min"):

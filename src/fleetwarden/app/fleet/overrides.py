@@ -30,38 +30,38 @@ REASON_MAX = 500  # shown wherever the override is
 RECONCILER = "fleet_reconciler"
 
 
-def override_view(one: Override) -> responses.ServiceOverride:
+def override_view(override: Override) -> responses.ServiceOverride:
     return {
-        "id": one.id,
-        "at": rfc3339(one.at),
-        "target": one.service,
-        "replicas": one.replicas,
-        "state": None if one.state is None else one.state,
-        "reason": one.reason,
-        "by": one.by,
-        "until": rfc3339(one.until),
-        "ended_at": rfc3339(one.ended_at),
-        "ended_by": one.ended_by or None,
-        "ended_how": cast("responses.EndedHow | None", one.ended_how or None),
+        "id": override.id,
+        "at": rfc3339(override.at),
+        "target": override.service,
+        "replicas": override.replicas,
+        "state": None if override.state is None else override.state,
+        "reason": override.reason,
+        "by": override.by,
+        "until": rfc3339(override.until),
+        "ended_at": rfc3339(override.ended_at),
+        "ended_by": override.ended_by or None,
+        "ended_how": cast("responses.EndedHow | None", override.ended_how or None),
     }
 
 
-def change_view(one: ForeignChange) -> responses.ForeignChange:
+def change_view(change: ForeignChange) -> responses.ForeignChange:
     return {
-        "id": one.id,
-        "at": rfc3339(one.at),
-        "target": one.service,
-        "kind": one.field,
-        "field": one.field,
-        "before": one.before,
-        "after": one.after,
-        "writer": one.writer or None,
-        "hold_until": rfc3339(one.hold_until),
-        "pauses": one.pauses,
-        "state": one.status,
-        "ended_at": rfc3339(one.ended_at),
-        "ended_by": one.ended_by or None,
-        "note": one.note,
+        "id": change.id,
+        "at": rfc3339(change.at),
+        "target": change.service,
+        "kind": change.field,
+        "field": change.field,
+        "before": change.before,
+        "after": change.after,
+        "writer": change.writer or None,
+        "hold_until": rfc3339(change.hold_until),
+        "pauses": change.pauses,
+        "state": change.status,
+        "ended_at": rfc3339(change.ended_at),
+        "ended_by": change.ended_by or None,
+        "note": change.note,
     }
 
 
@@ -178,7 +178,7 @@ class OverrideOperations:
             for old in active:
                 if old not in chosen and old.field in fields:
                     tx.foreign.move(
-                        old.seq, came_from=old.status, to=ForeignState.REPLACED, by=caller.person, note="adopted anew"
+                        old.seq, came_from=old.status, to=ForeignState.REPLACED, by=caller.person, note="adopted again"
                     )
             moved = [
                 tx.foreign.move(change.seq, came_from=change.status, to=to, by=caller.person, note=reason)

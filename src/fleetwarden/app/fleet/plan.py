@@ -76,18 +76,18 @@ class PlanOperations:
         if plan.error:
             return f"the registry cannot be read, so nothing would happen: {plan.error}"
         if plan.paused:
-            return "services are being stopped: nothing is proposed meanwhile"
+            return "services are being stopped: nothing is proposed until that finishes"
         return "" if self._on else "the reconciler is off: this shows what a pass would do"
 
 
-def _step(one: Admission) -> responses.Step:
-    request = one.request
+def _step(admission: Admission) -> responses.Step:
+    request = admission.request
     return {
         "service": request.target,
-        "would": _WOULD[one.answer],
+        "would": _WOULD[admission.answer],
         "kind": request.kind,
         "params": dict(request.params),
-        "reason": one.reason,
+        "reason": admission.reason,
         "why": request.reason,
         "dry_run": request.dry_run,
     }

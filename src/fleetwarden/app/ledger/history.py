@@ -34,28 +34,28 @@ class _Source(NamedTuple):
     show: Callable[[Any], responses.Entry]
 
 
-def _decision(one: Any) -> responses.Entry:
-    shown = serializers.decision(one)
-    summary = f"{shown['kind']}: {one.verdict.value}, {one.reason}"
-    return _entry("decision", shown, summary, one.request.requested_by)
+def _decision(decision: Any) -> responses.Entry:
+    shown = serializers.decision(decision)
+    summary = f"{shown['kind']}: {decision.verdict.value}, {decision.reason}"
+    return _entry("decision", shown, summary, decision.request.requested_by)
 
 
-def _execution(one: Any) -> responses.Entry:
-    shown = serializers.execution(one)
-    summary = f"{one.kind}: {one.state.value}" + (f", {one.detail}" if one.detail else "")
-    return _entry("execution", shown, summary, one.source)
+def _execution(execution: Any) -> responses.Entry:
+    shown = serializers.execution(execution)
+    summary = f"{execution.kind}: {execution.state.value}" + (f", {execution.detail}" if execution.detail else "")
+    return _entry("execution", shown, summary, execution.source)
 
 
-def _approval(one: Any) -> responses.Entry:
-    shown = serializers.approval(one)
-    summary = f"{shown['kind']} waits for approval: {one.reason}"
+def _approval(approval: Any) -> responses.Entry:
+    shown = serializers.approval(approval)
+    summary = f"{shown['kind']} waits for approval: {approval.reason}"
     if shown["ended_at"] is not None:
-        summary = f"{summary} ({one.status.value}{': ' + one.note if one.note else ''})"
-    return _entry("approval", shown, summary, one.request.requested_by)
+        summary = f"{summary} ({approval.status.value}{': ' + approval.note if approval.note else ''})"
+    return _entry("approval", shown, summary, approval.request.requested_by)
 
 
-def _journal(one: JournalEntry) -> responses.Entry:
-    return _entry(one.topic, serializers.journal(one), one.summary, one.actor)
+def _journal(entry: JournalEntry) -> responses.Entry:
+    return _entry(entry.topic, serializers.journal(entry), entry.summary, entry.actor)
 
 
 def _entry(what: str, shown: Mapping[str, Any], summary: str, actor: str) -> responses.Entry:

@@ -77,20 +77,20 @@ class NotificationOperations:
         return {"target": target, "delivered": True, "error": None}
 
 
-def message_view(one: Delivery) -> Sent:
+def message_view(delivery: Delivery) -> Sent:
     """Serialise a message for lists."""
     return {
-        "id": one.id,
-        "at": rfc3339(one.at),
-        "target": one.target,
-        "kind": one.kind,
-        "subject": one.subject or None,
-        "severity": one.severity,
-        "state": one.state,
-        "notices": one.count,
-        "attempts": one.attempts,
-        "next_at": rfc3339(one.not_before) if one.ended_at is None else None,
-        "ended_at": None if one.ended_at is None else rfc3339(one.ended_at),
-        "error": one.error or None,
-        "lines": [{"at": rfc3339(line.at), "summary": line.summary, "count": line.count} for line in one.lines],
+        "id": delivery.id,
+        "at": rfc3339(delivery.at),
+        "target": delivery.target,
+        "kind": delivery.kind,
+        "subject": delivery.subject or None,
+        "severity": delivery.severity,
+        "state": delivery.state,
+        "notices": delivery.count,
+        "attempts": delivery.attempts,
+        "next_at": rfc3339(delivery.not_before) if delivery.ended_at is None else None,
+        "ended_at": None if delivery.ended_at is None else rfc3339(delivery.ended_at),
+        "error": delivery.error or None,
+        "lines": [{"at": rfc3339(line.at), "summary": line.summary, "count": line.count} for line in delivery.lines],
     }

@@ -20,63 +20,63 @@ from fleetwarden.ports.stores import Store, Tx
 __all__ = ["QuarantineOperations", "quarantine_view", "watch_view"]
 
 
-def watch_view(one: DeployWatch) -> responses.Watch:
+def watch_view(watch: DeployWatch) -> responses.Watch:
     """Serialise a watch. Probes are oldest first, with runs of equal results merged."""
     return {
-        "id": one.id,
-        "at": rfc3339(one.started),
-        "kind": one.kind,
-        "target": one.service,
-        "service": one.service,
-        "action_id": None if one.action_seq is None else show_id("X", one.action_seq),
-        "source": one.source,
-        "status": one.status,
-        "state": one.status,
-        "version": one.version or None,
-        "from_version": one.from_version or None,
-        "from_replicas": one.from_replicas,
-        "replica": one.replica or None,
-        "on_fail": one.on_fail,
-        "deadline": rfc3339(one.deadline),
-        "grace_until": rfc3339(one.grace_until),
-        "poll_s": seconds(one.poll) if one.poll else None,
-        "looks": one.made,
-        "usable": one.usable,
-        "healthy": one.healthy,
-        "probes": [_probe(probe) for probe in one.probes],
-        "proven": one.proven,
-        "reason": one.reason,
-        "ended_at": rfc3339(one.ended_at),
-        "replaced_by": None if one.replaced_by is None else show_id("V", one.replaced_by),
-        "follow_up": one.follow_up or None,
+        "id": watch.id,
+        "at": rfc3339(watch.started),
+        "kind": watch.kind,
+        "target": watch.service,
+        "service": watch.service,
+        "action_id": None if watch.action_seq is None else show_id("X", watch.action_seq),
+        "source": watch.source,
+        "status": watch.status,
+        "state": watch.status,
+        "version": watch.version or None,
+        "from_version": watch.from_version or None,
+        "from_replicas": watch.from_replicas,
+        "replica": watch.replica or None,
+        "on_fail": watch.on_fail,
+        "deadline": rfc3339(watch.deadline),
+        "grace_until": rfc3339(watch.grace_until),
+        "poll_s": seconds(watch.poll) if watch.poll else None,
+        "looks": watch.made,
+        "usable": watch.usable,
+        "healthy": watch.healthy,
+        "probes": [_probe(probe) for probe in watch.probes],
+        "proven": watch.proven,
+        "reason": watch.reason,
+        "ended_at": rfc3339(watch.ended_at),
+        "replaced_by": None if watch.replaced_by is None else show_id("V", watch.replaced_by),
+        "follow_up": watch.follow_up or None,
     }
 
 
-def _probe(one: Probe) -> JsonValue:
+def _probe(probe: Probe) -> JsonValue:
     return {
-        "at": rfc3339(one.at),
-        "sight": one.sight.value,
-        "ready": one.ready,
-        "total": one.total,
-        "version": one.version or None,
-        "detail": one.detail,
+        "at": rfc3339(probe.at),
+        "sight": probe.sight.value,
+        "ready": probe.ready,
+        "total": probe.total,
+        "version": probe.version or None,
+        "detail": probe.detail,
     }
 
 
-def quarantine_view(one: Quarantine) -> responses.Quarantine:
+def quarantine_view(quarantine: Quarantine) -> responses.Quarantine:
     """Serialise a quarantine."""
     return {
-        "id": one.id,
-        "at": rfc3339(one.at),
-        "target": one.service,
-        "service": one.service,
-        "version": one.version,
-        "watch_id": show_id("V", one.watch_seq),
-        "reason": one.reason,
-        "stands": one.cleared_at is None,
-        "cleared_at": rfc3339(one.cleared_at),
-        "cleared_by": one.cleared_by or None,
-        "note": one.note,
+        "id": quarantine.id,
+        "at": rfc3339(quarantine.at),
+        "target": quarantine.service,
+        "service": quarantine.service,
+        "version": quarantine.version,
+        "watch_id": show_id("V", quarantine.watch_seq),
+        "reason": quarantine.reason,
+        "stands": quarantine.cleared_at is None,
+        "cleared_at": rfc3339(quarantine.cleared_at),
+        "cleared_by": quarantine.cleared_by or None,
+        "note": quarantine.note,
     }
 
 

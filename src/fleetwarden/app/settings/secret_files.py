@@ -28,7 +28,7 @@ def read_secret(file: Path) -> str:
     except OSError as error:
         raise ValueError(f"{file} cannot be read: {error.strerror}") from error
     if len(content) > SECRET_BYTES_MAX:
-        raise ValueError(f"{file} is longer than {SECRET_BYTES_MAX} bytes: it holds no secret")
+        raise ValueError(f"{file} is longer than {SECRET_BYTES_MAX} bytes, which is too long for a secret")
     try:
         secret = content.decode("utf-8").strip()
     except UnicodeDecodeError:

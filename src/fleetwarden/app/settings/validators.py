@@ -44,9 +44,9 @@ def actuators(value: object) -> object:
     words = [SPELLINGS[word] if word in SPELLINGS and word not in _plugged() else word for word in words]
     for word in words:
         if word not in ACTUATORS and word not in (plugged := _plugged()):
-            raise ValueError(f"{word!r} is no actuator; known: {', '.join((*ACTUATORS, *plugged))}")
+            raise ValueError(f"{word!r} is not a known actuator; known: {', '.join((*ACTUATORS, *plugged))}")
     if "dryrun" in words and len(set(words)) > 1:
-        raise ValueError("dryrun changes nothing and stands alone: leave it out to let the others act")
+        raise ValueError("dryrun cannot be combined with other actuators: remove it to let them act")
     return tuple(dict.fromkeys(words))
 
 
@@ -75,13 +75,13 @@ def store_url(value: Secret) -> Secret:
     if scheme == "sqlite" and not rest.startswith("/"):
         raise ValueError("a file needs three slashes: sqlite:///PATH")
     if scheme == "sqlite" and rest.endswith(":memory:"):
-        raise ValueError("a store in memory forgets what was done: name a file")
+        raise ValueError("an in-memory store would lose the ledger: name a file")
     return value
 
 
 def web_url(value: str) -> str:
     if not value.startswith(("http://", "https://")) or any(character.isspace() for character in value):
-        raise ValueError("no URL that begins with http:// or https://")
+        raise ValueError("expected a URL that begins with http:// or https://")
     return value
 
 
@@ -116,9 +116,9 @@ def networks(value: object) -> object:
         try:
             network = ipaddress.ip_network(word, strict=False)
         except ValueError:
-            raise ValueError(f"{word!r} is no address and no network, such as 10.0.0.2 or 172.28.0.0/24") from None
+            raise ValueError(f"{word!r} is not an address or a network, such as 10.0.0.2 or 172.28.0.0/24") from None
         if network.prefixlen == 0:
-            raise ValueError(f"{word} is everybody: name the proxy")
+            raise ValueError(f"{word} matches every address: name the proxy")
     return tuple(dict.fromkeys(words))
 
 

@@ -105,7 +105,7 @@ class _RecordingOptions:
         elif (span is None) == (start is None):
             raise Misconfigured("one range is needed", hint="--range 7d, or --start 2026-11-01T00:00:00Z [--end …]")
         elif span is not None and end is not None:
-            raise Misconfigured("--range ends now; give --start beside --end")
+            raise Misconfigured("--range ends now; use --start with --end")
 
 
 @unconnected

@@ -44,7 +44,7 @@ def set_(
         return
     call.screen.line(f"{item['id']}: {override_words(item, None)}", indent=2)
     call.screen.line(f"what follows:  {call.command('plan')}")
-    call.screen.line(f"take it back:  {call.command(f'override clear {service}')}")
+    call.screen.line(f"undo it:  {call.command(f'override clear {service}')}")
 
 
 @override.command("clear")

@@ -76,4 +76,4 @@ def push(
         "sequence": sequence,
     }
     body = call.plane().post("/signals", {"samples": [sample]})
-    call.answer(body, f"taken: {kind} {value:g} {unit} of {service}, from {source}")
+    call.answer(body, f"accepted: {kind} {value:g} {unit} of {service}, from {source}")

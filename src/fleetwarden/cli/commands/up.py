@@ -118,8 +118,8 @@ def _run(call: Call, settings: Settings, ending: _Ending) -> None:
             plane.start()
             _greet(call, plane, body, f"{serving.url}    {token}", ending.wanted)
             if not announcement.taken:
-                told = f"! another plane answers for this data folder; this one: --url {serving.url}"
-                call.progress(told, tone="warn")
+                warning = f"! another plane answers for this data folder; this one: --url {serving.url}"
+                call.progress(warning, tone="warn")
             _wait(call, plane, ending, serving)
             left = _still_running(plane)
             call.progress("")  # behind the ^C of a terminal
@@ -269,12 +269,12 @@ def _lines(call: Call, plane: Plane, body: core.Status, wanted: Event) -> list[c
     """Print each service once it settles, or its current state after a timeout."""
     from fleetwarden.cli.render.up import LINES_MAX, settled, show_outcome
 
-    names = [one["name"] for one in body["services"]]
+    names = [service["name"] for service in body["services"]]
     if not names:
         call.progress("no services are declared")
         return []
     width = max(len(name) for name in names[:LINES_MAX])
-    told: set[str] = set()
+    reported: set[str] = set()
     services = list(body["services"])
     moves = body["reconciler"] == "on"
     pause_s = POLL_S if len(names) <= LINES_MAX else LARGE_POLL_S
@@ -283,16 +283,16 @@ def _lines(call: Call, plane: Plane, body: core.Status, wanted: Event) -> list[c
         services = list(fresh["services"])
         if fresh["last_pass_s"] is None and not late:
             continue  # nobody has looked yet
-        for one in services[:LINES_MAX]:
-            if one["name"] not in told and (late or settled(one)):
-                told.add(one["name"])
-                show_outcome(call.screen, one, call.command, width=width, began=body["at"])
+        for service in services[:LINES_MAX]:
+            if service["name"] not in reported and (late or settled(service)):
+                reported.add(service["name"])
+                show_outcome(call.screen, service, call.command, width=width, began=body["at"])
                 call.screen.flush()
-        if late or all(one["name"] in told or settled(one) for one in services):
+        if late or all(service["name"] in reported or settled(service) for service in services):
             break
     if len(services) > LINES_MAX:
         rest = services[LINES_MAX:]
-        ready = sum(1 for one in rest if one["status"] == "up")
+        ready = sum(1 for service in rest if service["status"] == "up")
         call.progress(f"  and {len(rest)} more services, {ready} of them up:  {call.command('status')}")
     return services
 

@@ -49,7 +49,8 @@ def logs(
     there = [str(instance["id"]) for instance in body["instances"]]
     if replica is not None and replica.removeprefix("#") not in there:
         raise NotFound(
-            f"{service} has no replica {replica}", hint=f"there are: {', '.join(there)}" if there else "none is there"
+            f"{service} has no replica {replica}",
+            hint=f"replicas: {', '.join(there)}" if there else "it has no replicas",
         )
     if follow:
         _follow(call, service, replica and replica.removeprefix("#"), lines)

@@ -29,41 +29,41 @@ def show_approvals(screen: Screen, items: Sequence[core.Approval], now: Any, *, 
         screen.line(" " * (width + 2) + _because(approval, now), indent=width + 2)
 
 
-def _head(one: core.Approval, now: Any) -> list[str]:
-    parts = [str(one["kind"]), str(one["target"])]
-    requester = f"requested by {one['requested_by']} {ago(one['at'], now)}"
-    parts.append(requester + (" (dry run)" if one.get("dry_run") else ""))
-    if one["status"] == "pending":
-        parts += [f"expires {shown(one['expires_at'], now, seconds=False)}", _needs(one)]
+def _head(approval: core.Approval, now: Any) -> list[str]:
+    parts = [str(approval["kind"]), str(approval["target"])]
+    requester = f"requested by {approval['requested_by']} {ago(approval['at'], now)}"
+    parts.append(requester + (" (dry run)" if approval.get("dry_run") else ""))
+    if approval["status"] == "pending":
+        parts += [f"expires {shown(approval['expires_at'], now, seconds=False)}", _needs(approval)]
     else:
-        ended = f" {ago(one['ended_at'], now)}" if one.get("ended_at") else ""
-        parts.append(status_word(one["status"]) + ended)
+        ended = f" {ago(approval['ended_at'], now)}" if approval.get("ended_at") else ""
+        parts.append(status_word(approval["status"]) + ended)
     return parts
 
 
-def _needs(one: core.Approval) -> str:
-    needed = one["needed"]
+def _needs(approval: core.Approval) -> str:
+    needed = approval["needed"]
     count, teams = needed["count"], needed["teams"]
     if needed.get("nobody"):
         return "nobody can grant it: the policy names no team"
-    given = sum(1 for vote in one.get("votes") or () if vote["decision"] == "approved")
+    given = sum(1 for vote in approval.get("votes") or () if vote["decision"] == "approved")
     text = f"needs {count}" + (f" of team {' or '.join(teams)}" if teams else f" approver{'s' if count > 1 else ''}")
     return text + (f", has {given}" if given else "")
 
 
-def _because(one: core.Approval, now: Any) -> str:
-    parts = [f"because: {localised(str(one['reason']), now)}"]
-    if one.get("request_reason"):
-        parts.append(f"need: {localised(str(one['request_reason']), now)}")
-    parts.append(f"changes: {changes(one)}")
-    if one.get("note"):
-        parts.append(localised(str(one["note"]), now))
+def _because(approval: core.Approval, now: Any) -> str:
+    parts = [f"because: {localised(str(approval['reason']), now)}"]
+    if approval.get("request_reason"):
+        parts.append(f"need: {localised(str(approval['request_reason']), now)}")
+    parts.append(f"changes: {changes(approval)}")
+    if approval.get("note"):
+        parts.append(localised(str(approval["note"]), now))
     return " · ".join(parts)
 
 
-def changes(one: core.Approval) -> str:
+def changes(approval: core.Approval) -> str:
     """Describe the action's effect, with pids and ports as of the request."""
-    kind, params, evidence = one["kind"], one.get("params") or {}, one.get("evidence") or {}
+    kind, params, evidence = approval["kind"], approval.get("params") or {}, approval.get("evidence") or {}
     instances = [instance for instance in evidence.get("instances") or () if isinstance(instance, Mapping)]
     running = [
         instance for instance in instances if instance.get("pid") or instance.get("status") in ("up", "starting")
@@ -81,12 +81,12 @@ def changes(one: core.Approval) -> str:
             if replica is None
             else [instance for instance in instances if str(instance.get("id")) == str(replica)]
         )
-        which = counted(len(chosen), "replica") if replica is None else f"{one['target']}#{replica}"
+        which = counted(len(chosen), "replica") if replica is None else f"{approval['target']}#{replica}"
         return f"restart {which}{_places(chosen)}"
     if kind in ("deploy_service", "rollback_service") and "version" in params:
         return f"version {params['version']}" + (f" replaces {_named(instances)}" if instances else "")
     text = ", ".join(f"{name} {value}" for name, value in params.items())
-    return f"{kind} {one['target']}" + (f" ({text})" if text else "")
+    return f"{kind} {approval['target']}" + (f" ({text})" if text else "")
 
 
 def _named(instances: Sequence[Item]) -> str:
@@ -102,21 +102,21 @@ def _places(instances: Sequence[Item]) -> str:
     return text
 
 
-def show_approval(screen: Screen, one: core.Approval, now: Any, *, grant: str, reject: str) -> None:
+def show_approval(screen: Screen, approval: core.Approval, now: Any, *, grant: str, reject: str) -> None:
     """Print an approval, its votes and, if it is pending, the commands to approve or reject it."""
-    show_approvals(screen, [one], now, every_state=True)
+    show_approvals(screen, [approval], now, every_state=True)
     rows = [
-        ("status", status_word(one["status"])),
-        ("decision", str(one["decision_id"])),
-        ("exactly", f"{one['digest']} (the approval covers only this request)"),
-        ("skips", ", ".join(one.get("waives") or ()) or "nothing"),
+        ("status", status_word(approval["status"])),
+        ("decision", str(approval["decision_id"])),
+        ("digest", f"{approval['digest']} (the approval covers only this request)"),
+        ("waived", ", ".join(approval.get("waives") or ()) or "nothing"),
     ]
-    if one.get("superseded_by"):
-        rows.append(("instead", str(one["superseded_by"])))
-    for vote in one.get("votes") or ():
+    if approval.get("superseded_by"):
+        rows.append(("instead", str(approval["superseded_by"])))
+    for vote in approval.get("votes") or ():
         text = f"{vote['by']} {vote['decision']} {ago(vote['at'], now)}"
         rows.append(("vote", f"{text}: {vote['reason']}" if vote["reason"] else text))
     screen.table(("", ""), rows, indent=2)
-    if one["status"] == "pending":
+    if approval["status"] == "pending":
         screen.line(f"grant it:   {grant}")
         screen.line(f"reject it:  {reject}")

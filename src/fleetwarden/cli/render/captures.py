@@ -22,7 +22,7 @@ def show_captured(screen: Screen, captured: Item, now: Any) -> None:
 def show_output(screen: Screen, body: Item, now: Any) -> None:
     """Print each replica's log tail."""
     if not body["instances"]:
-        screen.line(f"nothing of {body['service']} is there")
+        screen.line(f"{body['service']} has no replicas")
     _show_replicas(screen, body, now)
 
 

@@ -41,31 +41,31 @@ def show_scaling(screen: Screen, body: core.Explanation, now: Any) -> None:
         screen.line(line + (f": {note}" if note else ""), indent=2)
 
 
-def _outcome(told: Evaluation) -> str:
+def _outcome(scaling: Evaluation) -> str:
     """Describe the recommendation. A missing sample is never shown as a count."""
-    limits = told.get("limits") or {}
+    limits = scaling.get("limits") or {}
     bounds = f"; at least {limits['min']}, at most {limits['max']}" if limits else ""
-    there = f"{told['current']} {'is' if told['current'] == 1 else 'are'} there{bounds}"
-    if told.get("code") in _WITHOUT_A_COUNT:
-        return f"no recommendation; {there}"
-    return f"{counted(int(told['raw']), 'replica')} would carry it, {there}"
+    current = f"current {scaling['current']}{bounds}"
+    if scaling.get("code") in _WITHOUT_A_COUNT:
+        return f"no recommendation; {current}"
+    return f"the load needs {counted(int(scaling['raw']), 'replica')}, {current}"
 
 
-def _in_a_row(told: Evaluation) -> str:
-    samples, needed = int(told["samples"]), int(told["needed"])
+def _in_a_row(scaling: Evaluation) -> str:
+    samples, needed = int(scaling["samples"]), int(scaling["needed"])
     if samples >= needed:
-        return f"enough samples in a row say {told['streak']} ({counted(needed, 'sample')} needed)"
-    return f"{samples} of {needed} samples in a row say {told['streak']}"
+        return f"enough consecutive samples point {scaling['streak']} ({counted(needed, 'sample')} needed)"
+    return f"{samples} of {needed} consecutive samples point {scaling['streak']}"
 
 
-def _signal(one: Item) -> str:
-    target = f"target {amount(one['target'])} a replica"
-    if one.get("value") is None:
-        return f"{one['signal']}: no usable sample ({one.get('reason')}); {target}"
-    aggregation = "in all" if one.get("aggregation") == "fleet_total" else "a replica"
-    age = "" if one.get("age_s") is None else f", {max(0.0, one['age_s']):.1f} s old then"
-    value = f"{amount(one['value'])} {one.get('unit') or ''}"
-    return f"{one['signal']} {value} {aggregation} ({target}{age}, {one.get('source')})"
+def _signal(signal: Item) -> str:
+    target = f"target {amount(signal['target'])} a replica"
+    if signal.get("value") is None:
+        return f"{signal['signal']}: no usable sample ({signal.get('reason')}); {target}"
+    aggregation = "in all" if signal.get("aggregation") == "fleet_total" else "a replica"
+    age = "" if signal.get("age_s") is None else f", {max(0.0, signal['age_s']):.1f} s old then"
+    value = f"{amount(signal['value'])} {signal.get('unit') or ''}"
+    return f"{signal['signal']} {value} {aggregation} ({target}{age}, {signal.get('source')})"
 
 
 Words = Callable[[str], str]

@@ -38,13 +38,13 @@ def show_overrides(screen: Screen, items: Sequence[overrides.ServiceOverride], n
         screen.line("no active overrides")
         return
     rows = [
-        (override["id"], shown(override["at"], now), override_words(override, now), _standing(override, now))
+        (override["id"], shown(override["at"], now), override_words(override, now), _override_state(override, now))
         for override in items
     ]
     screen.table(("ID", "SINCE", "CHANGE", "STATE"), rows, tones=TONES)
 
 
-def _standing(item: overrides.ServiceOverride, now: Any) -> str:
+def _override_state(item: overrides.ServiceOverride, now: Any) -> str:
     if item.get("ended_how"):
         actor = f" by {item['ended_by']}" if item["ended_how"] != "expired" else ""
         return f"{item['ended_how']}{actor} {shown(item['ended_at'], now)}"

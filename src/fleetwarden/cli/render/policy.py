@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 __all__ = ["show_explained", "show_tried"]
 
-_COMPARED = {"same": "would say the same", "looser": "looser: would say", "stricter": "stricter: would say"}
+_COMPARED = {"same": "would decide the same", "looser": "looser: would decide", "stricter": "stricter: would decide"}
 
 
 def show_explained(call: Call, explained: Explained, body: dict[str, Any]) -> None:

@@ -124,7 +124,7 @@ def _watch(item: rollouts.Watch, now: Any) -> Sequence[object]:
 
 
 def _quarantine(item: rollouts.Quarantine, now: Any) -> Sequence[object]:
-    until = "stands" if item["stands"] else f"cleared by {item['cleared_by']}: {item['note']}"
+    until = "active" if item["stands"] else f"cleared by {item['cleared_by']}: {item['note']}"
     subject = f"{item['service']} {item['version']}"
     return item["id"], shown(item["at"], now), subject, until, item["watch_id"], localised(str(item["reason"]), now)
 
@@ -190,43 +190,47 @@ def _values(screen: Screen, item: Item, now: Any, depth: int) -> None:
             for element in value:
                 _listed(screen, element, now, depth + 1)
         elif isinstance(value, list):
-            screen.line(f"{label}  {', '.join(_told(key, element, now) for element in value)}", indent=below)
+            screen.line(f"{label}  {', '.join(_format_value(key, element, now) for element in value)}", indent=below)
         elif isinstance(value, str) and "\n" in value:
             screen.line(label)
             for line in value.splitlines():
                 screen.line(" " * (2 * depth + 2) + line, indent=2 * depth + 4)
         else:
-            screen.line(f"{label}  {_told(key, value, now)}", indent=below)
+            screen.line(f"{label}  {_format_value(key, value, now)}", indent=below)
 
 
-def _listed(screen: Screen, one: Any, now: Any, depth: int) -> None:
+def _listed(screen: Screen, item: Any, now: Any, depth: int) -> None:
     """Print a nested list item on one line, or one line per field if it is too long."""
-    if not isinstance(one, Mapping):
-        screen.line(" " * (2 * depth) + f"- {one}", indent=2 * depth + 2)
+    if not isinstance(item, Mapping):
+        screen.line(" " * (2 * depth) + f"- {item}", indent=2 * depth + 2)
         return
-    parts = [f"{_label(key)} {_told(key, value, now)}" for key, value in one.items() if value not in (None, "", [], {})]
+    parts = [
+        f"{_label(key)} {_format_value(key, value, now)}"
+        for key, value in item.items()
+        if value not in (None, "", [], {})
+    ]
     line = f"- {', '.join(parts)}"
     if len(line) <= _ITEM_MAX:
         screen.line(" " * (2 * depth) + line, indent=2 * depth + 2)
         return
     screen.line(" " * (2 * depth) + "-")
-    _values(screen, one, now, depth + 1)
+    _values(screen, item, now, depth + 1)
 
 
 def _label(key: str) -> str:
     return key.replace("_", " ")
 
 
-def _told(key: str, value: Any, now: Any) -> str:
+def _format_value(key: str, value: Any, now: Any) -> str:
     if isinstance(value, bool):
         return "yes" if value else "no"
     if key in _STATE_KEYS:
         return status_word(value)
     if isinstance(value, Mapping):
         kept = [(name, element) for name, element in value.items() if element not in (None, "", [], {})]
-        return "(" + ", ".join(f"{_label(name)} {_told(name, element, now)}" for name, element in kept) + ")"
+        return "(" + ", ".join(f"{_label(name)} {_format_value(name, element, now)}" for name, element in kept) + ")"
     if isinstance(value, list):
-        return ", ".join(_told(key, element, now) for element in value)
+        return ", ".join(_format_value(key, element, now) for element in value)
     if isinstance(value, str) and parsed(value) is not None:
         return shown(value, now)
     return localised(str(value), now)

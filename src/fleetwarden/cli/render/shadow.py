@@ -12,7 +12,7 @@ from fleetwarden.presentation.times import shown, spelled
 __all__ = ["show_report", "show_reports"]
 
 Item = Mapping[str, Any]
-_HOW = "that takes mode: observe, or controller_mode: external_hpa or external_keda"
+_HOW = "it requires mode: observe, or controller_mode: external_hpa or external_keda"
 _WRITERS = {
     "observe": "the current replica writer (mode observe)",
     "external_hpa": "its HorizontalPodAutoscaler",

@@ -122,9 +122,9 @@ def show_outcome(screen: Screen, item: core.Service, command: Command, *, width:
     screen.continued(head, detail, indent=width + 26)
 
 
-def show_console(screen: Screen, told: str) -> None:
+def show_console(screen: Screen, message: str) -> None:
     """Print the console URL and token hint."""
-    screen.line(f"Console  {told}", indent=9)
+    screen.line(f"Console  {message}", indent=9)
 
 
 def show_tries(screen: Screen, services: Sequence[core.Service], command: Command) -> None:

@@ -196,7 +196,7 @@ class DriftDetector:
             if not agreed:
                 for old in held:
                     if old.field is change.field:
-                        _end(tx, old, ForeignState.REPLACED, "somebody else changed it again")
+                        _end(tx, old, ForeignState.REPLACED, "changed again outside fleetwarden")
             recorded = tx.foreign.add(
                 ForeignDraft(
                     service=name,
@@ -250,7 +250,7 @@ def _foreign(service: Service, before: Baseline, observed: ObservedService) -> t
 def _resumed(tx: Tx, name: str) -> None:
     for drift in tx.foreign.standing():
         if drift.service == name and drift.field is ForeignField.STATE and drift.status is ForeignState.HELD:
-            _end(tx, drift, ForeignState.REPLACED, "somebody else started it again")
+            _end(tx, drift, ForeignState.REPLACED, "started again outside fleetwarden")
 
 
 def _end(tx: Tx, change: ForeignChange, to: ForeignState, why: str) -> None:
@@ -288,12 +288,14 @@ def _notify(tx: Tx, change: ForeignChange) -> None:
         detail=detail,
     )
     if agreed:
-        consequence = "that is what is asked for"
+        consequence = "that matches the desired state"
     elif change.pauses:
-        consequence = "it is the second change by somebody else, so nothing more is done to it"
+        consequence = "this is the second external change, so reconciliation is paused"
     else:
-        consequence = "it is held" + ("" if change.hold_until is None else f" until {rfc3339(change.hold_until)}")
-    release = "" if agreed else f"; keep it: fleetwarden adopt {name}; put it back: fleetwarden reassert {name}"
+        consequence = ("it is left in place for review") + (
+            "" if change.hold_until is None else f" until {rfc3339(change.hold_until)}"
+        )
+    release = "" if agreed else f"; keep it: fleetwarden adopt {name}; revert it: fleetwarden reassert {name}"
     tx.journal.write(
         topic="notice",
         actor=ACTOR,
@@ -324,7 +326,8 @@ def expire_overrides(tx: Tx) -> int:
             tx,
             "foreign_change",
             change.service,
-            f"{change.service} was {change.words} ({change.id}): the hold has ended, what is asked for is put back",
+            f"{change.service} was {change.words} ({change.id}): the hold period has ended, and the desired state is "
+            "being restored",
             {"change": change.id, "status": ForeignState.LAPSED.value},
         )
         ended += 1
@@ -347,7 +350,7 @@ def drift_reason(tx: Tx, service: Service, observed: ObservedService) -> str | N
     if not changes:
         return None
     description = ", ".join(f"{change.field} {change.before} → {change.after}" for change in changes)
-    return f"somebody else changed {service.name} a moment ago: {description}"
+    return f"an external client changed {service.name} a moment ago: {description}"
 
 
 def record_baseline(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, *, settled_by: str) -> None:

@@ -84,6 +84,6 @@ def _write(tx: Tx, text: SourceText) -> None:
         topic="configuration",
         actor="plane",
         subject=text.name,
-        summary=f"decisions rest on the {text.kind} {text.name} as of {digest}",
+        summary=f"decisions are based on the {text.kind} {text.name} as of {digest}",
         detail={"kind": text.kind, "digest": digest},
     )

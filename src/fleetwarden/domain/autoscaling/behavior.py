@@ -64,7 +64,7 @@ def _tolerance(node: Node, field: str) -> float:
 
 def _policies(node: Node, field: str) -> tuple[RatePolicy, ...]:
     if not node.is_list or not 1 <= len(node.items()) <= POLICIES_MAX:
-        raise PartProblem(node, field, f"{quoted(node)}: a list of 1 to {POLICIES_MAX} policies is needed")
+        raise PartProblem(node, field, f"{quoted(node)}: expected a list of 1 to {POLICIES_MAX} policies")
     return tuple(_policy(item, f"{field}[{place}]") for place, item in enumerate(node.items()))
 
 

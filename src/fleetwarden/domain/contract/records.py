@@ -166,7 +166,7 @@ class WorkloadClass(Record):
             _named(field, getattr(self, field))
         _within("concurrency", self.concurrency, 1, self.quota.max_units or 1)
         if self.cadence not in LIFECYCLE_CADENCES:
-            raise ValueError(f"cadence: {self.cadence.value} has no lifecycle, so nothing can be a workload of it")
+            raise ValueError(f"cadence: {self.cadence.value} has no lifecycle, so it cannot have workloads")
 
 
 class UnitMaintenance(Record):

@@ -67,7 +67,7 @@ def read_playbooks_file(node: Node) -> tuple[PlaybookEntry, ...]:
             found.problem(listed, f"playbooks: {described(listed)}, expected a list")
         else:
             if len(listed.items()) > PLAYBOOKS_MAX:
-                found.problem(listed, f"playbooks: {len(listed.items())} entries, at most {PLAYBOOKS_MAX} are kept")
+                found.problem(listed, f"playbooks: {len(listed.items())} entries, at most {PLAYBOOKS_MAX} are allowed")
             for item in listed.items():
                 _entry(found, item, entries)
     found.raise_if_any(f"{node.file} cannot be used")
@@ -125,7 +125,7 @@ def _steps(found: Findings, node: Node) -> tuple[PlaybookStep, ...]:
         found.problem(node, f"steps: {described(node)}, expected a list of at least one step")
         return ()
     if len(node.items()) > STEPS_MAX:
-        found.problem(node, f"steps: {len(node.items())} steps, at most {STEPS_MAX} are taken")
+        found.problem(node, f"steps: {len(node.items())} steps, at most {STEPS_MAX} are allowed")
         return ()
     parsed = [(item, step) for item in node.items() if (step := _step(found, item)) is not None]
     known: set[StepKind] = set()

@@ -114,7 +114,7 @@ def _file(tree: Node, fleet: Fleet, findings: Findings) -> CasesFile | None:
 
 def _fleet(node: Node, findings: Findings) -> dict[str, dict[str, JsonValue]]:
     if not node.mapping:
-        findings.problem(node, "fleet: a mapping of service names to {group, substrate, replicas} is needed")
+        findings.problem(node, "fleet: expected a mapping of service names to {group, substrate, replicas}")
         return {}
     found: dict[str, dict[str, JsonValue]] = {}
     for key, value in node.pairs():
@@ -212,7 +212,7 @@ def _overrides(node: Node | None, findings: Findings) -> tuple[Rule, ...]:
         try:
             rule = override_of(value)
         except (KeyError, TypeError, AttributeError):
-            findings.problem(item, "overrides: a rule as in a policy file is needed, with an id")
+            findings.problem(item, "overrides: expected a rule as in a policy file, with an id")
         except FleetError as error:
             findings.problem(item, f"overrides: {error}")
         else:

@@ -313,7 +313,7 @@ def _services(own: Findings, about: str, node: Node | None) -> tuple[str, ...]:
     if node is None:
         return ()
     if not node.is_list or not node.items():
-        own.problem(node, f"{about}.services: {quoted(node)}: a list of services is needed; leave it out for all")
+        own.problem(node, f"{about}.services: {quoted(node)}: expected a list of services; omit it to select all")
         return ()
     names = []
     for item in node.items():
@@ -350,7 +350,7 @@ def _query_fields(
         own.problem(keys["by"], f"{about}.by: {quoted(keys['by'])} is not a valid label")
     age_of = text(own, f"{about}.age_of", keys["age_of"], longest=QUERY_BYTES_MAX) if "age_of" in keys else ""
     if age_of and not _SELECTOR.fullmatch(age_of):
-        own.problem(keys["age_of"], f'{about}.age_of: a bare selector such as jobs_waiting or up{{job="x"}} is needed')
+        own.problem(keys["age_of"], f'{about}.age_of: expected a bare selector such as jobs_waiting or up{{job="x"}}')
     if query and not age_of and not _SCRAPED.fullmatch(query):
         reason = (
             "age_of is missing: the query is not a bare selector of a scraped metric (a ':' is for recording rules), "

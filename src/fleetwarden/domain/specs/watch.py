@@ -94,7 +94,7 @@ def _checks(findings: Findings, node: Node) -> tuple[SignalCheck, ...]:
 
 def _check(findings: Findings, node: Node) -> SignalCheck | None:
     if not node.mapping:
-        findings.problem(node, f"watch checks: {described(node)}, {{signal: NAME, max: N}} is needed")
+        findings.problem(node, f"watch checks: {described(node)}, expected {{signal: NAME, max: N}}")
         return None
     keys = findings.keys(node, _CHECK_KEYS)
     signal = text(findings, "watch checks signal", keys["signal"], longest=128) if "signal" in keys else None

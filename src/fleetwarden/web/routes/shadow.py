@@ -1,4 +1,4 @@
-"""Shadow reports: what the autoscaler would have asked for, next to what the controller in charge did."""
+"""Routes for shadow reports, which compare autoscaling recommendations with actual replica counts."""
 
 from __future__ import annotations
 
@@ -18,13 +18,16 @@ __all__ = ["router"]
 
 router = APIRouter(tags=["fleet"])
 SINCE: dict[str, Any] = {
-    "parameters": [one for one in query_parameters((), ())["parameters"] if one["name"] == "since"]
+    "parameters": [parameter for parameter in query_parameters((), ())["parameters"] if parameter["name"] == "since"]
 }
 
 
 class ShadowSide(BaseModel):
-    """Over the judged time.  `under_provisioned_s`: seconds with fewer replicas than the equation asks for;
-    `reversals`: actions against the direction of the one before."""
+    """One controller's figures over the judged time.
+
+    `under_provisioned_s` is the time with fewer replicas than the raw recommendation. `reversals` counts changes of
+    direction.
+    """
 
     replica_hours: float
     actions: int
@@ -33,7 +36,7 @@ class ShadowSide(BaseModel):
 
 
 class ShadowVerdict(BaseModel):
-    """The newest run of equal evaluations; `until` null: it lasts."""
+    """The newest run of equal evaluations. `until` is null while it is open."""
 
     at: Time
     until: Time | None
@@ -44,8 +47,11 @@ class ShadowVerdict(BaseModel):
 
 
 class ShadowReport(BaseModel):
-    """`writer`: who writes the count now (observe, external_hpa, external_keda; null: the service is not in shadow any
-    more).  `agreement`: share of the judged time in which both wanted the same count, null without any."""
+    """One service's shadow report.
+
+    `writer` is observe, external_hpa or external_keda, or null if the service has left shadow mode. `agreement` is the
+    share of the judged time in which both controllers wanted the same count, or null if there is none.
+    """
 
     service: str
     writer: str | None
@@ -67,11 +73,11 @@ class ShadowReportPage(BaseModel):
 
 @router.get("/services/{name}/shadow", response_model=ShadowReport, openapi_extra=SINCE)
 def shadow_of_service(request: Request, caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """One service's evaluations in shadow, compared with what the controller in charge did."""
+    """Get a service's shadow recommendations, compared with the actual replica counts."""
     return answer(plane.shadows.report(caller, name, since_from(request)))
 
 
 @router.get("/shadow", response_model=ShadowReportPage, openapi_extra=query_parameters((), ()))
 def list_shadow(request: Request, caller: AnyCaller, plane: Plane) -> Response:
-    """The same of every service in shadow, by name."""
+    """List the shadow reports of all services, by name."""
     return answer(plane.shadows.reports(caller, page_from(request, (), ())))

@@ -170,7 +170,7 @@ def _whole(value: float | None) -> int | None:
     if value is None:
         return None
     if value != int(value):
-        raise ValueError("sequence: a whole number is needed")
+        raise ValueError("sequence: expected a whole number")
     return int(value)
 
 
