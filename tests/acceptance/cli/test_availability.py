@@ -69,6 +69,26 @@ def test_down_stops_dependants_before_their_dependencies(world):
     assert (world.config / "order").read_text().split() == ["app", "db"]
 
 
+def test_down_stops_a_service_that_was_rolled_back_from_its_declared_version(world):
+    def declare(version):
+        process = {"command": ["sh", "-c", "exec sleep 600", "{version}"], "versions": {"1": {}, "2": {}}}
+        services = [{"name": "web", "version": version, "process": process}]
+        world.write("fleet.yml", json.dumps({"version": 1, "services": services}))
+
+    def succeeded(kind):
+        return (kind, "succeeded") in [(action["kind"], action["state"]) for action in world.ask("/actions")["items"]]
+
+    declare("1")
+    world.up(until="Try:")
+    eventually(lambda: succeeded("start_service"))
+    declare("2")
+    eventually(lambda: succeeded("deploy_service"))
+    rollback = world.run("action", "propose", "rollback", "web", "--version", "1", "--reason", "test", "--wait")
+    assert rollback.code == 0, rollback
+    assert world.run("down", "--services").code == 0
+    assert world.pids("web") == []
+
+
 @pytest.mark.needs("nginx")
 def test_nginx_is_restarted_once_after_its_master_is_killed_and_leaves_no_worker(world):
     port = free_ports()
