@@ -122,7 +122,7 @@ def test_an_incident(world, page):
 
     click("Freezes", "link")
     page.get_by_label("Name").fill("web")
-    click("Freeze this part")
+    page.get_by_role("button", name="Freeze", exact=True).click()
     expect(page.locator("#banners")).to_contain_text("Partly frozen: service web")
     click("Unfreeze service web")
     expect(page.locator("main")).to_contain_text("Nothing is frozen")

@@ -24,5 +24,6 @@ def test_the_demo_heals_scales_and_stops(world):
     os.kill(world.pids("web")[0], signal.SIGKILL)
     eventually(lambda: "restart web" in plane.text)
     eventually(lambda: "scale worker" in plane.text)
+    assert world.run("--config", "fleetwarden-demo", "freeze", "on").code == 0
     assert plane.ends(signal.SIGINT) == 0
     assert world.pids("web") == world.pids("worker") == []

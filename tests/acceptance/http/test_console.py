@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import html
+import json
 import re
 from collections.abc import Iterator
 from contextlib import closing
@@ -24,6 +25,7 @@ PAGES = (
     "", "services/web", "services/web/logs", "approvals", "policy", "freezes", "records/A-1", "records/D-1",
     "propose?kind=stop_service&target=web", *(f"activity?topic={topic}" for topic in ACTIVITY),
 )  # fmt: skip
+FORMS = ("/logout", "/page/approvals", "/page/freeze", "/page/propose", "/page/settle", "/page/service")
 ATTACK = '"><script>alert(1)</script><img src=x onerror=alert(2)>{{ 7*7 }}</textarea>'
 
 
@@ -72,7 +74,7 @@ def test_what_is_no_token_opens_no_session(world: World, token: str) -> None:
     browser = Browser(world)
     answer = browser.sign_in(token)
     assert answer.status_code == 401
-    assert "no valid token" in answer.text
+    assert "Invalid token" in answer.text
     assert "set-cookie" not in answer.headers
     assert "Sign in" in browser.page()
 
@@ -92,7 +94,7 @@ def test_a_session_ends_with_its_token_its_time_or_by_signing_out(world: World) 
     assert "Fleet" in revoked.page()
     assert "Fleet" in old.page()
     admin.delete("/tokens/going")
-    assert "The token of this session has ended" in revoked.page()
+    assert "The token of this session has expired" in revoked.page()
     kept = dict(left.http.cookies)
     assert left.send("/logout").status_code == 303
     left.http.cookies.update(kept)  # also for somebody who kept the cookie
@@ -162,7 +164,7 @@ def test_a_refusal_is_shown_with_its_reason_and_what_would_help(world: World) ->
     self_made = Browser(world)
     self_made.sign_in(world.token("robot", Role.APPROVER, person="reconciler"))
     self_made.send("/page/approvals", job_id=job_id, decision="approved")
-    assert "cannot approve it. What would help: ask another approver" in self_made.message()
+    assert "cannot approve it. Hint: ask another approver" in self_made.message()
     world.configuration.declare(policy=a_policy(Tier.FORBIDDEN))
     browser = world.browser(Role.APPROVER)
     browser.send("/page/approvals", job_id=job_id, decision="approved")
@@ -214,8 +216,8 @@ def test_who_may_only_look_gets_no_buttons_and_a_forged_form_changes_nothing(wor
     viewer = world.browser(Role.VIEWER)
     forms = [form for path in PAGES for form in Seen(viewer.page(path)).all_of("form")]
     assert {form["action"] for form in forms if "method" in form} == {"/logout"}
-    for address in ("/page/propose", "/page/settle"):
-        viewer.send(address, kind="stop_service", target="web", reason="test")
+    for address in ("/page/propose", "/page/settle", "/page/service"):
+        viewer.send(address, change="clear", kind="stop_service", target="web", reason="test")
         assert "needs the role operator" in viewer.message()
     viewer.send("/page/approvals", job_id=job_id, decision="approved")
     assert "needs the role approver" in viewer.message()
@@ -236,7 +238,8 @@ FOREIGN = {
 
 @pytest.mark.parametrize("headers", FOREIGN.values(), ids=FOREIGN)
 @pytest.mark.parametrize(
-    "address", ["/login", "/logout", "/page/approvals", "/page/freeze", "/page/propose", "/page/settle"]
+    "address",
+    ["/login", *FORMS],
 )
 def test_a_form_sent_by_another_page_is_refused(refusing: World, address: str, headers: dict[str, str]) -> None:
     browser = refusing.browser()
@@ -246,7 +249,7 @@ def test_a_form_sent_by_another_page_is_refused(refusing: World, address: str, h
     assert "Fleet" in browser.page()
 
 
-@pytest.mark.parametrize("address", ["/logout", "/page/approvals", "/page/freeze", "/page/propose", "/page/settle"])
+@pytest.mark.parametrize("address", FORMS)
 def test_a_form_without_the_secret_of_its_session_is_refused(refusing: World, address: str) -> None:
     browser, other = refusing.browser(), refusing.browser(Role.VIEWER)
     for secret in ({}, {"form_secret": ""}, {"form_secret": other.form_secret()}, {"form_secret": "ü"}):
@@ -391,3 +394,63 @@ def test_a_fleet_without_services_says_so(tmp_path: Path) -> None:
     finally:
         world.close()
     assert "No services are declared" in text
+
+
+def test_an_override_set_on_the_service_page_can_be_cleared_there(world):
+    world.configuration.declare(policy=a_policy(Tier.AUTO))
+    world.substrate.boot("web", 2)
+    world.look()
+    browser = world.browser(Role.OPERATOR)
+    browser.send("/page/propose", kind="scale_service", target="web", replicas="3", reason="load")
+    world.work()
+    assert "Clear override" in browser.page("services/web")
+    browser.send("/page/service", target="web", change="clear")
+    assert browser.message() == "Override O-1 is cleared."
+    assert world.client().get("/services/web").json()["desired"]["replicas"] == 2
+
+
+@pytest.mark.parametrize(("change", "replicas"), [("adopt", 3), ("revert", 2)])
+def test_drift_is_resolved_on_the_service_page(world, change, replicas):
+    world.substrate.boot("web", 2)
+    world.look()
+    world.substrate.boot("web", 3)
+    world.clock.advance(60)
+    world.look()
+    browser = world.browser(Role.OPERATOR)
+    assert f'value="{change}"' in browser.page("services/web")
+    browser.send("/page/service", target="web", change=change)
+    assert world.client().get("/services/web").json()["desired"]["replicas"] == replicas
+
+
+def test_a_timed_freeze_marks_its_service_until_it_expires(world):
+    browser = world.browser(Role.OPERATOR)
+    browser.send("/page/freeze", on="yes", scope="service", value="web", **{"for": "2h"})
+    assert all(">frozen</span>" in browser.page(path) for path in ("", "services/web"))
+    world.clock.advance(7201)
+    assert ">frozen</span>" not in browser.page()
+
+
+def test_the_service_page_shows_each_event_once_and_charts_a_short_outage(world):
+    world.substrate.boot("web", 2)
+    world.look()
+    browser = world.browser()
+    browser.page("services/web")
+    world.substrate.crash("web", 0)
+    world.look()
+    browser.page("services/web")
+    browser.send("/page/approvals", job_id="A-1", decision="approved")
+    world.look()
+    world.look()
+    page = browser.page("services/web")
+    assert sorted(re.findall(r'<th scope="row" class="tight"><a href="/records/([ADX]-\d)', page)) == ["A-1", "X-1"]
+    assert "approved by admin-person" in page
+    [chart] = [tag["data-chart"] for tag in Seen(page).all_of("div") if "data-chart" in tag]
+    assert [point["ready"] for point in json.loads(chart)["points"]][:3] == [2, 1, 2]
+    assert "approval required" in browser.page("activity?topic=decisions")
+
+
+def test_an_alert_that_was_resolved_is_not_shown_as_firing(world):
+    for status in ("down", "up"):
+        world.client().post("/events", json={"service": "web", "status": status})
+        world.clock.advance(5)
+    assert ">firing<" not in world.browser().page("activity?topic=events")

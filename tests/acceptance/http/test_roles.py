@@ -126,6 +126,7 @@ def test_beside_these_there_are_the_probes_the_document_and_the_page(world: Worl
         "/page/approvals",
         "/page/freeze",
         "/page/propose",
+        "/page/service",
         "/page/settle",
         "/page/events",
     }

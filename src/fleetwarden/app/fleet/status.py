@@ -147,6 +147,10 @@ class FleetViews:
             )
         return self._service(services[name], rows)
 
+    def declares(self, name: str) -> bool:
+        """Whether the registry has a service of this name."""
+        return name in self._configuration.current().last_good_fleet.services
+
     def _rows(self, names: Sequence[str] | None = None) -> tuple[dict[str, Service], _Rows]:
         files = self._configuration.current()
         file = self._configuration.freeze_file()  # no file I/O inside a transaction

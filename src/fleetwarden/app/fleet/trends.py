@@ -20,7 +20,8 @@ from fleetwarden.ports.system import Clock
 __all__ = ["Trends"]
 
 EVERY_S = 10
-POINTS_MAX = 360
+SPAN_S = 3600
+POINTS_MAX = 720
 SERVICES_MAX = 100
 
 
@@ -42,15 +43,14 @@ class Trends:
         self._points: OrderedDict[str, deque[dict[str, JsonValue]]] = OrderedDict()
 
     def sample(self) -> None:
-        """Add a point to each tracked service that is due for one."""
+        """Sample each tracked service."""
         now = self._clock.now()
         with self._lock:
             for name in islice(self._configuration.current().last_good_fleet.services, SERVICES_MAX):
                 if len(self._points) < SERVICES_MAX:
                     self._points.setdefault(name, deque(maxlen=POINTS_MAX))
             for name, points in self._points.items():
-                if not points or now / SECOND - points[-1]["at"] >= EVERY_S:
-                    points.append(self._point(name, now))
+                _record(points, self._point(name, now))
 
     def of(self, caller: Caller, name: str) -> list[dict[str, JsonValue]]:
         """The points of a service up to now, oldest first.  None stands for a missing value."""
@@ -60,7 +60,8 @@ class Trends:
             self._points.move_to_end(name)
             if len(self._points) > SERVICES_MAX:
                 self._points.popitem(last=False)
-            return [*points, self._point(name, self._clock.now())]
+            latest = self._point(name, self._clock.now())
+            return list(points) if _record(points, latest) else [*points, latest]
 
     def _point(self, name: str, now: Micros) -> dict[str, JsonValue]:
         seen, evaluation = self._fleet.seen(name, now), self._evaluation(name)
@@ -71,3 +72,14 @@ class Trends:
             "replicas": None if seen is None else seen.total,
             "signals": {signal["signal"]: signal.get("value") for signal in signals},
         }
+
+
+def _record(points: deque[dict[str, JsonValue]], point: dict[str, JsonValue]) -> bool:
+    """Append the point if a count has changed or one is due, and return whether it was appended."""
+    while points and point["at"] - points[0]["at"] > SPAN_S:
+        points.popleft()
+    unchanged = bool(points) and all(point[key] == points[-1][key] for key in ("ready", "replicas"))
+    if unchanged and point["at"] - points[-1]["at"] < EVERY_S:
+        return False
+    points.append(point)
+    return True

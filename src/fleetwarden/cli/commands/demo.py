@@ -38,6 +38,9 @@ def demo(
     call.progress(f"The demo's files are in {folder}. In another terminal:  {call.command('status --watch')}")
     os.environ["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), *os.get_exec_path()])  # for its services
     run_plane(call, port)
+    with call.authority() as backend:  # a freeze would deny the stops
+        if backend.freeze_status()["freezes"]:
+            backend.thaw(reason="the demo ends", scope="", value="")
     with without_a_plane(call) as ask:
         stop_services(call, ask, system_clock())
     call.progress(f"The demo's services are stopped. You can delete {folder}.")

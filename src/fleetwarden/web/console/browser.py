@@ -12,7 +12,7 @@ from fleetwarden.app.auth.identity import Caller
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.presentation import labels
 from fleetwarden.web.api.context import plane_of
-from fleetwarden.web.console import formatting
+from fleetwarden.web.console import formatting, records
 from fleetwarden.web.console.sessions import Session, Sessions
 
 __all__ = ["caller_of", "cookie_name", "describe_error", "render", "session_of", "sessions_of"]
@@ -24,7 +24,7 @@ _TEMPLATES = jinja2.Environment(
     trim_blocks=True,
     lstrip_blocks=True,
 )
-_TEMPLATES.globals |= {"fmt": formatting, "labels": labels}
+_TEMPLATES.globals |= {"fmt": formatting, "labels": labels, "records": records}
 
 
 def render(template: str, status: int = 200, /, **shown: Any) -> Response:
@@ -55,4 +55,4 @@ def caller_of(request: Request, session: Session) -> Caller:
 
 def describe_error(error: FleetError) -> str:
     """Format an error and its hint."""
-    return f"{error.message}. What would help: {error.hint}." if error.hint else f"{error.message}."
+    return f"{error.message}. Hint: {error.hint}." if error.hint else f"{error.message}."

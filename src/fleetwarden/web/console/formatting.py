@@ -41,7 +41,6 @@ __all__ = [
     "service_state",
     "state_label",
     "status_facts",
-    "summary",
     "tone",
 ]
 
@@ -56,7 +55,7 @@ _TONES = {
     **dict.fromkeys(("up", "succeeded", "success", "allow", "allow_notify", "auto", "auto_notify", "resolved"), "good"),
     **dict.fromkeys(("down", "failed", "deny", "forbidden", "critical", "error", "firing"), "bad"),
     **dict.fromkeys(("degraded", "unknown", "starting", "recovery_pending", "unobserved", "held", "warning"), "warn"),
-    **dict.fromkeys(("queue_approval", "approval_required", "pending"), "warn"),
+    **dict.fromkeys(("queue_approval", "approval_required", "pending", "frozen"), "warn"),
 }
 _OUTCOMES = {
     "prepared": "about to begin",
@@ -109,19 +108,18 @@ def _frozen(status: core.Status) -> str:
 
 
 def freeze_in_words(freeze: core.Freeze, now: str) -> str:
-    """Describe a freeze's scope, owner, reason and expiry."""
-    until = f"until {clock_time(freeze['until'], now)}" if freeze["until"] else "until somebody lifts it"
+    """Describe a freeze's owner, reason and expiry."""
+    until = f"until {clock_time(freeze['until'], now)}" if freeze["until"] else "until it is lifted"
     reason = f": {freeze['reason']}" if freeze["reason"] else ""
-    scope = f"{freeze['scope']} {freeze['value']} " if freeze["value"] else ""
-    return f"{scope}frozen by {freeze['owner']} {ago(freeze['at'] or now, now)}, {until}{reason}"
+    return f"frozen by {freeze['owner']} {ago(freeze['at'] or now, now)}, {until}{reason}"
 
 
 def load_in_words(signal: Item) -> str:
     """Format a signal and its target, such as `jobs_waiting 154 jobs, target 50 a replica`, or why it has no value."""
-    target = f"target {amount(signal['target'])} a replica"
+    target = f"target {amount(signal['target'])} per replica"
     if signal.get("value") is None:
         return f"{signal['signal']}: no usable sample ({signal.get('reason')}); {target}"
-    suffix = "" if signal.get("aggregation") == "fleet_total" else " a replica"
+    suffix = "" if signal.get("aggregation") == "fleet_total" else " per replica"
     return f"{signal['signal']} {amount(signal['value'])} {signal.get('unit') or ''}{suffix}, {target}"
 
 
@@ -166,7 +164,7 @@ def last_action(service: core.Service) -> str:
     if ended is None:
         return "none yet"
     counts = "→".join(map(str, service.get("last_counts") or ()))
-    return f"{done_words(ended, counts=counts)} {ago(ended['at'], now)}"
+    return f"{done_words(ended, counts=counts)}{',' if counts else ''} {ago(ended['at'], now)}"
 
 
 def localised(text: str, now: str) -> str:
@@ -224,26 +222,7 @@ def budget(numbers: Item) -> str:
     )
 
 
-def summary(topic: str, record: Item) -> tuple[str, str, str]:
-    """Title, state and detail of a record of any list."""
-    match topic:
-        case "actions":
-            return asked_for(record), record["state"], record["detail"] or record["note"]
-        case "decisions":
-            return asked_for(record), record["verdict"], record["reason"]
-        case "approvals":
-            return asked_for(record), record["status"], record["note"] or record["reason"]
-        case "events":
-            actions = dict.fromkeys(step["action"] for step in record["remediation_log"] if "action" in step)
-            return record["summary"], record["state"], " ".join([record["remediation_status"] or "", *actions])
-        case "watches":
-            return f"watch after {record['kind'].removesuffix('_service')}", record["state"], record["reason"]
-        case "foreign":
-            return f"{record['field']} {record['before']} → {record['after']}", record["state"], record["note"]
-        case "journal":
-            return record["kind"], record["severity"], record["summary"]
-    return topic.removesuffix("s"), record.get("state", ""), record.get("reason", "")
-
-
 def state_label(state: str) -> str:
+    if state == "queue_approval":  # a past verdict: its approval may have ended since
+        return "approval required"
     return _OUTCOMES.get(state) or status_word(state).replace("_", " ")

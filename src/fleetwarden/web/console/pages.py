@@ -16,16 +16,18 @@ from fleetwarden.ports.stores import Page
 from fleetwarden.web.api.context import ServedPlane, plane_of
 from fleetwarden.web.api.errors import status_of
 from fleetwarden.web.api.fields import problem_of_text
-from fleetwarden.web.console import formatting
+from fleetwarden.web.console import formatting, records
 from fleetwarden.web.console.browser import caller_of, describe_error, render, session_of, sessions_of
 
 __all__ = ["action_of", "router"]
 
 SERVICES_SHOWN = 50
 RECORDS_SHOWN = 25
+HISTORY_SHOWN = 10
 ACTIVITY = {
     "actions": "Actions",
     "decisions": "Decisions",
+    "approvals": "Approvals",
     "events": "Alerts",
     "watches": "Watches",
     "foreign": "Drift",
@@ -76,12 +78,13 @@ def _page(path: str, template: str) -> Callable[[Reader], Reader]:
                 values = read(plane, caller, query)
                 status = values.pop("status", None) or plane.fleet.overview(caller, limit=0)
             except Unauthenticated:
-                return render("login.html", refusal="The token of this session has ended.", back=back)
+                return render("login.html", refusal="The token of this session has expired or was revoked.", back=back)
             except FleetError as error:
                 return render("refused.html", status_of(error), refusal=describe_error(error))
             values |= {
                 "status": status,
                 "now": status["at"],
+                "declared": plane.fleet.declares,
                 "user": caller,
                 "Role": Role,
                 "query": query,
@@ -113,11 +116,12 @@ def service(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
     executions = plane.lists.page(caller, "executions", recent)["items"]
     marks = [(done["at"], done["kind"].removesuffix("_service")) for done in executions if not done["dry_run"]]
     marks += [(change["at"], "drift") for change in plane.lists.page(caller, "foreign", recent)["items"]]
+    entries = plane.history.of(caller, name, limit=3 * HISTORY_SHOWN)["items"]
     return {
         "service": item,
         "chart": {"points": plane.trends.of(caller, name), "marks": marks},
         "versions": plane.versions.of(caller, name),
-        "history": plane.history.of(caller, name, limit=12)["items"],
+        "history": list(records.history(entries))[:HISTORY_SHOWN],
     }
 
 

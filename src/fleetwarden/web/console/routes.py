@@ -17,6 +17,7 @@ from starlette.responses import RedirectResponse, Response
 
 from fleetwarden.app.auth.identity import Caller, Forbidden, Role, Unauthenticated, require, secret_digest
 from fleetwarden.domain.errors import FleetError
+from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.domain.policy import freezes
 from fleetwarden.web.api.auth import SECRET_LENGTH_MAX
 from fleetwarden.web.api.bodies import form_of
@@ -63,7 +64,7 @@ def _log_in(request: Request, secret: str, back: str) -> Response:
         caller = plane_of(request).authenticate(secret)
         require(caller, Role.VIEWER)
     except Unauthenticated:
-        return render("login.html", 401, back=back, refusal="That is no valid token.")
+        return render("login.html", 401, back=back, refusal="Invalid token.")
     except FleetError as error:
         return render("login.html", status_of(error), back=back, refusal=describe_error(error))
     session_id = sessions_of(request).open(secret_digest(secret))
@@ -80,7 +81,7 @@ async def log_out(request: Request) -> Response:
     session = session_of(request)
     if session is not None:
         if not session.sent_form((await form_of(request)).get("form_secret", "")):
-            return _foreign_form()
+            return _invalid_form_secret()
         sessions_of(request).end(request.cookies[cookie_name(request)])
     response = _back()
     response.delete_cookie(cookie_name(request), httponly=True, samesite="strict")
@@ -127,6 +128,24 @@ def _propose(request: Request, caller: Caller, form: dict[str, str]) -> str:
     return f"Allowed{' as a dry run' if result['dry_run'] else ''}: {result['action_id']}."
 
 
+@router.post("/page/service", dependencies=[Depends(same_origin)])
+async def change_desired_state(request: Request) -> Response:
+    """Clear a service's override, or adopt or revert its drift."""
+    return await _act(request, _change_desired_state)
+
+
+def _change_desired_state(request: Request, caller: Caller, form: dict[str, str]) -> str:
+    overrides, name, reason = plane_of(request).wishes, form.get("target", ""), form.get("reason", "")
+    match form.get("change"):
+        case "clear":
+            return f"Override {overrides.clear_override(caller, name, reason=reason)['id']} is cleared."
+        case "adopt":
+            return f"{overrides.adopt(caller, name, reason=reason)['message']}."
+        case "revert":
+            return f"{overrides.reassert(caller, name, reason=reason)['message']}."
+    raise Malformed("the form names no change", hint="nothing was changed")
+
+
 @router.post("/page/settle", dependencies=[Depends(same_origin)])
 async def settle(request: Request) -> Response:
     """Settle an unknown outcome."""
@@ -151,7 +170,10 @@ def _set_freeze(request: Request, caller: Caller, form: dict[str, str]) -> str:
         raise Malformed(f"a reason must be text of at most {REASON_MAX} characters")
     scope, value = form.get("scope") or "all", form.get("value", "").strip()
     if form.get("on") == "yes":
-        in_flight = administration.freeze(caller, reason=reason, for_s=None, scope=scope, value=value)["in_flight"]
+        for_s = parse_duration(form.get("for", ""))
+        if form.get("for") and for_s is None:
+            raise Malformed("invalid duration", hint="use a form such as 2h")
+        in_flight = administration.freeze(caller, reason=reason, for_s=for_s, scope=scope, value=value)["in_flight"]
         return f"Frozen: {freezes.describe_freeze(scope, value)}." + (
             f" In flight: {', '.join(in_flight)}." if in_flight else ""
         )
@@ -177,21 +199,21 @@ async def _act(request: Request, act: Act) -> Response:
         return _back()
     form = await form_of(request)
     if not session.sent_form(form.get("form_secret", "")):
-        return _foreign_form()
-    return await run_in_threadpool(_action_response, request, session, form, act)
+        return _invalid_form_secret()
+    return await run_in_threadpool(_handle, request, session, form, act)
 
 
-def _action_response(request: Request, session: Session, form: dict[str, str], act: Act) -> Response:
+def _handle(request: Request, session: Session, form: dict[str, str], act: Act) -> Response:
     try:
         message, good = act(request, caller_of(request, session), form), True
     except Unauthenticated:
-        return render("login.html", 401, refusal="The token of this session has ended; nothing was done.")
+        return render("login.html", 401, refusal="The token has expired or was revoked; nothing was done.")
     except FleetError as error:
         message, good = describe_error(error), False
     sessions_of(request).tell(session, message, good=good)
     return _back(form.get("back", ""))
 
 
-def _foreign_form() -> Response:
+def _invalid_form_secret() -> Response:
     message = "This form does not belong to this session: nothing was done. Load the page again and send it from there."
     return render("refused.html", 403, refusal=message)

@@ -20,10 +20,15 @@
       if (x < bbox.left) continue;
       ctx.stroke(new Path2D(`M${x} ${bbox.top}v${bbox.height}`));
       if (x > free) continue;
-      ctx.fillText(label, x - 4, bbox.top);
+      ctx.fillText(label, Math.max(x - 4, bbox.left + ctx.measureText(label).width), bbox.top);
       free = x - ctx.measureText(label).width - 8;
     }
     ctx.restore();
+  }
+
+  // Without a pointer on the chart, the legend shows the latest values.
+  function showLatest(chart) {
+    if (chart.cursor.idx == null) chart.setLegend({ idx: chart.data[0].length - 1 }, false);
   }
 
   function options(signals) {
@@ -31,7 +36,7 @@
     const line = (label, index) => ({ label, scale: `signal${index}`, stroke: colour(index ? "--bad" : "--link"), width: 2 });
     return {
       ...size(),
-      hooks: { draw: [drawMarks] },
+      hooks: { draw: [drawMarks, showLatest], setCursor: [showLatest] },
       cursor: { drag: { x: false } },
       scales: { x: { range: (_, first, last) => [Math.min(first, last - 60), last + 1] }, y: fromZero, signal0: fromZero },
       axes: [
@@ -41,7 +46,7 @@
           values: (_, ticks) => ticks.map((tick) => tick.toLocaleString("en", { notation: "compact" })) },
       ],
       series: [
-        {},
+        { label: "time", value: "{HH}:{mm}:{ss}" },
         { ...steps, label: "ready", stroke: colour("--good"), fill: colour("--good-ground") },
         { ...steps, label: "replicas", stroke: colour("--soft"), dash: [6, 4] },
         ...signals.map(line),

@@ -6,8 +6,8 @@
   let events;
 
   const callbacks = Idiomorph.defaults.callbacks;
-  callbacks.beforeNodeMorphed = (old, fresh) =>
-    !(old.id && old.id === fresh.id && old.matches("[data-keep], input, select:focus, select[data-chosen]"));
+  const inUse = "[data-keep], [data-edited], input:focus, input:checked, select:focus";
+  callbacks.beforeNodeMorphed = (old, fresh) => !(old.id && old.id === fresh.id && old.matches(inUse));
   callbacks.beforeAttributeUpdated = (name) => name !== "open";
 
   function connect() {
@@ -17,7 +17,7 @@
     events.onmessage = () => htmx.trigger(live(), "refresh");
   }
 
-  document.addEventListener("change", (event) => (event.target.dataset.chosen = ""));
+  document.addEventListener("input", (event) => (event.target.dataset.edited = ""));
   document.addEventListener("htmx:configRequest", (event) => (event.detail.path = location.pathname + location.search));
   document.addEventListener("htmx:beforeSwap", (event) => {
     if (event.detail.serverResponse.includes('<div id="live"')) updatedAt = Date.now();
