@@ -1,6 +1,7 @@
 """Console pages and `policy replay`, on a small fleet and on one 100 times as large. Pages are timed in CPU time."""
 
 import os
+import re
 import subprocess
 import sys
 from time import process_time
@@ -50,6 +51,20 @@ def site(request, tmp_path_factory):
 def test_page(benchmark, site, path):
     benchmark.group = f"console /{path}"
     assert 'id="live"' in benchmark.pedantic(site.browser.page, (path,), rounds=30, warmup_rounds=2)
+
+
+def test_first_load(benchmark, site, capsys):
+    """The bytes of the largest pages with all their scripts and styles, uncompressed and uncached."""
+
+    def size(path):
+        page = site.browser.page(path)
+        assets = re.findall(r'"(/static/[^"]+)"', page)
+        return len(page.encode()) + sum(len(site.browser.http.get(asset).content) for asset in assets)
+
+    sizes = benchmark.pedantic(lambda: {path: size(path) for path in ("", "services/s7")})
+    assert max(sizes.values()) < 200_000
+    with capsys.disabled():
+        print("\n", sizes)
 
 
 def test_replay(benchmark, site, capsys):

@@ -15,6 +15,7 @@ __all__ = [
     "counted",
     "done_words",
     "freeze_words",
+    "scaling_mode",
     "state_counts",
     "state_of",
     "status_word",
@@ -129,6 +130,11 @@ def state_counts(status: Mapping[str, Any]) -> Mapping[str, int]:
 def acting_on(status: Mapping[str, Any]) -> str:
     """The substrates that may act; "" in a dry run."""
     return ", ".join(name or "injected substrates" for name in status.get("acting_on") or ())
+
+
+def scaling_mode(controller_mode: str) -> str:
+    """`fixed`, `auto`, or the mode that names another controller."""
+    return {"static": "fixed", "native": "auto"}.get(controller_mode, controller_mode)
 
 
 def status_word(state: object) -> str:

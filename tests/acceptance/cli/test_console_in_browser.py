@@ -13,6 +13,8 @@ from playwright.sync_api import expect, sync_playwright
 from tests.acceptance.cli.world import AUTO, eventually
 
 pytestmark = pytest.mark.needs("chromium")
+FIRST_LOAD_BYTES = """performance.getEntries().filter((entry) => entry.initiatorType !== "xmlhttprequest")
+    .reduce((sum, entry) => sum + (entry.decodedBodySize ?? 0), 0)"""
 MARKUP = "<img src=x onerror=alert(1)>"
 REGISTRY = f"""\
 version: 1
@@ -38,6 +40,7 @@ def page(world):
         FLEET_AUTOSCALER="1",
         FLEET_AUTOSCALER_INTERVAL="1",
     )
+    world.wait_until_up("api", "web")
     world.write("fleet.yml", REGISTRY % "1.1")
     expect.set_options(timeout=60_000)
     with (
@@ -51,9 +54,7 @@ def page(world):
         page.goto("/services/web")  # as from a notification
         page.get_by_label("Token").fill((world.data / "admin.token").read_text().strip())
         page.keyboard.press("Enter")
-        eventually(
-            lambda: any(watch["proven"] and watch["version"] == "1.1" for watch in world.ask("/watches")["items"])
-        )
+        eventually(lambda: any(watch["ended_at"] for watch in world.ask("/watches?kind=deploy_service")["items"]))
         yield page
         assert errors == []
 
@@ -62,10 +63,7 @@ def check_every_page(page):
     paths = ("", "services/web", "services/web/logs", "approvals", "activity", "records/X-3", "policy", "freezes")
     for path in (*paths, "propose?kind=scale_service&target=web&replicas=3"):
         page.goto(f"/{path}")
-        assert (
-            page.evaluate("performance.getEntries().reduce((sum, entry) => sum + (entry.decodedBodySize ?? 0), 0)")
-            < 200_000
-        )
+        assert page.evaluate(FIRST_LOAD_BYTES) < 200_000, path
         for width, scheme in ((1440, "light"), (390, "dark"), (1440, "dark"), (390, "light")):
             page.set_viewport_size({"width": width, "height": 800})
             page.emulate_media(color_scheme=scheme)

@@ -4,6 +4,7 @@ import asyncio
 import shutil
 
 import httpx2
+import pytest
 from mcp import Client, StdioServerParameters
 
 from tests.acceptance.cli.world import AUTO, REGISTRY, eventually
@@ -11,8 +12,10 @@ from tests.acceptance.cli.world import AUTO, REGISTRY, eventually
 GUARDED = AUTO + "  - {kind: restart_service, target: worker, tier: approval_required}"
 
 
+@pytest.mark.req("RUN-5")
 def test_verbs_act_and_up_prints_them(world):
     plane = world.up(until="Try:")
+    world.wait_until_up("web")
     for words, replicas in ((("scale", "web", "3"), 3), (("stop", "web"), 0)):
         ran = world.run(*words, "--wait")
         assert (ran.code, len(world.pids("web"))) == (0, replicas), ran
@@ -28,6 +31,7 @@ def test_logs_and_status_follow(world):
     world.write("lines", "first\n")
     world.write("fleet.yml", "services: {web: {process: {command: tail -f lines}}}")
     world.up(until="Try:")
+    world.wait_until_up("web")
     logs = world.start(["fleetwarden", "logs", "-f", "web"], until="first")
     with (world.config / "lines").open("a") as file:
         file.write("first\nlast\n")
@@ -47,11 +51,13 @@ def test_a_basic_password_is_a_token_for_events_only(world):
         assert client.get(f"{url}/status").status_code == 401
 
 
+@pytest.mark.req("RUN-9")
 def test_an_mcp_client_explains_and_proposes(world):
     world.write("policy.yml", GUARDED)
     world.write("fleet.yml", REGISTRY + "    scaling: {max: 3, signal: backlog, target: 5}")
     plane = world.up(until="Try:", FLEET_AUTOSCALER="1", FLEET_AUTOSCALER_INTERVAL="1")
     eventually(lambda: "backlog" in str(world.ask("/services/worker/explain").get("scaling")))
+    world.wait_until_up("worker")
     before = world.pids("worker")
 
     async def session(role):
@@ -62,7 +68,8 @@ def test_an_mcp_client_explains_and_proposes(world):
             tools = (await client.list_tools()).tools
             assert [tool.name for tool in tools if not tool.annotations.read_only_hint] == ["propose_action"]
             explained = await client.call_tool("explain_service", {"service": "worker"})
-            assert "backlog" in str(explained.structured_content["scaling"])
+            scaling = explained.structured_content["scaling"]
+            assert (scaling["code"], scaling["signals"][0]["signal"]) == ("skip_metrics", "backlog")
             assert len((await client.call_tool("fleet_status")).structured_content["services"]) == 2
             return await client.call_tool("propose_action", {"action": "restart", "service": "worker", "reason": "a"})
 

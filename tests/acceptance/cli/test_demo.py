@@ -20,10 +20,11 @@ def test_the_demo_heals_scales_and_stops(world):
     world.env["PYTHONPATH"] = str(world.folder / "site")
     assert "not empty" in world.run("demo", "fleet").err
     plane = world.start(["fleetwarden", "demo", "--port", "0"], until="Try:")
-    eventually(lambda: len(world.pids("web")) == 2)
+    eventually(lambda: "web" in world.run("--config", "fleetwarden-demo", "executions", "list").out)
     os.kill(world.pids("web")[0], signal.SIGKILL)
     eventually(lambda: "restart web" in plane.text)
     eventually(lambda: "scale worker" in plane.text)
     assert world.run("--config", "fleetwarden-demo", "freeze", "on").code == 0
     assert plane.ends(signal.SIGINT) == 0
+    assert "keep running" not in plane.text
     assert world.pids("web") == world.pids("worker") == []

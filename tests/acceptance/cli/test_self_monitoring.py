@@ -41,6 +41,7 @@ def receiver():
 
 
 @pytest.mark.needs("prometheus")
+@pytest.mark.req("RUN-6")
 def test_the_shipped_queries(world):
     world.write("fleet.yml", SCALED)
     world.write("policy.yml", AUTO + "  - {kind: start_service, target: web, tier: approval_required}")
@@ -58,6 +59,7 @@ def test_the_shipped_queries(world):
         eventually(lambda: [rule["alert"] for rule in rules if query(rule["expr"])] == ["FleetwardenApprovalsPending"])
 
 
+@pytest.mark.req("RUN-6", "RUN-11")
 def test_heartbeat_traces_links_and_headers(world, receiver):
     url, received = receiver
     tenant = f'url: "{url}", headers: {{X-Scope-OrgID: 7}}'
@@ -69,13 +71,18 @@ def test_heartbeat_traces_links_and_headers(world, receiver):
     world.write("notify.yml", f'targets: {{a: {{url: "json{url[4:]}/notify"}}}}\nroutes: [{{to: [a]}}]')
     world.env |= {"FLEET_HEARTBEAT_URL": f"{url}/s3cret", "FLEET_HEARTBEAT_INTERVAL": "1", "FLEET_OTEL_ENDPOINT": url}
     world.up(until="Try:", FLEET_PUBLIC_URL=url, FLEET_AUTOSCALER="1", FLEET_AUTOSCALER_INTERVAL="1")
+    world.wait_until_up("web")
     assert world.run("restart", "web", "--wait").code == 0
     eventually(lambda: received.keys() >= {"/s3cret", "/v1/traces", "/notify", "/api/v1/query", "/api/v2/alerts"})
     assert {received[path][0][0]["X-Scope-OrgID"] for path in ("/api/v1/query", "/api/v2/alerts")} == {"7"}
     eventually(lambda: f"{url}/services/web" in str(received["/notify"]))
-    eventually(lambda: "restart_service" in str(received["/v1/traces"]))
-    batches = [ExportTraceServiceRequest.FromString(body) for _, body in received["/v1/traces"]]
-    spans = [span for batch in batches for span in batch.resource_spans[0].scope_spans[0].spans]
+
+    def exported():
+        batches = [ExportTraceServiceRequest.FromString(body) for _, body in received["/v1/traces"]]
+        return [span for batch in batches for span in batch.resource_spans[0].scope_spans[0].spans]
+
+    eventually(lambda: any(span.name == "restart_service" for span in exported()))
+    spans = exported()
     [root] = [span.span_id for span in spans if span.name == "restart_service"]
     assert [span.name for span in spans if span.parent_span_id == root] == ["decide", "fence", "actuate", "settle"]
     assert "s3cret" not in (world.data / "plane.log").read_text()

@@ -152,6 +152,15 @@ class World:
         with urllib.request.urlopen(asked, timeout=PATIENCE_S) as answer:
             return json.load(answer)
 
+    def wait_until_up(self, *services: str) -> None:
+        """On a busy machine `up` prints "Try:" before every service is ready."""
+
+        def up(name: str) -> bool:
+            service = self.ask(f"/services/{name}")
+            return service["status"] == "up" and service["open_action"] is None
+
+        eventually(lambda: all(map(up, services)))
+
     def shell(self, line: str) -> Ran:
         """A line typed into a shell."""
         ended = subprocess.run(

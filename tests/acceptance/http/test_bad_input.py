@@ -123,7 +123,9 @@ async def never_arrives() -> Any:
     await asyncio.Event().wait()
 
 
-def ask(world: World, receive: Callable[[], Awaitable[Any]], *, token: str = "", length: str = "10") -> int:
+def ask(
+    world: World, receive: Callable[[], Awaitable[Any]], *, token: str = "", length: str = "10", path: str = "/freeze"
+) -> int:
     """The status of a POST whose body is behind `receive`."""
     sent: list[Any] = []
 
@@ -132,7 +134,7 @@ def ask(world: World, receive: Callable[[], Awaitable[Any]], *, token: str = "",
 
     headers = [(b"content-length", length.encode()), (b"authorization", f"Bearer {token}".encode())]
     scope = {
-        "type": "http", "method": "POST", "path": f"{API}/freeze", "raw_path": b"", "query_string": b"",
+        "type": "http", "method": "POST", "path": API + path, "raw_path": b"", "query_string": b"",
         "headers": headers, "scheme": "http", "server": ("127.0.0.1", 8800), "client": ("127.0.0.1", 1),
         "http_version": "1.1", "root_path": "", "asgi": {"version": "3.0"},
     }  # fmt: skip
@@ -153,6 +155,7 @@ def test_a_body_that_does_not_arrive_is_given_up(tmp_path: Path) -> None:
     world = World(tmp_path, body_timeout_s=0.01)
     try:
         assert ask(world, never_arrives, token=world.secrets[Role.ADMIN]) == 408
+        assert ask(world, never_arrives, token=world.secrets[Role.ADMIN], path="/events") == 503  # senders retry it
     finally:
         world.close()
 

@@ -200,3 +200,14 @@ def test_no_answer_is_kept_sniffed_or_framed(refusing: World, address: str) -> N
     assert "frame-ancestors 'none'" in headers["content-security-policy"]
     assert "script-src 'self';" in headers["content-security-policy"]
     assert "unsafe" not in headers["content-security-policy"]
+
+
+def test_an_unwritable_log_folder_degrades_health(world, tmp_path):
+    world.substrate.boot("web", 2)
+    world.look()
+    (tmp_path / "logs").touch()  # permissions would not stop root
+    status = world.client().get("/status").json()
+    assert status["health"] == world.client().get("/health").json()["status"] == "degraded"
+    assert any("logs folder is not writable" in warning for warning in status["warnings"])
+    (tmp_path / "logs").unlink()
+    assert world.client().get("/health").json()["status"] == "healthy"

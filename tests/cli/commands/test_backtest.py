@@ -59,3 +59,18 @@ def test_times_have_a_zone_or_are_seconds() -> None:
     for text in ("yesterday", "2026-09-21T14:13:20", "1e9", "-5", ""):
         with pytest.raises(Misconfigured, match="is not a valid time"):
             _moment(text, "--start")
+
+
+def test_coarse_rows_and_local_dates(shell):
+    shell("init")
+    (shell.folder / "fleet/fleet.yml").write_text("services: {shop: {scaling: {max: 8, signal: jobs, target: 100}}}")
+    rows = "".join(f"11/2/2026 8:{minute:02},300\n" for minute in range(0, 60, 5))
+    (shell.folder / "load.csv").write_text(f"Time,jobs\n{rows}")
+    command = ("backtest", "shop", "--signals", str(shell.folder / "load.csv"))
+    assert "--date-order" in shell(*command).err
+    command += ("--date-order", "mdy")
+    assert "figures are misleading" in " ".join(shell(*command, "--every", "60s").out.split())
+    report = shell(*command, "--html", str(shell.folder / "report.html")).out
+    assert "2026-11-02" in report
+    assert "misleading" not in report
+    assert "min-width:56rem" in (shell.folder / "report.html").read_text()  # labels stay readable on a phone

@@ -48,3 +48,17 @@ def test_an_old_sqlite_is_named(shell, folder, monkeypatch):
     monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 34, 1))
     assert "SQLite 3.37" in shell("--config", str(folder), "doctor").out
     assert shell("token", "create", "a", "--local", "--role", "admin").err.startswith("SQLite 3.37")
+
+
+@pytest.mark.parametrize("name", ["fleet", "signals", "events"])
+def test_an_error_is_reported_once(shell, folder, name):
+    (folder / f"{name}.yml").write_text("a: [")
+    ran = shell("validate", str(folder))
+    assert (ran.out + ran.err).count(f"{name}.yml:1") == 1
+
+
+def test_a_missing_env_file_does_not_hide_other_errors(shell, folder):
+    (folder / "fleet.yml").write_text(PROCESS % "command: run, env_file: gone.env, environment: {}")
+    report = shell("validate", str(folder)).out
+    assert "gone.env" in report
+    assert "'env'" in report

@@ -53,12 +53,12 @@ def test_a_freeze_of_a_part_does_not_claim_that_nothing_acts() -> None:
 
 
 def test_a_row_says_state_count_version_writer_and_why() -> None:
-    assert row_of(service()) == "web up 2/2 1.0 static – as declared"
+    assert row_of(service()) == "web up 2/2 1.0 fixed – as declared"
 
 
 def test_a_service_nobody_has_seen_has_no_count() -> None:
     unseen = service(observed=None, status="unknown", ready=0, instances=[], reason="no observation")
-    assert row_of(unseen) == "web unknown – 1.0 static – no observation"
+    assert row_of(unseen) == "web unknown – 1.0 fixed – no observation"
 
 
 def test_missing_instances_count_against_what_is_wanted() -> None:
@@ -125,7 +125,7 @@ def test_times_in_a_reason_are_local() -> None:
 
 
 def test_a_dry_run_shows_in_the_writer_column() -> None:
-    assert "static (dry run)" in row_of(service(acts=False, mode="dry_run"))
+    assert "fixed (dry run)" in row_of(service(acts=False, mode="dry_run"))
 
 
 @pytest.mark.req("ORC-1")

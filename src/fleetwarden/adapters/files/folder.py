@@ -252,6 +252,7 @@ class ConfigurationFolder:
         else:
             layer = trees[1] if layered else None
             fleet = read_fleet(trees[0], layer, str(self._folder), text_digest, self._good_fleet, parsers=self._parsers)
+            fleet = self._env_files.checked(fleet)
         if fleet.error and (good := self._good_fleet) is not None:
             fleet = msgspec.structs.replace(good, outdated=True, problems=(*fleet.problems, *good.problems))
         elif not fleet.error:

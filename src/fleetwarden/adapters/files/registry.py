@@ -26,12 +26,13 @@ def load_fleet(
 ) -> Fleet:
     """Read a folder's fleet once. Errors are reported in the result."""
     override = find_yaml(override or folder / OVERRIDE)
+    env_files = EnvFiles(folder)
     try:
-        declared = EnvFiles(folder).inline(read_tree(find_yaml(registry or folder / REGISTRY)))
+        declared = env_files.inline(read_tree(find_yaml(registry or folder / REGISTRY)))
         layer = read_tree(override) if override.exists() else None
     except Misconfigured as error:
         return failed_fleet(error.problems)
-    return read_fleet(declared, layer, str(folder.absolute()), "", parsers=parsers)
+    return env_files.checked(read_fleet(declared, layer, str(folder.absolute()), "", parsers=parsers))
 
 
 class EnvFiles:
@@ -39,15 +40,24 @@ class EnvFiles:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
+        self._problems: list[Problem] = []
         self.documents: dict[str, Document] = {}
 
     def inline(self, registry: Node) -> Node:
-        """Raises Misconfigured, so that a missing file leaves the last good registry in force."""
+        """A file that cannot be read contributes no variables; `checked` reports it."""
         return _rewrite(registry, ("services", "*", "*", "env_file"), self._variables)
+
+    def checked(self, fleet: Fleet) -> Fleet:
+        """Fail the whole fleet if a file could not be read, so that the last good registry stays in force."""
+        return failed_fleet([*self._problems, *fleet.problems], fleet.digest) if self._problems else fleet
 
     def _variables(self, node: Node) -> Node:
         paths = node.items() if node.is_list else (node,)
-        pairs = {key.value: (key, value) for path in paths for key, value in self._read(path)}
+        try:
+            pairs = {key.value: (key, value) for path in paths for key, value in self._read(path)}
+        except Misconfigured as error:
+            self._problems += [problem for problem in error.problems if problem not in self._problems]
+            pairs = {}
         return Node(tuple(pairs.values()), node.file, node.line, mapping=True)
 
     def _read(self, path: Node) -> Iterator[tuple[Node, Node]]:

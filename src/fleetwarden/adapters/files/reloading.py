@@ -121,10 +121,11 @@ class ReloadingFile(Generic[T]):
 class EventsFile(ReloadingFile[EventsDocument]):
     """Without a valid events.yml no sender is known by name, and every sender needs a token."""
 
-    def __init__(self, folder: Path) -> None:
-        super().__init__(
-            folder / EVENTS, lambda file: read_events_file(file.tree(), digest=file.fingerprint), EventsDocument()
-        )
+    def __init__(self, folder: Path, *, log_problems: bool = True) -> None:
+        def parse(file: Document) -> EventsDocument:
+            return read_events_file(file.tree(), digest=file.fingerprint)
+
+        super().__init__(folder / EVENTS, parse, EventsDocument(), log_problems=log_problems)
 
 
 class PlaybooksFile(ReloadingFile[tuple[PlaybookEntry, ...]]):
@@ -158,11 +159,13 @@ class SignalsFile(ReloadingFile[SignalsDocument]):
 
     grace_s = MISSING_GRACE_S
 
-    def __init__(self, folder: Path, *, default_url: str = "") -> None:
+    def __init__(self, folder: Path, *, default_url: str = "", log_problems: bool = True) -> None:
         def parse(file: Document) -> SignalsDocument:
             return read_signals_file(file.tree(), digest=file.fingerprint, default_url=default_url)
 
-        super().__init__(folder / SIGNALS, parse, SignalsDocument(), missing=without_a_file(default_url))
+        super().__init__(
+            folder / SIGNALS, parse, SignalsDocument(), missing=without_a_file(default_url), log_problems=log_problems
+        )
 
     @property
     def stays(self) -> str:

@@ -27,6 +27,7 @@ from fleetwarden.app.storage.operations import Storage
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.policy.lint import target_warnings, throttle_warnings
+from fleetwarden.presentation.labels import counted
 from fleetwarden.store.factory import open_store
 from fleetwarden.store.sqlite.engine import outdated_sqlite
 from fleetwarden.store.sqlite.lock import network_file_system
@@ -110,7 +111,7 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
         return [Finding(check="configuration", level="error", told=message, hint="create one with fleetwarden init")]
     read = _selected(settings) if select else configuration_of(settings, system_clock())
     current, found = read.current(), list[Finding]()
-    if current.fleet.error:
+    if current.fleet.error and not current.fleet.problems:
         message = f"the registry cannot be read: {current.fleet.error}"
         found.append(
             Finding(
@@ -136,8 +137,8 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
     if file := read.freeze_file():
         hint = "remove the file to resume actions"
         found.append(Finding(check="freeze", level="warning", told=f"{file} freezes everything", hint=hint))
-    services = len(current.fleet.services)
-    return found or [Finding(check="configuration", level="ok", told=f"{services} services and a policy can be used")]
+    valid = f"the registry ({counted(len(fleet.services), 'service')}) and the policy are valid"
+    return found or [Finding(check="configuration", level="ok", told=valid)]
 
 
 def _signals(settings: Settings) -> list[Finding]:
@@ -145,7 +146,7 @@ def _signals(settings: Settings) -> list[Finding]:
     if not settings.config_file(SIGNALS).exists():
         return []
     url = "" if settings.scaling_prometheus_url is None else str(settings.scaling_prometheus_url)
-    file = SignalsFile(settings.config_dir, default_url=url)
+    file = SignalsFile(settings.config_dir, default_url=url, log_problems=False)
     hint = "correct it; until then a running plane keeps the last good one, and a new one has no signals"
     found = [Finding(check="signals", level="error", told=str(problem), hint=hint) for problem in file.problems]
     known = len(file.current().definitions)
@@ -188,7 +189,7 @@ def _events(settings: Settings) -> list[Finding]:
     """Check `events.yml`, if present."""
     if not settings.config_file(EVENTS).exists():
         return []
-    file = EventsFile(settings.config_dir)
+    file = EventsFile(settings.config_dir, log_problems=False)
     hint = "correct it; until then a running plane keeps the last good one, and a new one knows no source by name"
     found = [Finding(check="events", level="error", told=str(problem), hint=hint) for problem in file.problems]
     known = len(file.current().sources)

@@ -5,7 +5,11 @@ They read the last pass's observations and the ledger, without probing. Stale ob
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Collection, Mapping, Sequence
+from pathlib import Path
+
+import msgspec
 
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
@@ -25,7 +29,7 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Kind
 from fleetwarden.domain.errors import NotFound, StoreUnavailable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service, ServiceStatus
-from fleetwarden.domain.health import FleetHealthEvidence, HealthStatus
+from fleetwarden.domain.health import DependencyEvidence, FleetHealthEvidence, HealthStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import freezes
@@ -37,6 +41,7 @@ from fleetwarden.ports.system import Clock
 
 __all__ = ["FleetViews", "PlaneFacts"]
 
+LOGS = "logs"  # the folder for the output of local replicas
 STATES = ("down", "degraded", "unknown", "up", "stopped")  # most urgent first
 APPROVALS_TOLD = 3  # additional approvals listed per service; the rest are counted
 
@@ -295,7 +300,7 @@ class FleetViews:
     def _status(self, names: Sequence[str] | None) -> core.Status:
         services, rows = self._rows(names)
         items = [self._service(service, rows) for service in services.values()]
-        health = self._supervision.evidence()
+        health = self._health()
         if (store := health.dependencies["store"]).status is HealthStatus.UNAVAILABLE:
             raise StoreUnavailable("; ".join(store.diagnostics))
         counts = {state: sum(1 for item in items if item["status"] == state) for state in map(str, ServiceStatus)}
@@ -399,17 +404,33 @@ class FleetViews:
         warnings += [f"{name}: {state.error}" for name, state in self._ticks.items() if state.error]
         warnings += [f"{name}: {state.late}" for name, state in self._ticks.items() if state.late]
         warnings += [
-            f"{name} is {dependency.status.value}, so nothing is proposed: "
+            f"{name} is {dependency.status.value}{'' if name == LOGS else ', so nothing is proposed'}: "
             f"{'; '.join(dependency.diagnostics) or 'no evidence'}"
-            for name, dependency in (health or self._supervision.evidence()).dependencies.items()
+            for name, dependency in (health or self._health()).dependencies.items()
             if dependency.status is not HealthStatus.HEALTHY and not name.startswith("controller:")
         ]
         return warnings
 
     def health(self) -> tuple[core.Health, bool]:
         """Return the fleet.health.v1 envelope and whether it is healthy. Needs no particular role."""
-        evidence = self._supervision.evidence()
+        evidence = self._health()
         return serializers.health(evidence), evidence.convergence_ready
+
+    def _health(self) -> FleetHealthEvidence:
+        """The reported health. An unwritable log folder degrades it, but blocks nothing: stops still work."""
+        evidence, folder = self._supervision.evidence(), Path(self.facts.data_dir, LOGS)
+        if not os.path.lexists(folder) or (folder.is_dir() and os.access(folder, os.W_OK | os.X_OK)):
+            return evidence
+        logs = DependencyEvidence(
+            status=HealthStatus.DEGRADED,
+            checked_at=evidence.generated_at,
+            last_success_at=None,
+            freshness_seconds=None,
+            error_class="unwritable",
+            diagnostics=("the data folder's logs folder is not writable, so replicas may fail to start",),
+        )
+        status = HealthStatus.DEGRADED if evidence.status is HealthStatus.HEALTHY else evidence.status
+        return msgspec.structs.replace(evidence, status=status, dependencies={**evidence.dependencies, LOGS: logs})
 
     def ready(self) -> bool:
         """Whether this plane serves (readiness probe)."""

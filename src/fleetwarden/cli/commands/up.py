@@ -49,11 +49,14 @@ def up(
     port: PortOption = None,
 ) -> None:
     """Run the control plane in the foreground."""
-    run_plane(call, port)
+    left = run_plane(call, port)
+    keep = f"; {counted(left, 'service')} keep{'s' if left == 1 else ''} running" if left else ""
+    stops = f", {call.command('down --services')} stops {'it' if left == 1 else 'them'}" if left else ""
+    call.progress(f"the plane has ended{keep}{stops}")
 
 
-def run_plane(call: Call, port: int | None) -> None:
-    """Run a plane until it is asked to stop."""
+def run_plane(call: Call, port: int | None) -> int:
+    """Run a plane until it is asked to stop, and return the number of services left running."""
     from fleetwarden.app.logs import start_logging, stop_logging
     from fleetwarden.app.storage.data_dir import prepare_data_folder
 
@@ -64,7 +67,7 @@ def run_plane(call: Call, port: int | None) -> None:
     call.screen.may_go = True
     try:
         with _Ending() as ending:
-            _run(call, settings, ending)
+            return _run(call, settings, ending)
     finally:
         stop_logging()
 
@@ -104,7 +107,7 @@ class _Ending:
         self.wanted.set()
 
 
-def _run(call: Call, settings: Settings, ending: _Ending) -> None:
+def _run(call: Call, settings: Settings, ending: _Ending) -> int:
     from fleetwarden.app.bootstrap import Plane
     from fleetwarden.app.storage.data_dir import Announcement
 
@@ -131,9 +134,7 @@ def _run(call: Call, settings: Settings, ending: _Ending) -> None:
         raise serving.error
     if not drained:
         call.progress("! an action was still in progress; its outcome is settled at the next start", tone="warn")
-    keep = f"; {counted(left, 'service')} keep{'s' if left == 1 else ''} running" if left else ""
-    stops = f", {call.command('down --services')} stops {'it' if left == 1 else 'them'}" if left else ""
-    call.progress(f"the plane has ended{keep}{stops}")
+    return left
 
 
 def _still_running(plane: Plane) -> int:
@@ -185,10 +186,10 @@ class _Serving:
         return self._thread.is_alive()
 
     def _serve(self) -> None:
-        from fleetwarden.web.server import Beyond, serve
-
         settings = self._settings
         try:
+            from fleetwarden.web.server import Beyond, serve
+
             serve(
                 self._plane,
                 host=settings.fleet_http_host,

@@ -109,7 +109,8 @@ def _intent(item: autoscaling.Intent, now: Any) -> Sequence[object]:
 
 def _event(item: events.Event, now: Any) -> Sequence[object]:
     subject = item.get("service") or f"{item['subject']} (no service)"
-    detail = f"{item['status']}, {item['class']}" if item["class"] != "none" else item["status"]
+    classified = item["state"] == "firing" and item["class"] not in ("none", item["status"])
+    detail = f"{item['status']}, {item['class']}" if classified else item["status"]
     then = item.get("remediation_status") or "–"
     return item["id"], shown(item["at"], now), item["severity"], subject, detail, item["source"], then, item["summary"]
 

@@ -15,6 +15,7 @@ from fleetwarden.presentation.labels import (
     counted,
     done_words,
     freeze_words,
+    scaling_mode,
     state_counts,
     state_of,
 )
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 
 __all__ = ["first_line", "last_action", "pid_of", "show_one", "show_status", "why"]
 
-HEAD = ("SERVICE", "STATE", "READY", "VERSION", "WRITER", "LAST ACTION", "REASON")
+HEAD = ("SERVICE", "STATE", "READY", "VERSION", "SCALING", "LAST ACTION", "REASON")
 _STATES = ("up", "degraded", "down", "unknown", "stopped")
 _ASKED = ("queued", "waiting")  # the needed action is pending approval
 
@@ -87,7 +88,8 @@ def _row(item: core.Service, now: Any) -> list[str]:
         state_of(item),
         f"{item['ready']}/{max(observed['total'], wanted)}" if observed else "–",
         (observed["version"] if observed else None) or item["desired"]["version"] or "–",
-        str(item["controller_mode"]) + ("" if item.get("acts") else " (dry run)" if item["mode"] != "observe" else ""),
+        scaling_mode(item["controller_mode"])
+        + ("" if item.get("acts") else " (dry run)" if item["mode"] != "observe" else ""),
         last_action(item, now),
         why(item, now),
     ]
