@@ -1,4 +1,4 @@
-# Alertmanager tells the plane what fires and what is over.  The token is made as the README says.
+# Alertmanager sends firing and resolved alerts to the plane.  The README shows how to create the token.
 route: {receiver: fleet, group_by: [alertname], group_wait: 0s, group_interval: 1s, repeat_interval: 4h}
 receivers:
   - name: fleet

@@ -1,5 +1,5 @@
-# A Prometheus that watches the quickstart's two web replicas, and tells Alertmanager when one is not well.
-# It scrapes the workers too, for signals.yml beside this file.
+# Prometheus scrapes the quickstart's two web replicas, and alerts through Alertmanager when one is unhealthy.
+# It scrapes the workers too, for signals.yml in this folder.
 global: {scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s}
 rule_files: [alerts.yml]
 alerting:

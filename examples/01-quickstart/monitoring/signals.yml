@@ -11,7 +11,7 @@ signals:
     query: "max by (service) (jobs_waiting)"    # every replica reports the whole queue: max, not sum
     by: service
     age_of: jobs_waiting
-    series_vary: true                           # and for that reason one replica's answer is enough
+    series_vary: true                           # so one replica's series is enough
     aggregation: fleet_total
     unit: jobs
     max_age_s: 30

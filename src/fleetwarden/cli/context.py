@@ -204,7 +204,7 @@ class Call:
             )
 
     def has_store(self) -> bool:
-        """Whether a plane ever ran here, as far as can be seen without opening anything."""
+        """Whether a store appears to exist, judged without opening it."""
         from fleetwarden.app.storage.data_dir import database_file
 
         file = database_file(self.settings)

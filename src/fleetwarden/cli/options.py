@@ -16,7 +16,7 @@ __all__ = ["Duration", "group"]
 
 
 def group(name: str, default: str, about: str) -> typer.Typer:
-    """A group that runs `default` where no command of it is named."""
+    """Create a group that runs `default` if no subcommand is given."""
 
     class Defaulting(TyperGroup):
         """Puts the default command in front of arguments that name none."""

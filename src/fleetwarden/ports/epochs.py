@@ -67,7 +67,7 @@ class Epochs(Protocol):
         """Mark this store as superseded by its copy at `to`."""
 
     def moved_to(self) -> str:
-        """Where this store was copied to, or ""."""
+        """Return the destination of this store's copy, or ""."""
 
     def arriving(self) -> bool:
         """Whether a copy into this store is incomplete."""

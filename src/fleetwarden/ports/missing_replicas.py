@@ -31,4 +31,4 @@ class MissingReplicas(Protocol):
         """Delete the rows of services that no longer have a shortfall."""
 
     def all(self) -> Mapping[str, MissingRow]:
-        """By service."""
+        """Return the rows by service."""

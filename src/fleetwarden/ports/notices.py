@@ -78,7 +78,7 @@ class Deliveries(Protocol):
         """Skip the retry backoff of the target's failed messages."""
 
     def counts(self) -> Sequence[TargetCount]:
-        """By target and state."""
+        """Count messages by target and state."""
 
     def list(self, page: Page) -> Sequence[Delivery]:
         """Newest first: `target` filters by target, `state` by state, `kind` by kind."""
@@ -109,4 +109,4 @@ class BlockedServices(Protocol):
         """Delete these services' rows, if any."""
 
     def all(self) -> Mapping[str, BlockedRow]:
-        """By service."""
+        """Return the rows by service."""

@@ -9,7 +9,7 @@ __all__ = ["Page"]
 
 
 class Page(Record):
-    """Filters of a list, newest first.  `before` is the seq of the last item of the page before; limit 1 to 500."""
+    """Filters of a list, newest first.  `before` is the seq of the last item of the previous page; limit 1 to 500."""
 
     target: str | None = None
     kind: str | None = None

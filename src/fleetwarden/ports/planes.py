@@ -27,7 +27,7 @@ class Placements(Protocol):
         """Assign the service to `host` unconditionally."""
 
     def all(self) -> Mapping[str, str]:
-        """Host by service."""
+        """Return the host of each service."""
 
 
 class Host(Record):
@@ -60,7 +60,7 @@ class Hosts(Protocol):
         """Return the latest observations of all other hosts, with original timestamps, by (host, service)."""
 
     def all(self) -> Sequence[Host]:
-        """By name."""
+        """Return all hosts, ordered by name."""
 
 
 class Bell(Protocol):

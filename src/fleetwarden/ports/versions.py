@@ -37,7 +37,7 @@ class VersionHistory(Protocol):
     def append(
         self, *, service: str, version: str, before: str, kind: str, complete: bool, action_seq: int
     ) -> RanVersion:
-        """One row for each action, dated `tx.now()`: the same action again returns the row that is there."""
+        """Append one row per action at `tx.now()`.  Repeating an action returns its existing row."""
 
     def of_service(self, service: str, limit: int) -> Sequence[RanVersion]:
         """Newest first."""

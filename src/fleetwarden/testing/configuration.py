@@ -32,7 +32,7 @@ class FakeConfiguration:
             return self._now
 
     def refresh(self) -> bool:
-        """Whether anything was declared since the last refresh.  `current` never waits for it."""
+        """Whether anything was declared since the last refresh.  `current` does not depend on a refresh."""
         with self._lock:
             changed, self._changed = self._changed, False
             return changed

@@ -48,7 +48,7 @@ def executor_limits(settings: Settings) -> ExecutorLimits:
 
 
 def fleet_id(settings: Settings, store: Store, ids: IdSource) -> str:
-    """The fleet's name in instance markers: the setting, or one that is made once and stored."""
+    """Return the fleet id for instance markers: the setting, or one generated once and stored."""
     if settings.fleet_id:
         return settings.fleet_id
     fresh = ids.new()

@@ -31,7 +31,7 @@ __all__ = [
     "secret_digest",
 ]
 
-SECRET_PREFIX = "fw_"  # noqa: S105  the visible head of every token, so that a leaked one is recognised
+SECRET_PREFIX = "fw_"  # noqa: S105  a fixed prefix makes leaked tokens recognisable
 LOCAL_ADMIN = "local admin"
 
 
@@ -109,7 +109,7 @@ def secret_digest(secret: str) -> str:
 
 
 def authenticate(store: Store, secret: str) -> Caller:
-    """The caller behind a secret.  Raises Unauthenticated; StoreUnavailable passes through."""
+    """Return the caller that a secret belongs to.  Raises Unauthenticated; StoreUnavailable passes through."""
     return authenticate_digest(store, secret_digest(secret) if secret else "")
 
 

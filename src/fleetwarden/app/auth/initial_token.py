@@ -17,8 +17,10 @@ __all__ = ["first_admin_token", "watched"]
 
 
 def first_admin_token(store: Store, settings: Settings, secret: str) -> str | None:
-    """Make the first admin token.  A configured secret is always made valid; otherwise `secret` is used once, while no
-    admin token lives.  Returns the secret that was made now, or None."""
+    """Create the first admin token, and return its secret if one was created now, else None.
+
+    A configured secret is always made valid.  Otherwise `secret` is used only if there is no valid admin token.
+    """
     configured = settings.fleet_admin_token
     return _make(store, secret if configured is None else configured.get_secret_value(), given=configured is not None)
 

@@ -57,7 +57,7 @@ class NotificationOperations:
         return rejections + notify_warnings(self._file.current(), self._file.folder)
 
     def counts(self) -> Sequence[TargetCount]:
-        """By target and state.  Raises StoreUnavailable."""
+        """Count messages by target and state.  Raises StoreUnavailable."""
         return self._store.read(lambda tx: tx.deliveries.counts())
 
     def test(self, caller: Caller, target: str) -> dict[str, JsonValue]:

@@ -172,7 +172,7 @@ def _show(call: Call, proposed: dict[str, Any], *, own: bool) -> None:
     }
     ids = dict.fromkeys(
         (proposed["decision_id"], proposed["approval_id"], proposed["action_id"])
-    )  # of one's own: twice
+    )  # an external action has the same id twice
     line = f"{words[proposed['decision']]} ({', '.join(ref for ref in ids if ref)}): {call.words(proposed['reason'])}"
     screen.line(line, indent=2, tone="warn" if proposed["decision"] == "deny" else "")
     if proposed["dry_run"]:

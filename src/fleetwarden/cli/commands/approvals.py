@@ -114,7 +114,7 @@ def _chosen(call: Call, names: list[str] | None, *, every: bool) -> list[int]:
 
 
 def _answer(call: Call, numbers: list[int], decision: str, reason: str, *, several: bool) -> None:
-    """Answer each approval.  Of several, one that fails does not stop the others, and the exit code is 1."""
+    """Vote on each approval.  A failure does not stop the others, but the exit code is 1."""
     client: PlaneClient = call.plane()
     several, results = several or len(numbers) > 1, list[dict[str, Any]]()
     for number in numbers:

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Ask", "down", "over_http", "stop_services", "without_a_plane"]
 
-STALLED_AFTER_S = 120.0  # without one service fewer; a stop's own grace time ends earlier
+STALLED_AFTER_S = 120.0  # without progress; longer than a stop's grace period
 ASK_EVERY_S = 0.5
 REASON = "fleetwarden down --services"
 Ask = Callable[[], Mapping[str, Any]]  # repeats the request; returns {running, asked, blocked}
@@ -218,6 +218,6 @@ def _end_remote(client: PlaneClient, clock: Clock) -> None:
         except Unreachable:
             return
         except FleetError:
-            pass  # it is on its way down
+            pass  # it is shutting down
         clock.wait(Event(), POLL_S)
     raise FleetError(f"the plane at {client.url} still responds after {END_WITHIN_S:.0f} s")

@@ -19,7 +19,7 @@ from fleetwarden.domain.errors import Misconfigured
 __all__ = ["init"]
 
 USUAL = Path("fleet")
-WRITTEN = (  # name, shipped as, permissions, what it is
+WRITTEN = (  # name, packaged file, permissions, description
     ("fleet.yml", "fleet.yml", 0o644, "the services and their desired state"),
     ("policy.yml", "policy.yml", 0o644, "the action policy: initially every change requires approval"),
     (".env", "env", 0o600, "settings"),
@@ -71,7 +71,7 @@ def init(
 
 
 def _write(path: Path, content: bytes, mode: int) -> None:
-    """Make a file that did not exist."""
+    """Create a file that must not exist yet."""
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
     with os.fdopen(descriptor, "wb") as file:
         file.write(content)

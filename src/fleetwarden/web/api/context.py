@@ -76,10 +76,10 @@ class ServedPlane(Protocol):
     messages: NotificationOperations
 
     def authenticate(self, secret: str) -> Caller:
-        """The caller behind a token's secret.  Raises Unauthenticated, StoreUnavailable."""
+        """Authenticate by a token's secret.  Raises Unauthenticated, StoreUnavailable."""
 
     def recognise(self, digest: str) -> Caller:
-        """The caller behind a token's digest.  Raises Unauthenticated, StoreUnavailable."""
+        """Authenticate by a token's digest.  Raises Unauthenticated, StoreUnavailable."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

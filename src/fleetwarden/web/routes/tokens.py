@@ -53,7 +53,7 @@ class TokenOrder(ClosedBody):
 
 @router.get("/tokens", response_model=core.PageOf[core.Token])
 def list_tokens(caller: AnyCaller, plane: Plane) -> Response:
-    """All tokens, newest first, revoked ones included; no secrets."""
+    """List tokens, newest first, including revoked ones.  Secrets are omitted."""
     return answer(plane.administration.tokens(caller))
 
 
