@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fleetwarden.adapters.substrates.process import inventory
-from fleetwarden.adapters.substrates.process.proc import Marked, Marker, ProcessId, ProcessTable, Stat
+from fleetwarden.adapters.substrates.process.proc import Marked, Marker, ProcessId, Stat
 from fleetwarden.adapters.substrates.process.slots import (
     Emptied,
     EmptiedBy,
@@ -18,6 +18,7 @@ from fleetwarden.adapters.substrates.process.slots import (
     SlotState,
     Unreadable,
 )
+from fleetwarden.adapters.substrates.process.table import ProcessTable
 from fleetwarden.domain.fleet import Presence
 
 BOOT = "this-boot"

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from fleetwarden.adapters.substrates.process.proc import scan, stat_of
+from fleetwarden.adapters.substrates.process.proc import listing, marker_of, stat_of
 from fleetwarden.adapters.substrates.process.slots import SlotFiles, SlotRecord
 from fleetwarden.adapters.substrates.process.substrate import ProcessSubstrate
 from fleetwarden.adapters.system import SystemClock
@@ -100,13 +100,7 @@ class Yard:
 
     def pids(self) -> list[int]:
         """Everything that lives and carries this fleet's marker."""
-        table = scan(self.fleet)
-        return [
-            one.stat.pid
-            for name in table.services()
-            for index in table.indices(name)
-            for one in table.marked(name, index)
-        ]
+        return [int(name) for name in listing() if name.isdigit() and marker_of(int(name), self.fleet) is not None]
 
     def service(self, name: str = "web", command: tuple[str, ...] = SLEEPER, **fields: Any) -> Service:
         """A service as local processes; keywords go to the process block where it has such a field."""

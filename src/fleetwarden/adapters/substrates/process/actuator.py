@@ -48,7 +48,7 @@ class _Job(msgspec.Struct, frozen=True):
     call: ActuationCall
     service: Service
     spec: ProcessSpec
-    census: Inventory
+    inventory: Inventory
     account: OutcomeBuilder
 
     def param(self, name: str, default: int) -> int:
@@ -61,7 +61,9 @@ class _Job(msgspec.Struct, frozen=True):
         """The slots with a live process that was not observed as down."""
         observed = () if self.call.observed is None else self.call.observed.instances
         down = {replica.id for replica in observed if replica.status is InstanceStatus.DOWN}
-        return {slot.index for slot in self.census.counted if slot.leader is not None and str(slot.index) not in down}
+        return {
+            slot.index for slot in self.inventory.counted if slot.leader is not None and str(slot.index) not in down
+        }
 
 
 class ProcessActuator:
@@ -88,7 +90,7 @@ class ProcessActuator:
         self._clock = supervisor.clock
         self._launcher = Launcher(supervisor, spawner, logs, environment)
         self._arrivals = ReadinessWaiter(supervisor.clock, Prober(environment))
-        self._endings = Terminator(supervisor.clock, supervisor.fleet, signaller)
+        self._endings = Terminator(supervisor, signaller)
         self._inside_of = frozenset(service for service, _ in own_markers(supervisor.fleet))
         self._lock = Lock()
         self._busy: set[str] = set()
@@ -132,7 +134,7 @@ class ProcessActuator:
         assert spec is not None
         self._in_time(call)
         with self._alone(call.service.name):
-            inventory = self._supervisor.census(call.service.name, self._supervisor.table())
+            inventory = self._supervisor.inventory(call.service.name)
             job = _Job(call, call.service, spec, inventory, OutcomeBuilder(call.service.name))
             try:
                 done = self._carry_out(job)
@@ -214,7 +216,9 @@ class ProcessActuator:
     def _start(self, job: _Job) -> str:
         """Start the slots that have no live instance, terminating their leftovers first."""
         wanted = job.param("replicas", job.service.replicas)
-        missing = [index for index in range(wanted) if (slot := job.census.slot(index)) is None or slot.leader is None]
+        missing = [
+            index for index in range(wanted) if (slot := job.inventory.slot(index)) is None or slot.leader is None
+        ]
         self._fill(job, missing)
         if job.account.started:
             self._tidy(job, wanted)
@@ -224,7 +228,7 @@ class ProcessActuator:
     def _restart(self, job: _Job) -> str:
         """One replica, or a rolling restart: failed replicas first, a serving one only once the previous is ready."""
         name = job.service.name
-        slots = list(job.census.counted)
+        slots = list(job.inventory.counted)
         if "replica" in job.call.request.params:
             replica = job.param("replica", 0)
             slots = [slot for slot in slots if slot.index == replica]
@@ -260,7 +264,7 @@ class ProcessActuator:
         """Rolling update: replace each replica in its slot, waiting for readiness before the next."""
         version = str(job.call.request.params["version"])
         service, name = _as_version(job.service, version), job.service.name
-        slots = job.census.counted
+        slots = job.inventory.counted
         if not slots:
             reason = f"{name} is not started, so there is nothing to replace"
             raise Refused(reason, code="not_started", hint="start_service")
@@ -291,12 +295,12 @@ class ProcessActuator:
 
         Otherwise a crash or a scale-up would release new code without the policy for deploys.
         """
-        own = job.census.slot(index)
-        slots = [*([own] if own is not None and own.counts else []), *job.census.counted]
+        own = job.inventory.slot(index)
+        slots = [*([own] if own is not None and own.counts else []), *job.inventory.counted]
         records = [slot.record for slot in slots if slot.record is not None]
         service = job.service
         if service.version:
-            known = [record.version for record in records] or [job.census.ran]
+            known = [record.version for record in records] or [job.inventory.ran]
             service = _as_version(service, versions.brought_back(service, known)[0])
         last = next((record for record in records if record.version == service.version and record.definition), None)
         if last is None or applies_edits(job.call.request):
@@ -315,7 +319,7 @@ class ProcessActuator:
         self._launcher.check(service, service.process, index)
 
     def _scale(self, job: _Job) -> str:
-        wanted, counted = job.param("replicas", 0), job.census.counted
+        wanted, counted = job.param("replicas", 0), job.inventory.counted
         name, previous = job.service.name, len(counted)
         if wanted > previous:
             taken = {slot.index for slot in counted}
@@ -328,7 +332,7 @@ class ProcessActuator:
         return f"scaled {name} from {previous} to {wanted} replica{'' if wanted == 1 else 's'}"
 
     def _stop(self, job: _Job) -> str:
-        self._take_away(job, job.census.slots, SlotState.STOPPING, EmptiedBy.STOP)
+        self._take_away(job, job.inventory.slots, SlotState.STOPPING, EmptiedBy.STOP)
         return f"stopped {job.service.name}"
 
     def _fill(self, job: _Job, indices: Sequence[int]) -> None:
@@ -340,7 +344,7 @@ class ProcessActuator:
             except FleetError as error:
                 job.account.fail(error)
                 continue
-            slot = job.census.slot(index)
+            slot = job.inventory.slot(index)
             if slot is None or not slot.leftovers or self._end(job, [slot]).complete:
                 self._launch(job, service, index, fresh=slot is None or not slot.counts)
 
@@ -405,7 +409,7 @@ class ProcessActuator:
         self._noting(job, partial(files.remove_emptied, name))
         void = [
             slot.index
-            for slot in job.census.slots
+            for slot in job.inventory.slots
             if slot.index >= wanted and not (slot.leader or slot.leftovers) and not (slot.counts and slot.this_boot)
         ]
         self._noting(job, partial(files.remove, name, *void))

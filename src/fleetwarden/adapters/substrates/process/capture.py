@@ -32,7 +32,7 @@ class ProcessEvidence:
         self, service: Service, only: frozenset[str] | None, *, lines_max: int, bytes_max: int
     ) -> Sequence[InstanceEvidence]:
         """See EvidenceSource. A recently rotated log is supplemented from its latest backup."""
-        inventory = self._supervisor.census(service.name, self._supervisor.table())
+        inventory = self._supervisor.inventory(service.name)
         return [
             self._one(service.name, slot, lines_max, bytes_max)
             for slot in inventory.slots

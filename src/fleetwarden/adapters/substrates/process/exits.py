@@ -27,7 +27,7 @@ __all__ = ["EXIT_UNKNOWN", "ExitWatcher", "ProcessExit"]
 log = structlog.get_logger(__name__)
 EXIT_UNKNOWN = "exit unknown"
 _REMEMBERED_MAX = 4096  # exits remembered; the oldest is evicted first
-_POLL_MS = 200  # for processes without a pidfd
+_POLL_S = 0.2  # for processes without a pidfd
 
 
 class ProcessExit(msgspec.Struct, frozen=True):
@@ -56,26 +56,50 @@ class ExitWatcher:
         self._by_pidfd: dict[int, ProcessId] = {}
         self._known: OrderedDict[ProcessId, str] = OrderedDict()
         self._news: list[ProcessExit] = []
-        self._poll = select.poll()
+        self._unpinned: set[ProcessId] = set()
+        self._poll = select.epoll()
         self._wake = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
-        self._poll.register(self._wake, select.POLLIN)
+        self._poll.register(self._wake, select.EPOLLIN)
         self._thread: Thread | None = None
         self._closing = False
 
     def watch(self, process: ProcessId, service: str, index: int) -> None:
         """Start watching a process. Idempotent; one that has already exited is reported as usual."""
+        if process in self._watched:
+            return
         with self._lock:
             if self._closing or process in self._watched or process in self._known:
                 return
             pidfd = self._pin(process)
             self._watched[process] = _Watched(service, index, pidfd)
-            if pidfd is not None:
+            if pidfd is None:
+                self._unpinned.add(process)
+            else:
                 self._by_pidfd[pidfd] = process
-                self._poll.register(pidfd, select.POLLIN)
+                self._poll.register(pidfd, select.EPOLLIN)
             if self._thread is None:
                 self._thread = Thread(target=self._run, name="process-exits", daemon=True)
                 self._thread.start()
-        self._nudge()
+        if pidfd is None:
+            self._nudge()
+
+    def __len__(self) -> int:
+        return len(self._watched)
+
+    def collect(self) -> None:
+        """Record the exits that pidfds show now, without waiting for the thread. Raises Retryable."""
+        with self._lock:
+            ready = [] if self._closing else self._poll.poll(0, len(self._by_pidfd) + 1)
+            exited = [self._by_pidfd[fd] for fd, _ in ready if fd in self._by_pidfd]
+            if exited:
+                os.eventfd_write(self._wake, 1)
+            for process in exited:
+                self._look(process)
+
+    def pinned(self, process: ProcessId) -> bool:
+        """Whether a pidfd showed the process to be alive at the last `collect`."""
+        watched = self._watched.get(process)
+        return watched is not None and watched.pidfd is not None
 
     def running(self) -> list[tuple[str, int, int]]:
         """Service, slot and pid of each watched process."""
@@ -110,27 +134,26 @@ class ExitWatcher:
                     os.close(watched.pidfd)
             self._watched.clear()
             self._by_pidfd.clear()
+            self._poll.close()
             os.close(self._wake)
             self._wake = -1
 
     def _run(self) -> None:
         while True:
-            with self._lock:
-                unpinned = any(watched.pidfd is None for watched in self._watched.values())
-            ready = self._poll.poll(_POLL_MS if unpinned else None)
+            ready = self._poll.poll(_POLL_S if self._unpinned else None)
             with self._lock:
                 if self._closing:
                     return
                 with contextlib.suppress(BlockingIOError):
                     os.eventfd_read(self._wake)
                 found = [self._by_pidfd[fd] for fd, _ in ready if fd in self._by_pidfd]
-                found += [process for process, watched in self._watched.items() if watched.pidfd is None]
+                found += self._unpinned
                 blind = not self._look_at_all(found)
                 exits, self._news = self._news, []
             for ended in exits:
                 self._tell(ended)
             if blind:
-                time.sleep(_POLL_MS / 1000)  # the pidfd stays readable: without a pause this would spin
+                time.sleep(_POLL_S)  # the pidfd stays readable: without a pause this would spin
 
     def _look_at_all(self, processes: list[ProcessId]) -> bool:
         """Check each process, returning False if /proc is unreadable. Called with the lock held."""
@@ -173,6 +196,7 @@ class ExitWatcher:
         if description is None:
             return
         watched = self._watched.pop(process)
+        self._unpinned.discard(process)
         if watched.pidfd is not None:
             del self._by_pidfd[watched.pidfd]
             self._poll.unregister(watched.pidfd)

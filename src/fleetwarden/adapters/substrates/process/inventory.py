@@ -13,7 +13,7 @@ from collections.abc import Iterable
 import msgspec
 
 from fleetwarden.adapters.substrates.process.logs import log_name
-from fleetwarden.adapters.substrates.process.proc import Marked, ProcessId, ProcessTable, Stat
+from fleetwarden.adapters.substrates.process.proc import Marked, ProcessId, Stat
 from fleetwarden.adapters.substrates.process.slots import (
     Emptied,
     EmptiedBy,
@@ -22,6 +22,7 @@ from fleetwarden.adapters.substrates.process.slots import (
     SlotState,
     Unreadable,
 )
+from fleetwarden.adapters.substrates.process.table import ProcessTable
 from fleetwarden.domain.fleet import Presence
 
 __all__ = ["Inventory", "SlotView", "family", "take"]
@@ -125,11 +126,10 @@ def _view(
         key=lambda process: process.stat.ticks,
     )
     leader, key = _leader(record, table.living(recorded), heads, this_boot=this_boot)
-    members = family(service, index, recorded, table)
     others: tuple[Marked, ...] = ()
     leftovers: tuple[Stat, ...] = ()
     if leader is None:
-        leftovers = tuple(sorted(members.values(), key=lambda stat: stat.ticks))
+        leftovers = tuple(sorted(family(service, index, recorded, table).values(), key=lambda stat: stat.ticks))
     else:
         others = _others(leader, key, heads)
     return SlotView(

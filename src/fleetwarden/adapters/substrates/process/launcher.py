@@ -121,7 +121,7 @@ class Launcher:
             started_at=supervisor.clock.now(),
         )
         if stat is not None:
-            supervisor.exits.watch(stat.id, plan.service, plan.index)
+            supervisor.track(stat.id, plan.service, plan.index)
         try:
             supervisor.slots.write(record)
         except FleetError as error:

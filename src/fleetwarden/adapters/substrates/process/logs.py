@@ -90,24 +90,31 @@ class Logs:
     def rotate(self) -> int:
         """Rotate oversized files and return the count. A failure is logged once and the file is skipped."""
         rotated = 0
-        for path in sorted(self.folder.glob("*.log")):
+        try:
+            with os.scandir(self.folder) as entries:
+                files = [entry for entry in entries if entry.name.endswith(".log")]
+        except OSError:  # no folder yet, or descriptors are exhausted
+            return 0
+        for file in files:
             try:
-                if path.stat().st_size > self._bytes_max:
-                    self._rotate(path)
+                if file.stat().st_size > self._bytes_max:
+                    self._rotate(Path(file))
                     rotated += 1
-                self._failing.discard(path.name)
+                self._failing.discard(file.name)
             except OSError as error:
-                if path.name not in self._failing:
-                    log.warning("log not rotated", file=path.name, error=str(error))
-                self._failing.add(path.name)
+                if file.name not in self._failing:
+                    log.warning("log not rotated", file=file.name, error=str(error))
+                self._failing.add(file.name)
         return rotated
 
     def recover_deleted(self) -> None:
         """Move output out of deleted log files, which would grow unseen for as long as their process runs."""
         for service, index, pid in self._writers():
-            output, path = Path(f"/proc/{pid}/fd/1"), self.path(service, index)
             with contextlib.suppress(OSError):
-                if output.stat().st_nlink == 0 and str(output.readlink()) == f"{path.resolve()} (deleted)":
+                if os.stat(f"/proc/{pid}/fd/1").st_nlink:  # noqa: PTH116 - Path would triple the cost of this loop
+                    continue
+                output, path = Path(f"/proc/{pid}/fd/1"), self.path(service, index)
+                if str(output.readlink()) == f"{path.resolve()} (deleted)":
                     self.folder.mkdir(mode=0o750, exist_ok=True)
                     path.touch(mode=0o640)
                     with output.open("r+b") as source, path.open("ab") as target:
@@ -120,8 +127,7 @@ class Logs:
             rounds += 1
             if rounds % _RECOVER_EVERY == 0:
                 self.recover_deleted()
-            with contextlib.suppress(OSError):  # listing the folder fails while descriptors are exhausted
-                self.rotate()
+            self.rotate()
 
     def _rotate(self, path: Path) -> None:
         """Install the backup before truncating, so that a crash duplicates lines instead of losing them."""

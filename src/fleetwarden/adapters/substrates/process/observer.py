@@ -1,4 +1,4 @@
-"""Read-only observer for local processes: scans /proc and the slot files, and runs health probes.
+"""Read-only observer for local processes: reads the slot files and /proc, and runs health probes.
 
 An observation has a time limit. A slower probe continues in the background and is collected by the next observation,
 never duplicated. A service's `observed_at` is that of its oldest reading.
@@ -83,8 +83,8 @@ class ProcessObserver:
             for service in services
             if service.process is not None and self._is_here(service.process)
         ]
-        table = self._supervisor.table()
-        taken = [(service, spec, self._supervisor.census(service.name, table)) for service, spec in local]
+        inventories = self._supervisor.inventories(service.name for service, _ in local)
+        taken = [(service, spec, inventories[service.name]) for service, spec in local]
         pending = [probe for service, spec, inventory in taken for probe in self._ask_all(service, spec, inventory, at)]
         self._await(pending)
         return {service.name: self._answer(service, spec, inventory, at) for service, spec, inventory in taken}
@@ -93,12 +93,12 @@ class ProcessObserver:
         return spec.host in ("", self._supervisor.host)
 
     def _ask_all(
-        self, service: Service, spec: ProcessSpec, census: Inventory, at: Micros
+        self, service: Service, spec: ProcessSpec, inventory: Inventory, at: Micros
     ) -> list[tuple[ProcessId, _Asked]]:
         if spec.health.kind is HealthKind.ALIVE:
             return []
         return [
-            (slot.leader.id, self._ask(service, spec, slot, slot.leader, at)) for slot in census.slots if slot.leader
+            (slot.leader.id, self._ask(service, spec, slot, slot.leader, at)) for slot in inventory.slots if slot.leader
         ]
 
     def _ask(self, service: Service, spec: ProcessSpec, slot: SlotView, leader: Stat, at: Micros) -> _Asked:
@@ -134,34 +134,34 @@ class ProcessObserver:
         while len(self._memories) > _MEMORIES_MAX:
             self._memories.pop(next(iter(self._memories)))
 
-    def _answer(self, service: Service, spec: ProcessSpec, census: Inventory, at: Micros) -> ObservedService:
+    def _answer(self, service: Service, spec: ProcessSpec, inventory: Inventory, at: Micros) -> ObservedService:
         first: list[ObservedInstance] = []
         further: list[ObservedInstance] = []
         oldest = at
-        for slot in census.counted:
+        for slot in inventory.counted:
             instance, read_at = self._instance(service, spec, slot, at)
             first.append(instance)
             further += self._others(slot)
             oldest = min(oldest, read_at)
         total = len(first)
-        status, detail = roll_up(first, total=total, wanted=service.wanted, presence=census.presence)
-        if census.doubt:
-            status, detail = ServiceStatus.UNKNOWN, census.doubt
-        if stray := _leftovers_of_no_slot(census):
+        status, detail = roll_up(first, total=total, wanted=service.wanted, presence=inventory.presence)
+        if inventory.doubt:
+            status, detail = ServiceStatus.UNKNOWN, inventory.doubt
+        if stray := _leftovers_of_no_slot(inventory):
             detail = f"{detail}; {stray}" if detail else stray
-        versions = {replica.version for replica in first if replica.pid is not None} if first else {census.ran}
+        versions = {replica.version for replica in first if replica.pid is not None} if first else {inventory.ran}
         return ObservedService(
             name=service.name,
             observed_at=oldest,
             source=self.name,
             status=status,
-            presence=census.presence,
+            presence=inventory.presence,
             ready=sum(replica.status is InstanceStatus.UP for replica in first),
-            existing=sum(bool(slot.leader or slot.leftovers) for slot in census.slots) + len(further),
+            existing=sum(bool(slot.leader or slot.leftovers) for slot in inventory.slots) + len(further),
             total=total,
             version=versions.pop() if len(versions) == 1 else "",
             instances=(*first, *further),
-            stop_key=census.stop_key,
+            stop_key=inventory.stop_key,
             detail=detail,
             since=self._status_since(service.name, status, oldest),
         )
@@ -268,6 +268,6 @@ class ProcessObserver:
             return since
 
 
-def _leftovers_of_no_slot(census: Inventory) -> str:
-    pids = [str(stat.pid) for slot in census.slots if not slot.counts for stat in slot.leftovers]
+def _leftovers_of_no_slot(inventory: Inventory) -> str:
+    pids = [str(stat.pid) for slot in inventory.slots if not slot.counts for stat in slot.leftovers]
     return f"left over, though its slot is gone: pid {', '.join(pids)}" if pids else ""

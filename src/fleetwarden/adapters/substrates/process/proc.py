@@ -10,7 +10,6 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Iterable, Mapping
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -20,8 +19,8 @@ import msgspec
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.identifiers import name_problem
 
-__all__ = ["MARKER_VARIABLE", "Marked", "Marker", "ProcessId", "ProcessTable", "Stat", "age_s", "boot_id", "command_of",
-           "own_line", "own_markers", "require_linux", "scan", "stat_of"]  # fmt: skip
+__all__ = ["MARKER_VARIABLE", "Marked", "Marker", "ProcessId", "Stat", "age_s", "boot_id", "command_of", "listing",
+           "marker_of", "output_of", "own_line", "own_markers", "require_linux", "stat_of"]  # fmt: skip
 
 MARKER_VARIABLE = "FLEETWARDEN_INSTANCE"
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
@@ -140,89 +139,31 @@ def own_line() -> frozenset[int]:
 
 def own_markers(fleet: str) -> frozenset[tuple[str, int]]:
     """Service and index of each instance of `fleet` that this very process runs inside of."""
-    found = (_marker_of(pid, _needle(fleet)) for pid in own_line())
+    found = (marker_of(pid, fleet) for pid in own_line())
     return frozenset((marker.service, marker.slot) for marker in found if marker is not None)
 
 
-class ProcessTable:
-    """A snapshot of all processes, indexed by pid, session and marker."""
-
-    def __init__(self, stats: Iterable[Stat], marked: Iterable[Marked], outputs: Mapping[int, str] = {}) -> None:
-        self.outputs = outputs  # by pid: the file name of stdout, for processes whose session leader has exited
-        self._stats = {stat.pid: stat for stat in stats}
-        self._sessions: dict[int, list[Stat]] = {}
-        self._marked: dict[tuple[str, int], list[Marked]] = {}
-        for stat in self._stats.values():
-            if stat.lives:
-                self._sessions.setdefault(stat.session, []).append(stat)
-        for process in marked:
-            self._marked.setdefault((process.marker.service, process.marker.slot), []).append(process)
-
-    def living(self, who: ProcessId | None) -> Stat | None:
-        """Return the process if its identity matches and it is running."""
-        stat = self.present(who)
-        return stat if stat is not None and stat.lives else None
-
-    def present(self, who: ProcessId | None) -> Stat | None:
-        """Like `living`, but includes zombies, whose pids cannot have been reused."""
-        stat = self._stats.get(who.pid) if who is not None else None
-        return stat if stat is not None and stat.id == who else None
-
-    def session(self, leader: int) -> list[Stat]:
-        """All live processes of that session."""
-        return self._sessions.get(leader, [])
-
-    def marked(self, service: str, index: int) -> list[Marked]:
-        """All live processes that carry the marker of that slot, whatever the key."""
-        return self._marked.get((service, index), [])
-
-    def services(self) -> frozenset[str]:
-        """Services that live processes name."""
-        return frozenset(name for name, _ in self._marked)
-
-    def indices(self, service: str) -> frozenset[int]:
-        """Slots of the service that live processes name."""
-        return frozenset(index for name, index in self._marked if name == service)
-
-
-def scan(fleet: str) -> ProcessTable:
-    """Scan all processes, which takes a few milliseconds and is not cached. Raises Retryable if incomplete."""
-    needle = _needle(fleet)
-    stats, marked = [], []
-    for pid in _pids():
-        stat = stat_of(pid)
-        if stat is None:
-            continue
-        stats.append(stat)
-        # Skip kernel threads, which have no session.
-        marker = _marker_of(pid, needle) if stat.lives and stat.session else None
-        if marker is not None and (again := stat_of(pid)) is not None and again.id == stat.id:
-            marked.append(Marked(stat, marker))
-    pids = {0, *(stat.pid for stat in stats)}
-    return ProcessTable(stats, marked, {stat.pid: _output_of(stat.pid) for stat in stats if stat.session not in pids})
-
-
-def _output_of(pid: int) -> str:
+def output_of(pid: int) -> str:
+    """The file name of a process's stdout, or empty if it cannot be read."""
     try:
         return Path(f"/proc/{pid}/fd/1").readlink().name.removesuffix(" (deleted)")
     except OSError:
         return ""
 
 
-def _pids() -> list[int]:
+def listing() -> dict[str, int]:
+    """The entries of /proc with their inode numbers, which change when a pid is reused. Raises Retryable."""
     try:
-        return [int(name) for name in os.listdir("/proc") if name.isdigit()]  # noqa: PTH208 - only names are needed
+        with os.scandir("/proc") as entries:
+            return {entry.name: entry.inode() for entry in entries}
     except OSError as error:
         raise Retryable(f"/proc cannot be read: {error.strerror}", code="kernel_unreadable") from error
 
 
-def _needle(fleet: str) -> bytes:
-    return f"\0{MARKER_VARIABLE}={fleet}/".encode()
-
-
-def _marker_of(pid: int, needle: bytes) -> Marker | None:
+def marker_of(pid: int, fleet: str) -> Marker | None:
+    """The marker of `fleet` in a process's environment, if any."""
     environment = b"\0" + _read(f"/proc/{pid}/environ")
-    start = environment.find(needle)
+    start = environment.find(f"\0{MARKER_VARIABLE}={fleet}/".encode())
     if start < 0:
         return None
     value = environment[start + 2 + len(MARKER_VARIABLE) :].partition(b"\0")[0]

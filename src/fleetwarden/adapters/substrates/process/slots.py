@@ -30,6 +30,8 @@ _FORMAT = 1
 _EMPTIED = "emptied.json"
 _HELD_S = 10.0  # writing a few small files takes milliseconds
 _HELD_STEP_S = 0.005
+_SETTLED_NS = 2_000_000_000  # timestamps are coarse, so a younger file could change again without a new one
+_Stamp = tuple[int, int, int]  # change time, inode and size
 R = TypeVar("R", bound="SlotRecord | Emptied")
 
 
@@ -122,6 +124,7 @@ class SlotFiles:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self._lock = Lock()
+        self._cache: dict[str, tuple[list[str], list[_Stamp | None], ServiceFiles]] = {}
 
     def services(self) -> tuple[str, ...]:
         """Names of all services that have files here."""
@@ -131,7 +134,23 @@ class SlotFiles:
             return ()
 
     def read(self, service: str) -> ServiceFiles:
-        """Read a service's files."""
+        """Read a service's files, from memory if neither they nor their folder have changed."""
+        if (cached := self._cache.get(service)) is not None and list(map(_stamp, cached[0])) == cached[1]:
+            return cached[2]
+        settled_ns = time.time_ns() - _SETTLED_NS
+        files = self._read(service)
+        folder = f"{self.folder}/{service}"
+        paths = [folder, *(f"{folder}/{index}.json" for index in files.slots)]
+        paths += [] if files.emptied is None else [f"{folder}/{_EMPTIED}"]
+        stamps = list(map(_stamp, paths))
+        readable = not any(isinstance(file, Unreadable) for file in (*files.slots.values(), files.emptied))
+        if readable and all(stamp is not None and stamp[0] < settled_ns for stamp in stamps):
+            self._cache[service] = (paths, stamps, files)
+        else:
+            self._cache.pop(service, None)
+        return files
+
+    def _read(self, service: str) -> ServiceFiles:
         folder = self.folder / service
         try:
             names = [path.name for path in folder.iterdir()]
@@ -213,6 +232,14 @@ class SlotFiles:
             except OSError as error:
                 name = error.filename or folder
                 raise Retryable(f"{name} cannot be written: {error.strerror}", code="slot_unwritable") from error
+
+
+def _stamp(path: str) -> _Stamp | None:
+    try:
+        status = os.stat(path)  # noqa: PTH116 - called for every slot in every pass, and Path doubles the cost
+    except OSError:
+        return None
+    return status.st_ctime_ns, status.st_ino, status.st_size
 
 
 def _replace(path: Path, body: bytes) -> None:

@@ -80,8 +80,7 @@ class ProcessSubstrate:
         others = [name for name in self.supervisor.slots.services() if name not in known]
         if not others:
             return {}
-        table = self.supervisor.table()
-        taken = {name: self.supervisor.census(name, table) for name in others}
+        taken = self.supervisor.inventories(others)
         alive = {name: sum(slot.leader is not None for slot in inventory.slots) for name, inventory in taken.items()}
         return {name: count for name, count in alive.items() if count}
 

@@ -7,7 +7,7 @@ transient data: observed exits and spawns in progress. It never sends signals, e
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from queue import SimpleQueue
@@ -16,11 +16,11 @@ from threading import Lock, Thread
 import msgspec
 import structlog
 
-from fleetwarden.adapters.substrates.process import inventory as census
 from fleetwarden.adapters.substrates.process.exits import EXIT_UNKNOWN, ExitWatcher, ProcessExit
-from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotView
-from fleetwarden.adapters.substrates.process.proc import ProcessId, ProcessTable, age_s, boot_id, require_linux, scan
-from fleetwarden.adapters.substrates.process.slots import SlotFiles, SlotRecord, SlotState
+from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotView, take
+from fleetwarden.adapters.substrates.process.proc import ProcessId, age_s, boot_id, require_linux
+from fleetwarden.adapters.substrates.process.slots import ServiceFiles, SlotFiles, SlotRecord, SlotState
+from fleetwarden.adapters.substrates.process.table import ProcessIndex, ProcessTable
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.identifiers import SECOND, name_problem
 from fleetwarden.ports.system import Clock
@@ -28,6 +28,15 @@ from fleetwarden.ports.system import Clock
 __all__ = ["Supervisor"]
 
 log = structlog.get_logger(__name__)
+_LISTING_AGE_S = 0.001  # per watched process, which keeps the time spent on listings independent of the fleet's size
+
+
+class _Steady(msgspec.Struct, frozen=True):
+    """The inventory of a service that has only its recorded processes, with the inputs it was built from."""
+
+    files: ServiceFiles
+    keys: set[tuple[int, str]]
+    inventory: Inventory
 
 
 class Supervisor:
@@ -56,9 +65,11 @@ class Supervisor:
         self.boot = boot_id()
         self.slots = SlotFiles(data / "processes")
         self.exits = ExitWatcher(self._ended, pidfds=pidfds)
+        self.index = ProcessIndex(fleet, self.exits.pinned)
         self._on_exit = on_exit
         self._lock = Lock()
         self._spawning: dict[str, set[int]] = {}
+        self._steady: dict[str, _Steady] = {}
         self._adopting = Lock()
         self._adopted = False
         self._notes: SimpleQueue[ProcessExit | None] = SimpleQueue()
@@ -73,26 +84,68 @@ class Supervisor:
             self._notes.put(None)
             writer.join(timeout=5)
 
-    def table(self) -> ProcessTable:
-        """Scan all processes. The first scan also adopts those left by an earlier plane."""
-        table = scan(self.fleet)
+    def inventories(self, services: Iterable[str]) -> dict[str, Inventory]:
+        """Return the services' inventories and start watching their live processes. Raises Retryable.
+
+        The first call adopts the processes that an earlier plane left.
+        """
         if not self._adopted:
             with self._adopting:
                 if not self._adopted:
-                    self._adopt(table)
+                    self._adopt()
                     self._adopted = True
-        return table
+        return self._inventories(services)
 
-    def census(self, service: str, table: ProcessTable) -> Inventory:
-        """Return the service's inventory and start watching its live processes."""
-        with self._lock:
-            spawning = tuple(self._spawning.get(service, ()))
-        files = self.slots.read(service)
-        taken = census.take(service, files, table, boot=self.boot, spawning=spawning)
-        for slot in taken.slots:
+    def inventory(self, service: str) -> Inventory:
+        """`inventories` for one service."""
+        return self.inventories([service])[service]
+
+    def table(self, service: str, recorded: Iterable[int]) -> ProcessTable:
+        """Snapshot a service's processes, including any that began just now. Raises Retryable."""
+        self.exits.collect()
+        self.index.refresh()
+        return self.index.table(service, recorded)
+
+    def track(self, process: ProcessId, service: str, index: int) -> None:
+        """Watch and index a process that was just spawned."""
+        self.exits.watch(process, service, index)
+        with contextlib.suppress(FleetError):  # the next listing finds it
+            self.index.add(process.pid)
+
+    def _inventories(self, services: Iterable[str]) -> dict[str, Inventory]:
+        """List /proc only if a slot has no live recorded process, or to find duplicates from time to time."""
+        spawning = {name: tuple(self._spawning.get(name, ())) for name in services}
+        files = {name: self.slots.read(name) for name in spawning}
+        self.exits.collect()
+        running = {name for name in files if self._all_run(files[name], spawning[name])}
+        self.index.refresh(len(self.exits) * _LISTING_AGE_S if len(running) == len(files) else 0.0)
+        inventories = {}
+        for name, current in files.items():
+            steady = self._steady.pop(name, None)
+            if name not in running or spawning[name]:
+                inventories[name] = self._take(name, current, spawning[name])
+                continue
+            keys = self.index.keys(name)
+            if steady is None or steady.files is not current or steady.keys != keys:
+                steady = _Steady(current, keys, self._take(name, current, ()))
+            inventories[name] = steady.inventory
+            if keys <= {(slot.index, slot.leader_key) for slot in steady.inventory.slots if slot.is_recorded}:
+                self._steady[name] = steady
+        return inventories
+
+    def _all_run(self, files: ServiceFiles, spawning: Container[int]) -> bool:
+        return all(
+            index in spawning or (isinstance(slot, SlotRecord) and self.exits.pinned(ProcessId(slot.pid, slot.ticks)))
+            for index, slot in files.slots.items()
+        )
+
+    def _take(self, service: str, files: ServiceFiles, spawning: Iterable[int]) -> Inventory:
+        recorded = [slot.pid for slot in files.slots.values() if isinstance(slot, SlotRecord) and slot.pid > 1]
+        inventory = take(service, files, self.index.table(service, recorded), boot=self.boot, spawning=spawning)
+        for slot in inventory.slots:
             if slot.leader is not None:
                 self.exits.watch(slot.leader.id, service, slot.index)
-        return taken
+        return inventory
 
     def is_spawning(self, service: str, index: int) -> bool:
         """Whether a spawn is in progress for the slot."""
@@ -139,11 +192,11 @@ class Supervisor:
             except FleetError as error:
                 log.warning("end of a process not written down", service=name, index=index, error=str(error))
 
-    def _adopt(self, table: ProcessTable) -> None:
+    def _adopt(self) -> None:
         """Complete the records of processes that an earlier plane planned and spawned but did not record."""
-        names = set(self.slots.services()) | table.services()
-        for name in sorted(names):
-            for slot in self.census(name, table).slots:
+        self.index.refresh()
+        for name, inventory in self._inventories(sorted({*self.slots.services(), *self.index.services()})).items():
+            for slot in inventory.slots:
                 if slot.leader is None or slot.is_recorded:
                     continue
                 log.info("process adopted", service=name, index=slot.index, pid=slot.leader.pid, key=slot.leader_key)

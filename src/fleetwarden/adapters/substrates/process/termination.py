@@ -14,10 +14,10 @@ from threading import Event
 import msgspec
 
 from fleetwarden.adapters.substrates.process.inventory import family
-from fleetwarden.adapters.substrates.process.proc import ProcessId, ProcessTable, Stat, scan, stat_of
+from fleetwarden.adapters.substrates.process.proc import ProcessId, Stat, stat_of
 from fleetwarden.adapters.substrates.process.signalling import Signaller, may_signal
+from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.ports.system import Clock
 
 __all__ = ["KILL_WAIT_S", "Termination", "Terminator"]
 
@@ -42,13 +42,14 @@ class Termination(msgspec.Struct, frozen=True, kw_only=True):
 class Terminator:
     """Terminates all processes in some of a service's slots concurrently."""
 
-    def __init__(self, clock: Clock, fleet: str, signaller: Signaller) -> None:
-        self._clock = clock
-        self._fleet = fleet
+    def __init__(self, supervisor: Supervisor, signaller: Signaller) -> None:
+        self._clock = supervisor.clock
+        self._supervisor = supervisor
         self._signaller = signaller
 
-    def of(self, service: str, recorded: Mapping[int, ProcessId | None], table: ProcessTable) -> dict[ProcessId, Stat]:
+    def _members(self, service: str, recorded: Mapping[int, ProcessId | None]) -> dict[ProcessId, Stat]:
         """All live processes of these slots; `recorded`: the process that each slot's file names on this boot."""
+        table = self._supervisor.table(service, [process.pid for process in recorded.values() if process is not None])
         found: dict[ProcessId, Stat] = {}
         for index, process in recorded.items():
             found |= family(service, index, process, table)
@@ -61,7 +62,7 @@ class Terminator:
 
         Raises Refused (`self_target`) or Retryable, but only before the first signal.
         """
-        alive = self.of(service, recorded, scan(self._fleet))
+        alive = self._members(service, recorded)
         for stat in alive.values():
             may_signal(stat)
         started = self._clock.monotonic()
@@ -77,7 +78,7 @@ class Terminator:
             try:
                 still = _still(alive)
                 if not still or now >= kill_at:  # rescan by session and marker for new children
-                    still |= self.of(service, recorded, scan(self._fleet))
+                    still |= self._members(service, recorded)
                 alive = still
             except FleetError as error:  # /proc is unreadable, so assume that they are alive
                 run.trouble = error.message

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import psutil
 
 from fleetwarden.adapters.substrates.process.inventory import family
-from fleetwarden.adapters.substrates.process.proc import ProcessId, ProcessTable
+from fleetwarden.adapters.substrates.process.proc import ProcessId
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.substrates import ReplicaUsage, Usage
@@ -38,7 +38,8 @@ class ProcessUsage:
 
     def measure(self, services: Sequence[Service]) -> Mapping[str, Usage]:
         """See `UsageSource`."""
-        table, found = self._supervisor.table(), {}
+        found = {}
+        self._supervisor.index.refresh()  # for new child processes
         with self._lock:
             now = self._supervisor.clock.monotonic()
             self._last = {name: last for name, last in self._last.items() if now - last.at < WINDOW_MAX_S}
@@ -48,17 +49,18 @@ class ProcessUsage:
                     continue
                 last = self._last.get(service.name)
                 if last is None or now - last.at >= WINDOW_MIN_S:
-                    last = self._last[service.name] = self._measure(service.name, table, last)
+                    last = self._last[service.name] = self._measure(service.name, last)
                 found[service.name] = last.usage
         return found
 
-    def _measure(self, name: str, table: ProcessTable, last: _Measurement | None) -> _Measurement:
+    def _measure(self, name: str, last: _Measurement | None) -> _Measurement:
         clock = self._supervisor.clock
         now, totals, replicas = clock.monotonic(), {}, []
-        for slot in self._supervisor.census(name, table).counted:
+        for slot in self._supervisor.inventory(name).counted:
             if slot.leader is None:
                 continue
             cpu = ram = 0.0
+            table = self._supervisor.index.table(name, [slot.leader.pid])
             for member in family(name, slot.index, slot.leader.id, table):
                 with contextlib.suppress(psutil.Error):
                     process = psutil.Process(member.pid)
