@@ -14,6 +14,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from fleetwarden.app.diagnostics import checks
 from fleetwarden.domain.errors import Refused, StoreUnavailable
 from fleetwarden.ports.stores import Page
 from fleetwarden.store.factory import open_store
@@ -523,7 +524,6 @@ def test_the_stores_time_never_goes_back_and_never_repeats_whatever_the_clock_do
 
 def test_a_grown_log_is_emptied_when_nobody_waits(sqlite, store, monkeypatch):
     monkeypatch.setattr(engine, "WAL_BYTES_MAX", 300_000)
-    store._checkpoint_above = 300_000
     sizes = []
     for _ in range(30):
         store.transact("grow", large)
@@ -534,7 +534,6 @@ def test_a_grown_log_is_emptied_when_nobody_waits(sqlite, store, monkeypatch):
 
 def test_a_reader_in_the_way_of_the_checkpoint_loses_nothing_and_delays_nobody(sqlite, store, monkeypatch):
     monkeypatch.setattr(engine, "WAL_BYTES_MAX", 300_000)
-    store._checkpoint_above = 300_000
     inside, go = threading.Event(), threading.Event()
 
     def hold(tx):
@@ -553,10 +552,12 @@ def test_a_reader_in_the_way_of_the_checkpoint_loses_nothing_and_delays_nobody(s
     go.set()
     reader.join()
     assert seen == [(0, 0)]
-    for _ in range(10):
-        store.transact("grow", large)
-    assert store.health().wal_bytes < 700_000
-    assert len(store.read(lambda tx: tx.reports.list(Page()))) == 20
+    monkeypatch.setattr(checks, "WAL_WARNING_BYTES", 300_000)
+    assert any("write-ahead log" in finding.told for finding in checks.examine_store(store, sqlite.clock))
+    sqlite.clock.advance(engine.CHECKPOINT_RETRY_S)
+    store.transact("small", lambda tx: tx.facts.put("small", 1))
+    assert store.health().wal_bytes == 0
+    assert len(store.read(lambda tx: tx.reports.list(Page()))) == 10
 
 
 # ---------------------------------------------------------------------------------------------- durability, opening

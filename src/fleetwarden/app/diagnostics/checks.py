@@ -27,6 +27,7 @@ Level: TypeAlias = Literal["ok", "warning", "error"]
 QUEUE_WAITS_S = 120  # due work normally starts within a second or two
 STEPS_LOOKED_AT = 500
 LEASE_GRACE_S = 30
+WAL_WARNING_BYTES = 64 << 20
 SKEW_WARNING_S, SKEW_ERROR_S = 2, 30
 EXPIRES_SOON_S = 3 * 86_400
 
@@ -73,6 +74,10 @@ def examine_store(store: Readable, clock: Clock) -> list[Finding]:
         found.insert(0, Finding(check="store", level="warning", told=health.detail, hint="correct the clock"))
     else:
         found.insert(0, Finding(check="store", level="ok", told=f"{health.dialect} answers"))
+    if (wal_bytes := health.wal_bytes or 0) > WAL_WARNING_BYTES:
+        message = f"the write-ahead log has grown to {wal_bytes >> 20} MiB"
+        hint = "end any long read of the database, such as an open sqlite3 shell; the plane then truncates the log"
+        found.append(Finding(check="store", level="warning", told=message, hint=hint))
     return found
 
 

@@ -119,4 +119,5 @@ class CommitQueue:
         finally:
             with self._changed:
                 self._busy = False
-                self._changed.notify_all()
+                if self._waiting or self._closed:  # otherwise the writer would wake up for nothing
+                    self._changed.notify_all()

@@ -45,6 +45,7 @@ T = TypeVar("T")
 READERS_MAX = 16
 READER_WAIT_S = 10.0
 WAL_BYTES_MAX = 16 * 1024 * 1024  # a larger WAL is truncated when idle
+CHECKPOINT_RETRY_S = 2.0
 CLOCK_BEHIND_US = SECOND
 _RESTART = "start the plane again: it then reads what the file really holds"
 
@@ -75,7 +76,7 @@ class SqliteStore:
         self._slow = SlowTransactions()
         self._closed = False
         self._broken = ""
-        self._checkpoint_above = WAL_BYTES_MAX
+        self._checkpoint_at = 0.0  # monotonic
         self._ownership = Ownership(self._path, clock.now())
         try:
             self._connection = connect(self._path, synchronous="OFF" if synchronous_off else "FULL")
@@ -253,14 +254,13 @@ class SqliteStore:
 
     def _rest(self) -> None:
         """Checkpoint and truncate a large WAL. If a reader blocks it, back off."""
-        size = self._wal_bytes()
-        if size <= self._checkpoint_above:
+        if self._wal_bytes() <= WAL_BYTES_MAX or self._clock.monotonic() < self._checkpoint_at:
             return
         try:
             [busy, *_] = empty_log(self._connection)
         except sqlite3.Error:
             busy = 1  # the WAL is intact; the next commit will reveal a disk fault
-        self._checkpoint_above = size + WAL_BYTES_MAX if busy else WAL_BYTES_MAX
+        self._checkpoint_at = self._clock.monotonic() + (CHECKPOINT_RETRY_S if busy else 0.0)
 
     def _wal_bytes(self) -> int:
         try:
