@@ -92,6 +92,13 @@ COMPONENTS = {
             find=postgresql_binaries,
         ),
         Component(
+            name="pgbouncer",
+            used_for="the store behind a transaction pooler",
+            packages=("pgbouncer",),
+            elsewhere="pgbouncer on PATH",
+            find=lambda: _on_path("pgbouncer") or _on_path("/usr/sbin/pgbouncer"),
+        ),
+        Component(
             name="prometheus",
             used_for="scaling on the signals of a real server",
             packages=("prometheus",),

@@ -164,6 +164,24 @@ def cluster(beside: str = "", trusted: str = "") -> Iterator[Cluster]:
         shutil.rmtree(folder, ignore_errors=True)
 
 
+@contextlib.contextmanager
+def pgbouncer(server: Cluster, mode: str) -> Iterator[int]:
+    """Start PgBouncer in front of `server`, in that pool mode, and yield its port."""
+    with tempfile.TemporaryDirectory(prefix="fw-pgbouncer-") as name:
+        folder, port = Path(name), _free_port()
+        (folder / "pgbouncer.ini").write_text(
+            f"[databases]\n* = host=127.0.0.1 port={server.port} user=postgres\n[pgbouncer]\nlisten_addr = 127.0.0.1\n"
+            f"listen_port = {port}\nunix_socket_dir =\nauth_type = any\npool_mode = {mode}\n"
+        )
+        command = [COMPONENTS["pgbouncer"].find(), folder / "pgbouncer.ini"]
+        with (folder / "log").open("wb") as log, subprocess.Popen(command, stderr=log, **_account(folder)) as pooler:
+            try:
+                _await(pooler, port, folder / "log")
+                yield port
+            finally:
+                pooler.kill()
+
+
 def _account(folder: Path) -> dict[str, Any]:
     """PostgreSQL refuses to run as root; then its own account has to, and has to get at its folder."""
     if os.geteuid() != 0:

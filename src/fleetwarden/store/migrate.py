@@ -90,24 +90,24 @@ def ensure_postgresql(connect: Callable[[], psycopg.Connection[Any]], where: str
     with connect() as connection:
         if postgresql_revision(connection) == HEAD:
             return
-        connection.execute("SET lock_timeout = 0")  # wait for another plane's migration, however long
-        connection.execute("SELECT pg_advisory_lock(%s)", [_MIGRATION_LOCK])
+        connection.execute("BEGIN ISOLATION LEVEL READ COMMITTED")  # a pooler keeps a lock only within a transaction
+        for timeout in ("lock", "statement", "idle_in_transaction_session"):  # a migration may take long
+            connection.execute(f"SET LOCAL {timeout}_timeout = 0".encode())
+        connection.execute("SELECT pg_advisory_xact_lock(%s)", [_MIGRATION_LOCK])
         revision = postgresql_revision(connection)  # another plane may have migrated meanwhile
-        if revision == HEAD:
-            return
-        if revision is not None:
-            refuse_if_unknown(revision, where)
-            migrate("postgresql+psycopg", lambda: _in_transactions(connect()))
-            return
-        with connection.transaction():
+        if revision is None:
             for statement in creation(POSTGRESQL):
                 connection.execute(statement.encode())
+        elif revision != HEAD:
+            refuse_if_unknown(revision, where)
+            migrate("postgresql+psycopg", lambda: _in_transactions(connect()))
+        connection.execute("COMMIT")
 
 
 def postgresql_revision(connection: psycopg.Connection[Any]) -> str | None:
     """Return the schema revision, or None if there is no fleetwarden schema."""
-    there = connection.execute("SELECT to_regclass(%s) IS NOT NULL", [VERSION_TABLE]).fetchone()
-    if there is None or not there[0]:
+    # Reading pg_class refreshes the session's catalog cache, which `to_regclass` alone would not.
+    if connection.execute("SELECT 1 FROM pg_class WHERE oid = to_regclass(%s)", [VERSION_TABLE]).fetchone() is None:
         return None
     row = connection.execute(_READ_REVISION.encode()).fetchone()
     return None if row is None else str(row[0])

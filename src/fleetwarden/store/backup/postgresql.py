@@ -20,27 +20,28 @@ from fleetwarden.domain.identifiers import SECOND, rfc3339
 from fleetwarden.store import migrate, schema
 from fleetwarden.store.backup import rows
 from fleetwarden.store.backup.rows import Columns, TableSum
-from fleetwarden.store.postgresql.session import connect, place, translated
+from fleetwarden.store.postgresql.session import begin, connect, place, translated
 from fleetwarden.store.repositories.runtime.epochs import ARRIVING
 from fleetwarden.store.sql.statements import SQLITE, Row
 
 __all__ = ["arrived", "exporter", "highest_numbers", "is_arriving", "load", "revision_of", "sums"]
 
-_UNHURRIED = b"""
-    SELECT set_config('statement_timeout', '0', false), set_config('idle_in_transaction_session_timeout', '0', false)
-"""
+_UNHURRIED = b"SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0"
+_SNAPSHOT = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"
 _NOW = b"SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint"
 _BATCH = 1000
 AHEAD_MAX = 5 * SECOND
 
 
 @contextmanager
-def _session(url: str) -> Iterator[psycopg.Connection[Row]]:
-    """Open a connection for long-running work and translate its errors."""
+def _session(url: str, statement: str = "BEGIN") -> Iterator[psycopg.Connection[Row]]:
+    """Run a long transaction, commit it and translate its errors."""
     with closing(connect(url)) as connection:
         try:
+            begin(connection, statement)
             connection.execute(_UNHURRIED)
             yield connection
+            connection.execute(b"COMMIT")
         except psycopg.Error as error:
             raise translated(error, place(url)) from error
 
@@ -55,8 +56,7 @@ def exporter(url: str) -> Callable[[sqlite3.Connection, Path], None]:
     """Return a function that copies a snapshot of the database into an empty SQLite file."""
 
     def fill(target: sqlite3.Connection, _: Path) -> None:
-        with _session(url) as source:
-            source.execute(b"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+        with _session(url, _SNAPSHOT) as source:
             revision = migrate.postgresql_revision(source)
             if revision is None:
                 raise Misconfigured(f"{place(url)} holds no store of fleetwarden")
@@ -66,7 +66,6 @@ def exporter(url: str) -> Callable[[sqlite3.Connection, Path], None]:
             for table in rows.tables_of(target):
                 _fill_table(source, target, table)
             target.execute("COMMIT")
-            source.execute(b"ROLLBACK")
 
     return fill
 
@@ -104,7 +103,6 @@ def load(file: Path, url: str, *, replace: bool, arriving: str = "") -> dict[str
     migrate.ensure_postgresql(lambda: connect(url), place(url))
     with closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=ro", uri=True)) as source, _session(url) as target:
         tables = _in_order(source)
-        target.execute(b"BEGIN")
         _lock(target, url)
         _refuse_unless_free(target, url, tables, replace=replace)
         _refuse_if_ahead(source, target, url)
@@ -123,7 +121,6 @@ def load(file: Path, url: str, *, replace: bool, arriving: str = "") -> dict[str
             target.execute(
                 b"INSERT INTO facts (name, value, at) VALUES (%s, to_json(%s::text), 0)", [ARRIVING, arriving]
             )
-        target.execute(b"COMMIT")
     return found
 
 
@@ -229,13 +226,10 @@ def highest_numbers(url: str) -> Mapping[str, int]:
 
 def sums(url: str) -> dict[str, TableSum]:
     """Return the checksum of every table, from one snapshot."""
-    with _session(url) as connection:
-        connection.execute(b"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
-        found = {
+    with _session(url, _SNAPSHOT) as connection:
+        return {
             table.name: rows.digest_of(_rows(connection, _described(table))) for table in schema.METADATA.sorted_tables
         }
-        connection.execute(b"ROLLBACK")
-    return found
 
 
 def _described(table: sa.Table) -> Columns:

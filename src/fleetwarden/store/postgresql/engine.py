@@ -17,7 +17,7 @@ from fleetwarden.domain.errors import FleetError, OutcomeUnknown, StoreUnavailab
 from fleetwarden.ports.stores import StoreHealth, Tx
 from fleetwarden.ports.system import Clock
 from fleetwarden.store import migrate
-from fleetwarden.store.postgresql.session import Address, PostgresqlSession, RunAgain, connect, place, translated
+from fleetwarden.store.postgresql.session import Address, PostgresqlSession, RunAgain, begin, connect, place, translated
 from fleetwarden.store.sql import feed
 from fleetwarden.store.sql.commit_hooks import SlowTransactions, release_all
 from fleetwarden.store.sql.pool import Pool
@@ -125,14 +125,14 @@ class PostgresqlStore:
         """Begin a transaction on a pooled connection, reconnecting once if it died while idle."""
         connection = self._pool.take()
         try:
-            connection.execute(sql.encode())
+            begin(connection, sql)
         except psycopg.Error:
             self._pool.give_back(connection, sound=False)
         else:
             return connection
         connection = self._pool.take(fresh=True)
         try:
-            connection.execute(sql.encode())
+            begin(connection, sql)
         except psycopg.Error as error:
             self._pool.give_back(connection, sound=False)
             raise translated(error, self._where) from error

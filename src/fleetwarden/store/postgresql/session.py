@@ -1,7 +1,8 @@
 """PostgreSQL connections, sessions and error translation.
 
 Transactions use READ COMMITTED and explicitly lock what they rely on. Time is the server's clock, read once. Statement,
-lock, idle-transaction and network timeouts bound every wait.
+lock, idle-transaction and network timeouts bound every wait. Behind a connection pooler, consecutive transactions may
+run in different server sessions, so none keeps settings or prepared statements.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement
 
-__all__ = ["Address", "PostgresqlSession", "RunAgain", "connect", "place", "translated"]
+__all__ = ["Address", "PostgresqlSession", "RunAgain", "begin", "connect", "is_pooled", "place", "translated"]
 
 Address: TypeAlias = str | Callable[[], str]  # a URL, or a function called for each connection
 
@@ -40,11 +41,11 @@ _DEFAULTS = {
     "keepalives_idle": "10",
 }
 # Commits must be synchronous, or a power loss could undo a fence.
-_SETTINGS = b"""
-    SELECT set_config('statement_timeout', '30s', false), set_config('lock_timeout', '10s', false),
-           set_config('idle_in_transaction_session_timeout', '60s', false),
+_SETTINGS = """
+    SELECT set_config('statement_timeout', '30s', {local}), set_config('lock_timeout', '10s', {local}),
+           set_config('idle_in_transaction_session_timeout', '60s', {local}),
            CASE WHEN current_setting('synchronous_commit') = 'off'
-                THEN set_config('synchronous_commit', 'on', false) END
+                THEN set_config('synchronous_commit', 'on', {local}) END
 """
 
 
@@ -76,11 +77,27 @@ def connect(url: Address) -> psycopg.Connection[Row]:
     except psycopg.Error as error:
         raise StoreUnavailable(f"{place(url)} cannot be reached: {error}") from error
     try:
-        connection.execute(_SETTINGS)
+        [(backend,)] = connection.execute(b"SELECT pg_backend_pid()").fetchall()
+        if backend == connection.info.backend_pid:
+            connection.execute(_SETTINGS.format(local="false").encode())
+        else:  # a pooler announces a pid of its own making
+            connection.prepare_threshold = None
     except psycopg.Error as error:
         connection.close()
         raise translated(error, place(url)) from error
     return connection
+
+
+def is_pooled(connection: psycopg.Connection[Row]) -> bool:
+    """Whether `connect` found a connection pooler in front of the server."""
+    return connection.prepare_threshold is None
+
+
+def begin(connection: psycopg.Connection[Row], statement: str) -> None:
+    """Send a BEGIN statement, with the transaction's settings if the session cannot keep them."""
+    connection.execute(
+        (f"{statement}; {_SETTINGS.format(local='true')}" if is_pooled(connection) else statement).encode()
+    )
 
 
 def translated(error: psycopg.Error, where: str) -> FleetError:

@@ -15,7 +15,7 @@ import structlog
 
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.ports.system import Clock
-from fleetwarden.store.postgresql.session import Address, connect
+from fleetwarden.store.postgresql.session import Address, connect, is_pooled
 from fleetwarden.store.sql.statements import Row
 
 __all__ = ["PostgresqlWakeupChannel"]
@@ -24,6 +24,7 @@ log = structlog.get_logger(__name__)
 CHANNEL = b"fleetwarden_wakes"
 LISTEN_S = 1.0  # shutdown check interval; does not delay wake-ups
 COME_BACK_S = 1.0
+_SESSION_PROBES = 8
 _RING = b"SELECT pg_notify('fleetwarden_wakes', hashtext(current_schema())::text || '/' || %s || '/' || %s)"
 _SCHEMA = b"SELECT hashtext(current_schema())::text"
 
@@ -62,6 +63,9 @@ class PostgresqlWakeupChannel:
         while not self._over.is_set():
             try:
                 with connect(self._url) as connection:
+                    if is_pooled(connection) and self._shares_sessions(connection):
+                        log.warning("a transaction pooler does not support LISTEN; wake-ups fall back to polling")
+                        return
                     [schema] = connection.execute(_SCHEMA).fetchone() or ("",)
                     connection.execute(b"LISTEN " + CHANNEL)
                     heard("")  # earlier wake-ups were missed
@@ -69,6 +73,15 @@ class PostgresqlWakeupChannel:
             except (psycopg.Error, FleetError) as error:
                 log.warning("not listening for wake-ups", error=str(error))
                 self._clock.wait(self._over, COME_BACK_S)
+
+    def _shares_sessions(self, connection: psycopg.Connection[Row]) -> bool:
+        """Whether two clients of the pooler see anything but one server session each."""
+        with connect(self._url) as other:
+            first, second = set[Row | None](), set[Row | None]()
+            for _ in range(_SESSION_PROBES):
+                first.add(connection.execute(b"SELECT pg_backend_pid()").fetchone())
+                second.add(other.execute(b"SELECT pg_backend_pid()").fetchone())
+        return first == second or len(first | second) > 2
 
     def _hear(self, connection: psycopg.Connection[Row], schema: str, heard: Callable[[str], None]) -> None:
         while not self._over.is_set():
