@@ -7,7 +7,7 @@ Human-readable evaluations are built on demand.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 import numpy as np
 
@@ -41,6 +41,7 @@ _ANSWERS = {
     WriteStatus.DEFERRED: "deferred",
 }
 _STREAKS = {-1: "down", 0: "", 1: "up"}
+ROWS_PER_WRITE = 10_000  # bounds the memory and the lock time of a first tick
 
 
 class TickSnapshot:
@@ -187,7 +188,8 @@ class StatusWriter:
         before, self._stored, self.told = self._stored, None, told
         table = told.table
         changed = range(len(table)) if before is None or before.table is not table else _differing(before, told)
-        fresh = []
+        fresh: list[AutoscaleRow] = []
+        written = 0
         for row in changed:
             name = table.names[row]
             state = (
@@ -200,18 +202,22 @@ class StatusWriter:
                 assert evaluation is not None
                 fresh.append(_row(evaluation, state, told.used(row)))
                 self._known.pop(name, None)  # the stored state is unknown after a failed commit
+            if len(fresh) == ROWS_PER_WRITE:
+                written += self._write(fresh, fence)
+                fresh = []
+        written += self._write(fresh, fence)
+        self._stored = told
+        return written
 
+    def _write(self, rows: Sequence[AutoscaleRow], fence: LeaseFence) -> int:
         def write(tx: Tx) -> None:
             tx.leases.check(fence)
-            tx.autoscale_rows.put(fresh)
+            tx.autoscale_rows.put(rows)
 
-        if fresh:
+        if rows:
             self._store.transact("autoscale_rows", write)
-        self._known |= {
-            stored.service: (stored.reason, stored.streak, stored.count, stored.desired) for stored in fresh
-        }
-        self._stored = told
-        return len(fresh)
+        self._known |= {row.service: (row.reason, row.streak, row.count, row.desired) for row in rows}
+        return len(rows)
 
     @staticmethod
     def counted(told: TickSnapshot, verdicts: Verdicts) -> dict[str, int]:

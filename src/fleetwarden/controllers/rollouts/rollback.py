@@ -73,7 +73,7 @@ class WatchFollowUp:
 
     def step(self, watch: DeployWatch, fence: LeaseFence) -> Step:
         """Run a failed watch's follow-up, or reschedule it. Raises StoreUnavailable or Fenced."""
-        files = self._store.read(lambda tx: effective_configuration(tx, self._configuration.current()))
+        files = self._store.read(lambda tx: effective_configuration(tx, self._configuration.current(), [watch.service]))
         if files.fleet.error:
             return Step.later(AGAIN_S, f"the registry cannot be read: {files.fleet.error}")
         service = files.fleet.services.get(watch.service)
@@ -128,7 +128,9 @@ class WatchFollowUp:
     def _block_reason(self, request: ActionRequest) -> str | None:
         """Return any temporary block. It is checked first because a recorded denial would be final for this key."""
         files, file = self._configuration.current(), self._configuration.freeze_file()
-        ruling = self._store.read(lambda tx: evaluate_policy(tx, effective_configuration(tx, files), file, request))
+        ruling = self._store.read(
+            lambda tx: evaluate_policy(tx, effective_configuration(tx, files, [request.target]), file, request)
+        )
         return ruling.reason if ruling.verdict is Verdict.DENY and ruling.code in LASTING else None
 
     def _answered(self, watch: DeployWatch, target: Target, answer: Admission) -> Step:

@@ -21,9 +21,9 @@ def _stored(tx: Tx) -> dict[str, Mapping[str, str]]:
 
 
 def _possible(fleet: Fleet, names: Collection[str] | None) -> bool:
-    """Saves the query in fleets whose substrates have no external autoscalers."""
-    services = fleet.services.values() if names is None else filter(None, map(fleet.services.get, names))
-    return any((spec := service.spec) is not None and spec.capabilities.external_scaling for service in services)
+    """Saves the query for services without external autoscalers. For a whole fleet, the query is cheaper."""
+    services = filter(None, map(fleet.services.get, names or ()))
+    return names is None or any(service.capabilities.external_scaling for service in services if service.spec)
 
 
 def with_handovers(tx: Tx, configuration: Configuration, only: Collection[str] | None = None) -> Configuration:
