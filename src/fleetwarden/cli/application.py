@@ -12,6 +12,7 @@ from fleetwarden.cli.commands import down, init, service, status, up
 from fleetwarden.cli.commands.action import action
 from fleetwarden.cli.commands.approvals import approvals
 from fleetwarden.cli.commands.backtest import backtest
+from fleetwarden.cli.commands.campaign import campaign
 from fleetwarden.cli.commands.db import db
 from fleetwarden.cli.commands.demo import demo
 from fleetwarden.cli.commands.discover import discover
@@ -44,7 +45,7 @@ SECTIONS = {
     "Inspect": "status explain logs history versions plan doctor",
     "Change a service": "restart start stop scale deploy rollback override adopt reassert action",
     "Policy and safety": "approvals policy freeze storm quarantine recover",
-    "Autoscaling": "signals intents shadow handover backtest lab",
+    "Autoscaling": "signals intents shadow handover backtest lab campaign",
     "Alerts and notifications": "events playbooks notify messages",
     "Administration": "token db mcp",
 }
@@ -138,6 +139,7 @@ for _group in (
     notify,
     shadow,
     importing,
+    campaign,
     ledger,
     recover,
     tokens,

@@ -1,0 +1,108 @@
+"""`campaign`: run a simulated fleet through the real controllers, and verify the signed evidence."""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from importlib.util import find_spec
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from fleetwarden.cli.context import Call, unconnected
+from fleetwarden.cli.options import group
+from fleetwarden.cli.terminal import clean
+from fleetwarden.domain.errors import Conflict, Misconfigured
+
+if TYPE_CHECKING:
+    from fleetwarden.lab.campaign.evidence import Evidence
+
+__all__ = ["campaign"]
+
+campaign = group("campaign", "run", "Test the plane at scale on a simulated fleet, and sign the evidence.")
+
+
+def run(
+    call: Call,
+    services: Annotated[int, typer.Option(min=100, max=1_000_000, help="Size of the simulated fleet.")] = 10_000,
+    output: Annotated[Path, typer.Option(metavar="FILE", help="Evidence file; must not exist.")] = Path(
+        "campaign.json"
+    ),
+    key: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Ed25519 private key (PEM). Default: a single-use key.")
+    ] = None,
+    seed: Annotated[int, typer.Option(min=0, max=2**32, help="Selects the services that meet incidents.")] = 0,
+) -> None:
+    """Drive a simulated fleet through load, failures and deploys, and audit it. Exits 1 if a check fails."""
+    _require_extra()
+    from fleetwarden.lab.campaign import evidence, runner
+
+    signer = evidence.private_key(key)
+    if output.exists():
+        raise Conflict(f"{output} exists already; it is not overwritten", hint="name another file with --output")
+    if not output.parent.is_dir() or not os.access(output.parent, os.W_OK):
+        raise Misconfigured(f"{output} cannot be written", hint="name a file in a writable folder with --output")
+
+    def progress(number: int, tick: runner.Tick) -> None:
+        call.progress(
+            f"tick {number} of {runner.TICKS}, CPU seconds: reconciler {tick.reconciler_s:.2f}, "
+            f"autoscaler {tick.autoscaler_s:.2f}, actions {tick.actions_s:.2f}"
+        )
+
+    call.progress(f"building {services:,} simulated services")
+    with tempfile.TemporaryDirectory(prefix="fleetwarden-campaign-") as folder:
+        result = evidence.describe(runner.run(Path(folder), services, seed, progress))
+    signed = evidence.sign(result, signer)
+    try:
+        output.write_text(json.dumps(signed, indent=2) + "\n", encoding="utf-8")
+    except OSError as error:
+        raise Misconfigured(f"{output} cannot be written: {error.strerror}") from error
+    _report(call, result, signed["public_key"], f"evidence in {output}, signed by {signed['public_key']}")
+
+
+def verify(
+    call: Call,
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="Evidence file.")],
+    public_key: Annotated[
+        str | None, typer.Option(metavar="KEY", help="The expected signer: 64 hex digits, or a PEM file.")
+    ] = None,
+) -> None:
+    """Check an evidence file. Exits 1 if it was changed, has another signer or records a failure."""
+    _require_extra()
+    from fleetwarden.lab.campaign import evidence
+
+    result, signer = evidence.verify(file, None if public_key is None else evidence.public_key(public_key))
+    caveat = "; anyone can sign a file, so name the key you trust with --public-key" if public_key is None else ""
+    _report(call, result, signer, f"valid signature by {signer}{caveat}")
+
+
+def _require_extra() -> None:
+    if find_spec("cryptography") is None:
+        raise Misconfigured("signing needs the cryptography package", hint="pip install 'fleetwarden[campaign]'")
+
+
+def _report(call: Call, result: Evidence, signer: str, signature: str) -> None:
+    import msgspec
+
+    audit = result.campaign.audit
+    if call.as_json:
+        call.show_json({"evidence": msgspec.to_builtins(result), "public_key": signer})
+    else:
+        for check, count in audit.violations.items():
+            examples = "; ".join(audit.examples.get(check, ()))
+            line = f"× {check}: {count} violations, such as {examples}" if count else f"✓ {check}"
+            call.screen.line(clean(line), indent=2, tone="bad" if count else "")
+        summary = (
+            f"{result.level} on a simulated substrate: {result.campaign.services:,} services, "
+            f"{sum(audit.calls.values()):,} actions, peak memory {result.campaign.peak_memory_mb:,} MB"
+        )
+        call.screen.line(clean(summary), indent=2, tone="good" if audit.passed else "bad")
+        call.screen.line(signature, indent=2)
+    if not audit.passed:
+        raise typer.Exit(1)
+
+
+campaign.command("run")(unconnected(run))
+campaign.command("verify")(unconnected(verify))
