@@ -2,6 +2,7 @@
 
     python ledger_verifier.py export.jsonl [--key ledger.key] [--checkpoints ledger-checkpoints.jsonl] [--json]
     python ledger_verifier.py --sqlite fleetwarden.db [--key ...] [--checkpoints ...]
+    python ledger_verifier.py export.jsonl --archive FOLDER
 
 Copy this file to a trusted machine. It recomputes every digest, Merkle root and the seal chain, checks mutable approval
 state against the sealed events, and lists unsealed rows. Detecting removal of the latest seals together with their rows
@@ -13,17 +14,19 @@ Exit codes: 0 verified, 1 verification failed, 2 unreadable input.
 from __future__ import annotations
 
 import argparse
+import gzip
 import hashlib
 import hmac
 import json
 import sqlite3
 import sys
+import zlib
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-__all__ = ["FORMAT", "Report", "Verifier", "main", "of_sqlite"]
+__all__ = ["FORMAT", "Report", "Verifier", "archive_name", "main", "of_sqlite"]
 
 FORMAT = 1
 FAULTS_MAX = 100  # faults described; all are counted
@@ -65,11 +68,31 @@ def root_of(leaves: list[bytes]) -> str:
     return "sha256:" + level[0].hex() if level else ""
 
 
+def archive_name(number: int, seal_digest: str) -> str:
+    """The name of the archive file that ends with this seal."""
+    return f"ledger-{number:012d}-{seal_digest[-12:]}.jsonl.gz"
+
+
+def _archived_items(folder: Path, newest: str) -> Iterator[Item]:
+    """The items of the archive up to the file `newest`, oldest first. Each file names the one that it follows."""
+    names: dict[str, None] = {}
+    name: str | None = newest
+    while name is not None and name not in names:
+        names[name] = None
+        with gzip.open(folder / Path(name).name) as file:
+            name = json.loads(file.readline())["follows"]
+    for name in reversed(names):
+        with gzip.open(folder / Path(name).name) as file:
+            file.readline()
+            yield from map(json.loads, file)
+
+
 class Report:
-    """Verification results. `tail` lists unsealed rows as (kind, number)."""
+    """Verification results. `tail` lists unsealed rows as (kind, number); `unchecked` counts skipped archived rows."""
 
     def __init__(self) -> None:
         self.sealed = self.seals = self.texts = self.checkpoints = self.unsigned = self.faults = 0
+        self.archived = self.unchecked = 0
         self.told: list[str] = []
         self.tail: list[tuple[str, int]] = []
         self.newest = ""
@@ -87,6 +110,8 @@ class Report:
         """JSON-ready."""
         tail = [{"kind": kind, "number": ref} for kind, ref in self.tail]
         counted = {name: getattr(self, name) for name in ("sealed", "seals", "texts", "checkpoints", "unsigned")}
+        if self.archived:
+            counted |= {"archived": self.archived, "unchecked": self.unchecked}
         return {"sound": self.sound, **counted, "newest": self.newest, "tail": tail, "faults": self.told}
 
     def words(self) -> list[str]:
@@ -96,6 +121,8 @@ class Report:
         lines += [f"  {fault}" for fault in self.told]
         if self.faults > len(self.told):
             lines.append(f"  and {self.faults - len(self.told)} more")
+        if self.archived:
+            lines.append(f"{self.archived} rows are archived" + (" and were not checked" if self.unchecked else ""))
         unsigned = f", {self.unsigned} of them without a look at the signature: no key" if self.unsigned else ""
         lines.append(f"{self.checkpoints} checkpoints compared{unsigned}; {self.texts} texts of configuration")
         lines.append(f"{len(self.tail)} rows are not sealed yet" + (":" if self.tail else ""))
@@ -106,10 +133,15 @@ class Report:
 class Verifier:
     """Streaming verifier: pass export items to `take` in order, then call `end` for the report.
 
-    It keeps in memory only the current range's leaves, approval votes and outcomes, and seal digests.
+    It keeps in memory only the current range's leaves, approval votes and outcomes, and seal digests. If part of the
+    ledger is archived, it is read from the folder `archive`; a missing file is a fault unless `without_archive` is set.
     """
 
-    def __init__(self, key: bytes | None = None) -> None:
+    def __init__(self, key: bytes | None = None, *, archive: Path | None = None, without_archive: bool = False) -> None:
+        self._archive = archive
+        self._without_archive = without_archive
+        self._retained: dict[int, bytes] = {}  # by position: the leaves of archived rows that are still in the store
+        self._unchecked_seals = 0
         self._key = key
         self._report = Report()
         self._leaves: list[bytes] = []
@@ -141,6 +173,8 @@ class Verifier:
             self._report.fault("the export ends too early: its last line is missing")
         if self._leaves:
             self._report.fault(f"positions {self._sealed_to + 1} to {self._position} are sealed, and no seal is there")
+        for position in self._retained:
+            self._report.fault(f"the row at position {position} differs from the archive")
         self._report.newest = str(self._seal["digest"]) if self._seal else ""
         return self._report
 
@@ -149,7 +183,47 @@ class Verifier:
         if item["format"] != FORMAT:
             raise ValueError(f"format {item['format']} is unknown to this verifier")
 
-    def _take_entry(self, item: Item) -> None:
+    def _take_retained(self, item: Item) -> None:
+        self._retained[item["position"]] = canonical([item[key] for key in ("position", "kind", "ref", "digest")])
+        self._content(item, f"{item['kind']} {item['ref']} (position {item['position']})")
+
+    def _take_archive(self, item: Item) -> None:
+        """Verify the archive files, which end at this seal, and continue from it."""
+        if self._position:
+            raise ValueError("an archive cannot follow sealed rows")
+        self._report.archived = item["last"]
+        problem = "" if self._without_archive else self._read_archive(item)
+        if problem:
+            self._report.fault(
+                f"the archive of positions 1 to {item['last']} {problem}; "
+                "name its folder with --archive, or skip it with --without-archive"
+            )
+        if problem or self._without_archive:
+            self._report.unchecked, self._unchecked_seals = item["last"], item["number"] - 1
+            self._retained.clear()
+        self._seal, self._leaves = item, []
+        self._position = self._sealed_to = item["last"]
+        self._digests[item["number"]] = item["digest"]
+
+    def _read_archive(self, last: Item) -> str:
+        """Verify the archived entries and seals. Return why that was impossible, if it was."""
+        if self._archive is None:
+            return "was not given"
+        try:
+            for item in _archived_items(self._archive, archive_name(last["number"], last["digest"])):
+                if item["type"] == "seal":
+                    self._take_seal(item)
+                    continue
+                self._take_entry(item, remember=False)
+                if self._retained.get(item["position"]) == self._leaves[-1]:
+                    del self._retained[item["position"]]
+        except (OSError, EOFError, KeyError, TypeError, ValueError, zlib.error) as error:
+            return f"cannot be read: {error}"
+        if self._leaves or self._seal != {**last, "type": "seal"}:
+            self._report.fault(f"the archive does not end with seal {last['number']} of the store")
+        return ""
+
+    def _take_entry(self, item: Item, *, remember: bool = True) -> None:
         position, kind, ref, recorded_digest = item["position"], item["kind"], item["ref"], item["digest"]
         name = f"{kind} {ref} (position {position})"
         if self._tailing or position != self._position + 1:
@@ -157,7 +231,7 @@ class Verifier:
         self._position = position
         self._leaves.append(canonical([position, kind, ref, recorded_digest]))
         self._report.sealed += 1
-        self._content(item, name)
+        self._content(item, name, remember=remember)
 
     def _take_tail(self, item: Item) -> None:
         self._tailing = True
@@ -167,7 +241,7 @@ class Verifier:
         if self._content(item, f"{name} (not sealed)"):
             self._report.tail.append((item["kind"], item["ref"]))
 
-    def _content(self, item: Item, name: str) -> bool:
+    def _content(self, item: Item, name: str, *, remember: bool = True) -> bool:
         """Check a row against its entry, and keep the data needed for approval state checks."""
         row, kind, ref = item["row"], item["kind"], item["ref"]
         if kind not in ROWS:
@@ -179,7 +253,8 @@ class Verifier:
         elif digest({"row": row, "table": kind}) != item["digest"]:
             self._report.fault(f"{name} was changed")
         else:
-            self._remember(kind, row)
+            if remember:
+                self._remember(kind, row)
             return True
         return False
 
@@ -250,7 +325,9 @@ class Verifier:
             if not hmac.compare_digest(wanted, item["signature"]):
                 self._report.fault(f"{name} is not signed with this key")
         seal_digest = self._digests.get(item["number"])
-        if seal_digest is None:
+        if seal_digest is None and item["number"] <= self._unchecked_seals:
+            self._report.checkpoints -= 1
+        elif seal_digest is None:
             self._report.fault(f"{name} stands, and the seal is gone")
         elif seal_digest != item["digest"]:
             self._report.fault(f"{name} is of another seal than the one that stands there now")
@@ -279,8 +356,15 @@ def _items(connection: sqlite3.Connection) -> Iterator[Item]:
     yield {"type": "header", "format": FORMAT}
     seals = [dict(row) for row in connection.execute("SELECT * FROM seals ORDER BY last, number")]
     covered = max((seal_row["last"] for seal_row in seals), default=0)
-    sealed = connection.execute("SELECT * FROM ledger WHERE position <= ? ORDER BY position, seq", [covered])
-    at = 0
+    fact = connection.execute("SELECT value FROM facts WHERE name = 'store.archived_to'").fetchone()
+    between = "SELECT * FROM ledger WHERE position BETWEEN ? AND ? ORDER BY position, seq"
+    at, first = 0, -(2**63)
+    if fact is not None and seals and str(seals[0]["last"]) == fact["value"]:
+        for entry in connection.execute(between, [first, seals[0]["last"]]):
+            yield {"type": "retained", **_with_row(connection, entry)}
+        yield {"type": "archive", **seals[0]}
+        at, first = 1, seals[0]["last"] + 1
+    sealed = connection.execute(between, [first, covered])
     for entry in sealed:
         while at < len(seals) and seals[at]["last"] < entry["position"]:
             yield {"type": "seal", **seals[at]}
@@ -331,12 +415,15 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--sqlite", type=Path, metavar="FILE", help="a database file instead")
     parser.add_argument("--key", type=Path, metavar="FILE", help="the key that checkpoints are signed with")
     parser.add_argument("--checkpoints", type=Path, metavar="FILE", help="checkpoints that were kept elsewhere")
+    parser.add_argument("--archive", type=Path, metavar="FOLDER", help="the folder of archived ranges")
+    parser.add_argument("--without-archive", action="store_true", help="skip archived ranges")
     parser.add_argument("--json", action="store_true", help="the report as JSON")
     given = parser.parse_args(arguments)
     if (given.export is None) == (given.sqlite is None):
         parser.error("name an export, or a database with --sqlite")
     try:
-        verifier = Verifier(given.key.read_bytes().strip() if given.key else None)
+        key = given.key.read_bytes().strip() if given.key else None
+        verifier = Verifier(key, archive=given.archive, without_archive=given.without_archive)
         lines = of_sqlite(given.sqlite) if given.sqlite else _lines(given.export)
         for item in _with_checkpoints(lines, given.checkpoints):
             verifier.take(item)

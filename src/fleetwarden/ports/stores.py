@@ -43,6 +43,7 @@ from fleetwarden.ports.notices import BlockedServices, Deliveries
 from fleetwarden.ports.pages import Page as Page  # noqa: PLC0414 -- told on under the name that all know
 from fleetwarden.ports.planes import Hosts, Placements
 from fleetwarden.ports.pushed import PushedSamples
+from fleetwarden.ports.retention import Retention
 from fleetwarden.ports.shadows import Shadows
 from fleetwarden.ports.versions import VersionHistory
 from fleetwarden.ports.watches import Quarantines, Watches
@@ -570,6 +571,7 @@ class Tx(Protocol):
     facts: Facts
     epochs: Epochs
     ledger: Ledger
+    retention: Retention
     texts: Texts
     placements: Placements
     hosts: Hosts

@@ -89,7 +89,7 @@ def table(name: str, *parts: sa.Column[int] | sa.Column[str] | sa.Index, keep_id
 
 REVISIONS = (
     *("0001", "0002", "0003", "0004", "0005", "0006", "0007", "0008", "0009", "0010", "0011", "0012"),
-    *("0013", "0014", "0015"),
+    *("0013", "0014", "0015", "0016"),
 )
 VERSION_TABLE = "fleetwarden_schema"
 
@@ -147,6 +147,7 @@ approvals = table(
     index("approvals_pending", "kind", "target", where="status = 'pending'", unique=True),
     index("approvals_open", "target", "seq", where="status IN ('pending', 'granted')"),
     index("approvals_in_status", "status", "seq"),
+    index("approvals_of_decision", "decision_seq"),
     index("approvals_of_target", "target", "seq"),
 )
 
@@ -180,6 +181,7 @@ outbox = table(
     index("outbox_abandoned_key", "key", "seq", where="state = 'abandoned'"),
     index("outbox_live_decision", "decision_seq", where="state <> 'abandoned'", unique=True),
     index("outbox_abandoned_decision", "decision_seq", where="state = 'abandoned'"),
+    index("outbox_of_decision", "decision_seq"),
     index("outbox_in_state", "state", "seq"),
     index("outbox_of_target", "target", "seq"),
     index("outbox_called", "target", "started_at", where="started_at IS NOT NULL"),
@@ -206,6 +208,7 @@ executions = table(
     integer("finished_at", null=True),
     text("evidence"),
     index("executions_of_action", "action_seq", "state", unique=True),
+    index("executions_of_decision", "decision_seq"),
     index("executions_ended", "target", "at", "seq", where="state <> 'recovery_pending'"),
     index("executions_of_target", "target", "seq"),
     index("executions_in_state", "state", "seq"),
@@ -238,7 +241,7 @@ work_items = table(
     index("work_items_in_state", "state", "seq"),
     index("work_items_of_target", "target", "seq"),
     index("work_items_changed", "updated_at"),
-    keep_ids=True,  # finished items may be pruned one day
+    keep_ids=True,  # finished items are pruned
 )
 
 leases = table(
@@ -315,7 +318,7 @@ reports = table(
     text("kind"),
     text("body"),
     index("reports_of_kind", "kind", "seq"),
-    keep_ids=True,  # old reports may be pruned one day
+    keep_ids=True,  # old reports are pruned
 )
 
 facts = table(
@@ -515,6 +518,7 @@ intents = table(
     index("intents_identity", "intent_id", unique=True),
     index("intents_moving", "state", "seq", where=_MOVING),
     index("intents_in_state", "state", "seq"),
+    index("intents_of_decision", "decision_seq"),
     index("intents_of_service", "service", "seq"),
     index("intents_of_approval", "approval_seq", where="approval_seq IS NOT NULL"),
     index("intents_of_action", "action_seq", where="action_seq IS NOT NULL"),

@@ -31,6 +31,7 @@ from fleetwarden.ports import (
     watches,
 )
 from fleetwarden.ports import ledger as ledgers
+from fleetwarden.ports.retention import Retention
 from fleetwarden.store.repositories.actions.approvals import StoredApprovals
 from fleetwarden.store.repositories.actions.captures import StoredCaptures
 from fleetwarden.store.repositories.actions.decisions import StoredDecisions
@@ -42,6 +43,7 @@ from fleetwarden.store.repositories.audit.config_snapshots import StoredTexts
 from fleetwarden.store.repositories.audit.journal import StoredJournal
 from fleetwarden.store.repositories.audit.ledger import StoredLedger
 from fleetwarden.store.repositories.audit.reports import StoredReports
+from fleetwarden.store.repositories.audit.retention import StoredRetention
 from fleetwarden.store.repositories.autoscaling.allocations import StoredAllocations
 from fleetwarden.store.repositories.autoscaling.cooldowns import StoredCooldowns
 from fleetwarden.store.repositories.autoscaling.intents import StoredIntents
@@ -100,6 +102,7 @@ class Transaction:
     facts = _Concern[stores.Facts](StoredFacts)
     epochs = _Concern[epochs.Epochs](StoredEpochs)
     ledger = _Concern[ledgers.Ledger](StoredLedger)
+    retention = _Concern[Retention](StoredRetention)
     texts = _Concern[ledgers.Texts](StoredTexts)
     placements = _Concern[planes.Placements](StoredPlacements)
     hosts = _Concern[planes.Hosts](StoredHosts)

@@ -120,7 +120,7 @@ class ExternalOperations(Component):
         """
         require_somewhere(caller, Role.OPERATOR)
         check_request_fields(reason, key)
-        inner = key_of(caller.person, key or self._parts.ids.new())
+        inner = key_of(caller.person, key) if key else self._parts.ids.new()
         request = request_of(
             self._parts,
             caller,

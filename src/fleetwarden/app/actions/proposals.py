@@ -96,7 +96,7 @@ class ProposalOperations:
         check_request_fields(reason, key)
         service = self._service(target)
         require(caller, Role.ADMIN if break_glass else Role.OPERATOR, service.group)
-        inner = key_of(caller.person, key or self._ids.new())
+        inner = key_of(caller.person, key) if key else self._ids.new()
         if (before := self._store.read(lambda tx: tx.decisions.by_key(inner))) is not None:
             repeated = {**_left_out(kind, params, before.request), **params}
             _refuse_other_body(before.request, kind, target, repeated, reason, break_glass)

@@ -10,6 +10,7 @@ from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.events.playbooks import Playbooks
 from fleetwarden.app.events.setup import EventIntake
 from fleetwarden.app.fleet.circuit_breaker import CircuitBreakerOperations
+from fleetwarden.app.ledger.retention import Retention
 from fleetwarden.app.monitoring.setup import SelfMonitoring
 from fleetwarden.app.notifications.setup import Notifications
 from fleetwarden.app.rollouts.operations import QuarantineOperations
@@ -42,4 +43,5 @@ class Components:
             self.outside,
             self.playbooks,
             SelfMonitoring(parts),
+            Retention(parts),
         )

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.ledger.rule_texts import kept_text
+from fleetwarden.controllers.state.sealed_ranges import exported, sealed_page
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue, plain
 from fleetwarden.domain.ledger import FORMAT
@@ -23,7 +24,7 @@ __all__ = ["CURSOR", "LedgerExport"]
 PAGE = 100  # rows
 SCAN = 5_000  # rows scanned per page for missing ledger entries
 KINDS = ("decisions", "executions", "journal", "approvals", "votes", "ledger_events")
-PHASES = ("sealed", "tail", *(f"stray-{kind}" for kind in KINDS), "state", "text", "checkpoint")
+PHASES = ("retained", "sealed", "tail", *(f"stray-{kind}" for kind in KINDS), "state", "text", "checkpoint")
 _NUMBER = "[0-9]{1,18}"
 _NUMBERED = "|".join(phase for phase in PHASES if phase != "text")
 CURSOR = f"^(?:(?:{_NUMBERED}):{_NUMBER}:{_NUMBER}:{_NUMBER}|text:{_NUMBER}:{_NUMBER}:[0-9a-f]{{0,64}})$"
@@ -52,6 +53,7 @@ def _read(cursor: str) -> _Place:
 class _Page(Record):
     items: Sequence[LedgerItem]
     after: str | None  # None: the phase is over
+    start: int = 0  # where the next phase begins
 
 
 class LedgerExport:
@@ -82,11 +84,14 @@ class LedgerExport:
         if at.phase == "text":
             return _texts(tx, at.after)
         after = int(at.after)
+        if at.phase == "retained":
+            return _retained(tx, after)
         if at.phase == "sealed":
-            return _sealed(tx, after, at.sealed_to)
+            items, upto = sealed_page(tx, after, at.sealed_to, PAGE)
+            return _Page(items=items, after=str(upto) if upto < at.sealed_to else None)
         if at.phase == "tail":
             rows = tx.ledger.tail(at.sealed_to, after, PAGE)
-            items = [{"type": "tail", **_without_entry(row)} for row in rows]
+            items = [exported("tail", row) for row in rows]
             return _Page(items=items, after=str(rows[-1]["entry"]) if rows else None)
         if at.phase == "state":
             rows = tx.ledger.states(after, PAGE)
@@ -109,7 +114,8 @@ class LedgerExport:
 def _begin(tx: Tx) -> dict[str, JsonValue]:
     tip, fleet = tx.ledger.tip(), tx.facts.get("fleet_id")
     header = {"type": "header", "format": FORMAT, "fleet": fleet, "at": tx.now()}
-    place = _Place(phase=PHASES[0], sealed_to=0 if tip is None else tip.last, items=1)
+    phase = "sealed" if tx.retention.archived() is None else "retained"
+    place = _Place(phase=phase, sealed_to=0 if tip is None else tip.last, items=1)
     return {"items": [header], "next": place.shown()}
 
 
@@ -121,21 +127,23 @@ def _following(at: _Place, page: _Page) -> _Place | None:
     later = PHASES[PHASES.index(at.phase) + 1 :]
     if not later:
         return None
-    return _Place(phase=later[0], sealed_to=at.sealed_to, items=items, after="" if later[0] == "text" else "0")
+    after = "" if later[0] == "text" else str(page.start)
+    return _Place(phase=later[0], sealed_to=at.sealed_to, items=items, after=after)
 
 
-def _sealed(tx: Tx, after: int, sealed_to: int) -> _Page:
-    """Return entries in order, with each seal after its last entry. Gaps in positions are skipped."""
-    first = tx.ledger.next_position(after)
-    upto = sealed_to if first is None or first > sealed_to else min(first + PAGE - 1, sealed_to)
-    seals = list(tx.ledger.seals(after, upto))
+def _retained(tx: Tx, after: int) -> _Page:
+    """Return the archived entries that are still in the store, and finally the seal at which the archive ends."""
+    archived = tx.retention.archived()
+    if archived is None:
+        return _Page(items=[], after=None)
     items: list[LedgerItem] = []
-    for entry in tx.ledger.entries(after, upto):
-        while seals and seals[0].last < entry["position"]:
-            items.append({"type": "seal", **plain(seals.pop(0))})
-        items.append({"type": "entry", **_without_entry(entry)})
-    items += [{"type": "seal", **plain(seal)} for seal in seals]
-    return _Page(items=items, after=str(upto) if upto < sealed_to else None)
+    while len(items) < PAGE and (first := tx.ledger.next_position(after)) is not None and first <= archived.last:
+        upto = min(first + PAGE - 1, archived.last)
+        items += [exported("retained", entry) for entry in tx.ledger.entries(after, upto)]
+        after = upto
+    if len(items) >= PAGE:
+        return _Page(items=items, after=str(after))
+    return _Page(items=[*items, {"type": "archive", **plain(archived)}], after=None, start=archived.last)
 
 
 def _texts(tx: Tx, after: str) -> _Page:
@@ -148,7 +156,3 @@ def _shown(one: KeptText) -> LedgerItem:
     """A registry may hold secrets of services: an export names it by its digest and leaves the text out."""
     item = plain(one)
     return item if one.kind == "policy" else {**item, "body": None}
-
-
-def _without_entry(item: LedgerItem) -> LedgerItem:
-    return {key: value for key, value in item.items() if key != "entry"}

@@ -108,6 +108,19 @@ class Settings(
         description="Folder for the store, logs and `admin.token`. If unset, a command with `--config` refuses a "
         "plane that runs another configuration. Default: `.fleetwarden` in the working directory.",
     )
+    fleet_retention_days: int | None = Field(
+        default=None,
+        ge=7,
+        le=3650,
+        alias="FLEET_RETENTION_DAYS",
+        description="Days of history to keep in the store. Older ledger rows are [archived](../how-to/limit-growth.md) "
+        "and other old rows deleted. Default: keep everything.",
+    )
+    fleet_archive_dir: Path | None = Field(
+        default=None,
+        alias="FLEET_ARCHIVE_DIR",
+        description="Folder for archived ledger ranges. Default: `archive` in the data folder.",
+    )
     fleet_store_url: Annotated[SecretStr, AfterValidator(validators.store_url)] = Field(
         alias="FLEET_STORE_URL",
         description="Database URL; never displayed. In-memory databases are rejected. Accepts `sqlite:///PATH`, a "
@@ -269,6 +282,11 @@ class Settings(
     _client_variables: dict[str, str] = PrivateAttr(default_factory=dict)
     _warnings: tuple[Problem, ...] = PrivateAttr(default=())
 
+    @property
+    def archive_dir(self) -> Path:
+        """The folder of the ledger archive."""
+        return self.fleet_archive_dir or self.fleet_data_dir / "archive"
+
     def config_file(self, name: str) -> Path:
         """The path of a configuration file such as `policy.yml`, which may also be spelt `.yaml`."""
         return find_yaml(self.config_dir / name)
@@ -311,7 +329,7 @@ SECRETS = frozenset({"FLEET_STORE_URL", "FLEET_TOKEN", "FLEET_ADMIN_TOKEN", "FLE
 PATHS = frozenset(
     {"FLEET_REGISTRY_PATH", "FLEET_DESIRED_STATE_PATH", "ACTION_POLICY_PATH", "FLEET_DATA_DIR"}
     | {name + FILE_SUFFIX for name in SECRETS}
-    | {"FLEET_HTTP_TLS_CERT_FILE", "FLEET_HTTP_TLS_KEY_FILE"}
+    | {"FLEET_HTTP_TLS_CERT_FILE", "FLEET_HTTP_TLS_KEY_FILE", "FLEET_ARCHIVE_DIR"}
 )
 DURATIONS = ("_S", "_INTERVAL", "_WINDOW", "_POLL")  # suffixes of the settings in seconds
 SERVERS = ("postgresql://",)

@@ -232,7 +232,7 @@ class Storage:
 
     def _proven(self, url: str) -> Item:
         """Verify the ledger at `url` and return the report. Raises StoreUnavailable if verification fails."""
-        verifier, cursor = Verifier(), None
+        verifier, cursor = Verifier(without_archive=True), None
         store = open_store(url, self._clock)
         try:
             ledger = LedgerExport(store, None)

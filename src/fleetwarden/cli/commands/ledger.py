@@ -60,10 +60,17 @@ def _key(call: Call, given: Path | None) -> bytes | None:
         raise Misconfigured(f"{given} cannot be read: {error.strerror}") from error
 
 
-def verify(call: Call, key: KeyOption = None) -> None:
+def verify(
+    call: Call,
+    key: KeyOption = None,
+    archive: Annotated[
+        Path | None, typer.Option(metavar="FOLDER", help="Folder of archived ranges. Default: FLEET_ARCHIVE_DIR.")
+    ] = None,
+    without_archive: Annotated[bool, typer.Option("--without-archive", help="Skip archived ranges.")] = False,
+) -> None:
     from fleetwarden.ledger_verifier import Verifier
 
-    verifier = Verifier(_key(call, key))
+    verifier = Verifier(_key(call, key), archive=archive or call.settings.archive_dir, without_archive=without_archive)
     with call.authority() as authority:
         for item in _items(call, authority):
             verifier.take(item)

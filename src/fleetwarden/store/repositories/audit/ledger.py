@@ -21,7 +21,7 @@ from fleetwarden.store.sql import columns, feed
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
 
-__all__ = ["CHANGING", "SEALED", "StoredLedger", "enter", "enter_event", "enter_events"]
+__all__ = ["CHANGING", "SEALED", "StoredLedger", "enter", "enter_event", "enter_events", "seal_of"]
 
 _L, _EVENTS, _SEALS = schema.ledger, schema.ledger_events, schema.seals
 _APPROVALS, _VOTES = schema.approvals, schema.votes
@@ -169,7 +169,7 @@ def enter_events(session: Session, topic: str, changes: Sequence[tuple[int, Mapp
 
 
 @columns.reading("seal")
-def _seal(row: Row) -> Seal:
+def seal_of(row: Row) -> Seal:
     return Seal(**dict(zip(_SEALS.c.keys(), row, strict=True)))
 
 
@@ -206,7 +206,7 @@ class StoredLedger:
 
     def tip(self) -> Seal | None:
         row = self._row(_TIP)
-        return None if row is None else _seal(row)
+        return None if row is None else seal_of(row)
 
     def entries(self, after: int, upto: int) -> Sequence[LedgerItem]:
         found = [item for kind in CHANGING for item in self._items(kind, _ENTRIES[kind], after=after, upto=upto)]
@@ -226,7 +226,7 @@ class StoredLedger:
         return None if row is None else int(row[0])
 
     def seals(self, after: int, upto: int) -> Sequence[Seal]:
-        return [_seal(row) for row in self._rows(_SEALS_BETWEEN, after=after, upto=upto)]
+        return [seal_of(row) for row in self._rows(_SEALS_BETWEEN, after=after, upto=upto)]
 
     def tail(self, sealed_to: int, after: int, limit: int) -> Sequence[LedgerItem]:
         rows = self._rows(_OPEN_SEQS, after=after, limit=limit)

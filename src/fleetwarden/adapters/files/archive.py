@@ -1,0 +1,57 @@
+"""Writes sealed ledger ranges to compressed files. `fleetwarden.ledger_verifier` reads them."""
+
+from __future__ import annotations
+
+import contextlib
+import gzip
+import os
+from collections.abc import Iterable
+from pathlib import Path
+
+from fleetwarden.domain.errors import StoreUnavailable
+from fleetwarden.domain.identifiers import canonical_json
+from fleetwarden.domain.ledger import FORMAT, Seal
+from fleetwarden.ledger_verifier import archive_name
+from fleetwarden.ports.ledger import LedgerItem
+
+__all__ = ["ArchiveFolder"]
+
+
+class ArchiveFolder:
+    """Implements `ports.retention.LedgerArchive`. A file appears under its name only once it is complete."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+
+    def write(self, previous: Seal | None, last: Seal, items: Iterable[LedgerItem]) -> None:
+        file = self._folder / archive_name(last.number, last.digest)
+        partial = file.with_name(f".{file.name}.{os.getpid()}")
+        follows = None if previous is None else archive_name(previous.number, previous.digest)
+        try:
+            self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            with partial.open("wb") as output:
+                partial.chmod(0o600)
+                with gzip.GzipFile("", "wb", compresslevel=6, fileobj=output) as compressed:
+                    compressed.write(canonical_json({"type": "range", "format": FORMAT, "follows": follows}) + b"\n")
+                    compressed.writelines(canonical_json(item) + b"\n" for item in items)
+                output.flush()
+                os.fsync(output.fileno())
+            partial.replace(file)
+            _sync(self._folder)
+            _sync(self._folder.parent)
+        except OSError as error:
+            raise StoreUnavailable(
+                f"the ledger archive {file} cannot be written: {error.strerror}",
+                hint="its rows stay in the store; check FLEET_ARCHIVE_DIR",
+            ) from error
+        finally:
+            with contextlib.suppress(OSError):
+                partial.unlink()
+
+
+def _sync(folder: Path) -> None:
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

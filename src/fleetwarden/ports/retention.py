@@ -1,0 +1,41 @@
+"""Ports for retention: deleting old rows, and the files that sealed ledger ranges are archived to."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Protocol
+
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.ledger import Seal
+from fleetwarden.ports.ledger import LedgerItem
+
+__all__ = ["LedgerArchive", "Retention"]
+
+
+class Retention(Protocol):
+    """Finds and deletes expired rows. A ledger row expires only once it is archived, and no row while it is needed."""
+
+    def archived(self) -> Seal | None:
+        """The last archived seal."""
+
+    def first_seal_since(self, after: int, at: Micros) -> Seal | None:
+        """The first seal past position `after` that is dated `at` or later."""
+
+    def mark_archived(self, seal: Seal) -> None:
+        """Record that everything up to `seal` is archived, and delete the seals before it."""
+
+    def tables(self) -> Sequence[str]:
+        """The tables with expiring rows. Each comes before those that it refers to."""
+
+    def expired(self, table: str, before: Micros, *, after: int, limit: int) -> Sequence[int]:
+        """The ids above `after` of rows that ended before `before` and are no longer needed, in order."""
+
+    def delete(self, table: str, before: Micros, ids: Sequence[int]) -> int:
+        """Delete those of the rows that are still expired, with their dependent rows, and return their number."""
+
+
+class LedgerArchive(Protocol):
+    """Durable storage for sealed ranges, outside the store."""
+
+    def write(self, previous: Seal | None, last: Seal, items: Iterable[LedgerItem]) -> None:
+        """Store the export items that follow `previous`, up to `last`. Raises StoreUnavailable."""
