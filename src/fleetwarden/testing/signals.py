@@ -62,7 +62,7 @@ class FakeSignals:
             self._errors.pop((service, signal), None)
 
     def set_error(
-        self, service: str, signal: str, fault: SampleFault = SampleFault.MISSING, reason: str = "set by the test"
+        self, service: str, signal: str, fault: SampleFault = SampleFault.MISSING, reason: str = "as the test says"
     ) -> None:
         """Return NoSample for this signal from now on."""
         with self._lock:

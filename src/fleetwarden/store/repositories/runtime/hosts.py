@@ -81,6 +81,7 @@ def _encoded(observed: ObservedService) -> str:
         "template",
         "action_key",
         "rolling_out",
+        "reverted",
         "scalers",
         "stopped_from",
     ):
