@@ -61,7 +61,7 @@ def test_every_setting_is_documented() -> None:
 def command_names(command: Any, words: tuple[str, ...] = ()) -> Iterator[str]:
     """Yield every visible command of a click tree, as typed."""
     children = getattr(command, "commands", None)
-    if children is None:
+    if children is None or word.startswith("--"):  # a group's default command takes the option
         yield " ".join(words)
         return
     for name, child in children.items():

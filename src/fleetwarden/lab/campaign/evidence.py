@@ -6,7 +6,6 @@ import hashlib
 import json
 import os
 import platform
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -16,8 +15,9 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
 import fleetwarden
+from fleetwarden.app.storage.data_dir import system_clock
 from fleetwarden.domain.errors import Misconfigured, Refused
-from fleetwarden.domain.identifiers import canonical_json
+from fleetwarden.domain.identifiers import canonical_json, rfc3339
 from fleetwarden.lab.campaign.runner import Campaign
 
 __all__ = ["Evidence", "describe", "private_key", "public_key", "sign", "verify"]
@@ -56,7 +56,7 @@ def describe(campaign: Campaign) -> Evidence:
         substrate="simulated",
         scope=SCOPE,
         level=level if campaign.audit.passed else "FAILED",
-        finished_at=datetime.now(UTC).isoformat(timespec="seconds"),
+        finished_at=rfc3339(system_clock().now()),
         version=fleetwarden.__version__,
         source_digest=f"sha256:{source.hexdigest()}",
         python=platform.python_version(),

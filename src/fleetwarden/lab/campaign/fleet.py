@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import NamedTuple
@@ -62,7 +61,8 @@ class SimulatedFleet:
 
     def __init__(self, size: int, affected: int, seed: int) -> None:
         self.names = [f"s{number}" for number in range(size)]
-        chosen = random.Random(seed).sample(self.names, affected * len(Incident))  # noqa: S311 - must be repeatable
+        count = affected * len(Incident)
+        chosen = [self.names[(seed + number * (size // count)) % size] for number in range(count)]
         self.incidents = dict(zip(chosen, [*Incident] * affected, strict=True))
         self.clock = FakeClock()
         self.substrate = FakeSubstrate(self.clock)
