@@ -61,7 +61,7 @@ def test_every_setting_is_documented() -> None:
 def command_names(command: Any, words: tuple[str, ...] = ()) -> Iterator[str]:
     """Yield every visible command of a click tree, as typed."""
     children = getattr(command, "commands", None)
-    if children is None or word.startswith("--"):  # a group's default command takes the option
+    if children is None:
         yield " ".join(words)
         return
     for name, child in children.items():
@@ -102,7 +102,7 @@ def test_pages_show_only_commands_that_exist() -> None:
         command = tree
         for word in words:
             children = getattr(command, "commands", None)
-            if children is None:
+            if children is None or word.startswith("--"):  # an option of the group's default command
                 break
             if word not in children:
                 wrong.append(f"{where} {' '.join(words)}")
