@@ -1,8 +1,7 @@
-"""The real things beside Python that some tests need, how to find them, and how to get them.
+"""The external components that some tests need, and how to find and install them.
 
-One table, used three times: `make test` installs what is missing when it may (root on Debian or Ubuntu), tests that
-are marked `needs(NAME)` are skipped with the reason where it is still missing, and in CI a missing one is a failure.
-To add one, add a row to COMPONENTS.
+`make test` installs missing ones when run as root on Debian or Ubuntu. Tests marked `needs(NAME)` are skipped if their
+component is still missing, and fail in CI. To add a component, add a row to COMPONENTS.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from pathlib import Path
 
 @dataclass(frozen=True, slots=True)
 class Component:
-    """One real thing, its Debian packages, and how it is found without starting it."""
+    """One component, its Debian packages, and how to detect it without starting it."""
 
     name: str
     used_for: str
@@ -30,7 +29,7 @@ class Component:
 
     @property
     def how_to_get(self) -> str:
-        """One line that a person can act on."""
+        """Return one line of install instructions."""
         return f"apt-get install {' '.join(self.packages)} (Debian, Ubuntu); elsewhere: {self.elsewhere}"
 
 
@@ -179,17 +178,17 @@ def in_ci() -> bool:
 
 
 def missing() -> list[Component]:
-    """Those that this machine does not have."""
+    """Return the components that this machine lacks."""
     return [component for component in COMPONENTS.values() if component.find() is None]
 
 
 def may_install() -> bool:
-    """Whether apt-get is here and would be obeyed."""
+    """Whether apt-get is available and may be run."""
     return os.geteuid() == 0 and shutil.which("apt-get") is not None and Path("/etc/debian_version").exists()
 
 
 def install(components: Iterable[Component]) -> None:
-    """Install by apt-get, without questions. What fails shows in the check that follows."""
+    """Install with apt-get, non-interactively. A failure shows up in the subsequent check."""
     packages = [package for component in components for package in component.packages]
     quiet = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
     print(f"Installing: {' '.join(packages)}", flush=True)
@@ -201,7 +200,7 @@ def install(components: Iterable[Component]) -> None:
 
 
 def ensure() -> int:
-    """Install what is missing where that is allowed, then say what stays missing and what that costs."""
+    """Install missing components if allowed, then report those still missing and the affected tests."""
     if may_install() and (wanted := [component for component in missing() if component.usable()]):
         install(wanted)
     lacking = missing()
@@ -212,7 +211,7 @@ def ensure() -> int:
 
 
 def show() -> int:
-    """One line a component."""
+    """Print one line per component."""
     for component in COMPONENTS.values():
         found = component.find()
         print(f"{component.name:<14} {found or 'missing'}\n{'':<14} for {component.used_for}; {component.how_to_get}")
@@ -220,7 +219,7 @@ def show() -> int:
 
 
 def main() -> int:
-    """`show` what is here, or `ensure` that all of it is."""
+    """`show` the components, or `ensure` that they are installed."""
     parser = argparse.ArgumentParser(description="Real components that tests need.")
     parser.add_argument("command", choices=["show", "ensure"])
     return {"show": show, "ensure": ensure}[parser.parse_args().command]()

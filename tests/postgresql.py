@@ -49,7 +49,7 @@ class Cluster:
         return self._server.pid
 
     def stop(self, number: int) -> None:
-        """End the server; it is not started again by itself."""
+        """Stop the server."""
         self._server.send_signal(number)
         try:
             self._server.wait(timeout=30)
@@ -73,7 +73,7 @@ class Cluster:
         return self._create("template1")
 
     def database(self) -> str:
-        """The name of a new database with today's schema."""
+        """Create a database with the current schema, and return its name."""
         with self._mutex:
             if not self._template:
                 self._template = self.empty_database()
@@ -82,7 +82,7 @@ class Cluster:
 
     @contextlib.contextmanager
     def scratch(self) -> Iterator[str]:
-        """A database with today's schema and no rows, used again by whoever comes next: much cheaper than a new one."""
+        """Return an emptied database with the current schema. Reuse is much cheaper than creating one."""
         with self._mutex:
             name = self._spare.pop() if self._spare else None
         name = name or self.database()
@@ -119,9 +119,9 @@ class Cluster:
 
 @contextlib.contextmanager
 def cluster(beside: str = "", trusted: str = "") -> Iterator[Cluster]:
-    """Start a server and end it, by its process id, when the block is left.
+    """Start a server, and stop it by pid when the block exits.
 
-    `beside`: another address to listen on, and `trusted`: the network from which that one is asked.
+    `beside` is an additional listen address, and `trusted` the network that may connect to it.
     """
     binaries = COMPONENTS["postgresql"].find()
     if binaries is None:
@@ -183,7 +183,7 @@ def pgbouncer(server: Cluster, mode: str) -> Iterator[int]:
 
 
 def _account(folder: Path) -> dict[str, Any]:
-    """PostgreSQL refuses to run as root; then its own account has to, and has to get at its folder."""
+    """PostgreSQL refuses to run as root, so run it as its own user, with access to its folder."""
     if os.geteuid() != 0:
         return {}
     entry = pwd.getpwnam("postgres")

@@ -1,4 +1,4 @@
-"""Fresh, migrated, older, newer, foreign: what becomes of a database's schema."""
+"""Opening fresh, migrated, older, newer and foreign databases."""
 
 from __future__ import annotations
 
@@ -142,11 +142,11 @@ def test_a_newer_postgresql_database_is_refused_and_left_alone(postgresql):
 
 @pytest.fixture
 def older(monkeypatch):
-    """Pretend that today's schema has a successor's predecessor in the databases: `0000`, which 0001 follows."""
+    """Simulate an older schema revision, `0000`, that precedes 0001."""
     monkeypatch.setattr(store_migrate, "REVISIONS", ("0000", "0001"))
 
 
-def test_an_older_database_is_moved_up_by_the_migrations(tmp_path, older, monkeypatch):
+def test_an_older_database_is_migrated(tmp_path, older, monkeypatch):
     """What matters here is that an older revision leads to Alembic, in our transaction, on our connection."""
     path, asked = tmp_path / "fleet.db", []
     open_store(str(path), FakeClock()).close()
@@ -163,7 +163,7 @@ def test_an_older_database_is_moved_up_by_the_migrations(tmp_path, older, monkey
 
 
 @needs_postgresql
-def test_planes_that_start_together_move_an_older_postgresql_database_up_once(postgresql, older, monkeypatch):
+def test_planes_that_start_together_migrate_postgresql_once(postgresql, older, monkeypatch):
     url, asked = postgresql.url(postgresql.database()), []
     with psycopg.connect(url) as connection:
         connection.execute(f"UPDATE {schema.VERSION_TABLE} SET version_num = '0000'".encode())
@@ -181,7 +181,7 @@ def test_planes_that_start_together_move_an_older_postgresql_database_up_once(po
 
 
 @needs_postgresql
-def test_planes_that_start_together_on_an_empty_postgresql_database_make_its_schema_once(postgresql):
+def test_planes_that_start_together_create_the_postgresql_schema_once(postgresql):
     url = postgresql.url(postgresql.empty_database())
     open_together(url, 4)
     assert shape_of_postgresql(url) == shape_of_postgresql(postgresql.url(postgresql.database()))
@@ -227,7 +227,7 @@ def test_foreign_tables_of_our_names_on_postgresql_are_left_alone(postgresql):
 
 
 @pytest.mark.parametrize("stage", [0, 20, 45])
-def test_a_process_killed_while_it_makes_the_schema_leaves_an_empty_database_that_opens(tmp_path, stage):
+def test_a_kill_during_schema_creation_leaves_an_empty_database_that_opens(tmp_path, stage):
     path = tmp_path / "fleet.db"
     script = f"""
 import os, sys

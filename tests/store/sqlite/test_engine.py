@@ -1,4 +1,4 @@
-"""The engine on SQLite: who runs where, what a group shares, and what happens when the disk does not play along."""
+"""The SQLite engine: group commit, disk failures, monotonic store time and the write-ahead log."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def gathered(store):
 
 @pytest.fixture
 def statements(store):
-    """What the write connection was told, without the rows' own statements."""
+    """Record the write connection's transaction control statements."""
     told = []
     words = ("BEGIN", "COMMIT", "ROLLBACK", "SAVEPOINT", "RELEASE")
     store._connection.set_trace_callback(lambda sql: told.append(sql) if sql.startswith(words) else None)
@@ -113,8 +113,8 @@ def test_waiting_transactions_share_one_commit(store, gathered, statements):
     assert statements.count("SAVEPOINT job") == 5
 
 
-def test_nobody_overtakes_those_that_wait(store):
-    """The connection is free for a moment between two groups; a new caller has to queue up all the same."""
+def test_a_new_caller_does_not_overtake_queued_ones(store):
+    """The connection is briefly free between two groups, but a new caller must still queue."""
     queue = store._queue
     order: list[str] = []
     first, second = (commit_queue.Job(name, partial(_noted, order, name)) for name in ("first", "second"))
@@ -133,7 +133,7 @@ def test_nobody_overtakes_those_that_wait(store):
     assert not writer.is_alive()
 
 
-def test_a_group_has_a_largest_size(store, gathered, statements, monkeypatch):
+def test_group_size_is_bounded(store, gathered, statements, monkeypatch):
     monkeypatch.setattr(commit_queue, "GROUP_MAX", 4)
     for number in range(10):
         gathered.add(f"w{number}", write)
@@ -141,7 +141,7 @@ def test_a_group_has_a_largest_size(store, gathered, statements, monkeypatch):
     assert statements.count("COMMIT") == 1 + 3
 
 
-def test_of_a_group_only_the_one_that_raises_is_rolled_back(store, gathered):
+def test_only_the_failing_member_of_a_group_is_rolled_back(store, gathered):
     heard = []
 
     def raises(tx):
@@ -182,7 +182,7 @@ def test_a_later_member_of_a_group_sees_what_an_earlier_one_wrote(store, gathere
     assert store.read(lambda tx: tx.facts.get("n")) == 2
 
 
-def test_nobody_is_answered_before_the_commit(store, gathered):
+def test_no_caller_returns_before_the_commit(store, gathered):
     order = []
     store._connection.set_trace_callback(lambda sql: order.append(sql) if sql == "COMMIT" else None)
     for name in "ab":
@@ -214,7 +214,7 @@ def test_an_interrupt_during_the_commit_passes_on_and_leaves_a_store_that_works(
     store.transact("goes on", write)
 
 
-def test_closing_finishes_what_waits(sqlite, store, gathered):
+def test_closing_completes_queued_transactions(sqlite, store, gathered):
     gathered.add("a", write)
     closing = threading.Thread(target=store.close)
     closing.start()
@@ -224,7 +224,7 @@ def test_closing_finishes_what_waits(sqlite, store, gathered):
     assert summaries(sqlite.open()) == {"x"}
 
 
-def test_too_many_waiting_are_refused_at_once(store, gathered, monkeypatch):
+def test_a_full_queue_refuses_at_once(store, gathered, monkeypatch):
     monkeypatch.setattr(commit_queue, "WAITING_MAX", 1)
     gathered.add("a", write)
     with pytest.raises(StoreUnavailable, match="wait for the database already"):
@@ -296,7 +296,7 @@ def test_a_full_disk_is_unavailable_and_nothing_is_kept(store):
     assert summaries(store) == {"x"}
 
 
-def test_where_sqlite_takes_back_one_statement_the_neighbours_are_committed(store, gathered):
+def test_a_statement_rollback_still_commits_the_rest_of_the_group(store, gathered):
     fill(store)
     gathered.add("before", write)
     gathered.add("full", large)
@@ -305,8 +305,8 @@ def test_where_sqlite_takes_back_one_statement_the_neighbours_are_committed(stor
     assert summaries(store) == {"x"}
 
 
-def test_where_sqlite_ends_the_transaction_nobody_of_the_group_is_told_success(store, gathered, statements):
-    """The savepoints of the neighbours go with it; and who was refused may have been so because of what they wrote."""
+def test_an_aborted_transaction_fails_its_whole_group(store, gathered, statements):
+    """All savepoints are lost, and a refusal may have depended on another member's writes."""
     heard = []
 
     def before(tx):
@@ -329,7 +329,7 @@ def test_where_sqlite_ends_the_transaction_nobody_of_the_group_is_told_success(s
     store.transact("goes on", write)
 
 
-def test_code_that_swallows_the_end_of_its_transaction_cannot_write_on(store, gathered):
+def test_code_that_swallows_an_abort_cannot_continue_writing(store, gathered):
     """What it wrote next would be a transaction of its own, committed at once."""
 
     def swallows(tx):
@@ -464,7 +464,7 @@ def test_the_newest_time_survives_a_restart_whatever_used_it(sqlite, store, act)
 
 
 @pytest.mark.req("POL-6")
-def test_the_ledgers_own_rows_are_a_second_witness_of_the_newest_time(sqlite, store):
+def test_ledger_rows_also_restore_the_newest_time(sqlite, store):
     decision = store.transact("decide", decide)
     store._connection.execute("DELETE FROM facts")
     store.close()
@@ -472,7 +472,7 @@ def test_the_ledgers_own_rows_are_a_second_witness_of_the_newest_time(sqlite, st
     assert now(sqlite.open()) > decision.at
 
 
-def test_time_that_was_told_to_a_reader_or_to_a_failed_transaction_is_not_taken_back(sqlite, store):
+def test_time_returned_to_a_reader_or_failed_transaction_never_goes_back(sqlite, store):
     told = now(store)
     sqlite.clock.step(-60)
     assert store.transact("now", lambda tx: tx.now()) > told
@@ -522,7 +522,7 @@ def test_the_stores_time_never_goes_back_and_never_repeats_whatever_the_clock_do
 # ---------------------------------------------------------------------------------------------- the write-ahead log
 
 
-def test_a_grown_log_is_emptied_when_nobody_waits(sqlite, store, monkeypatch):
+def test_a_large_wal_is_truncated_when_idle(sqlite, store, monkeypatch):
     monkeypatch.setattr(engine, "WAL_BYTES_MAX", 300_000)
     sizes = []
     for _ in range(30):
@@ -532,7 +532,7 @@ def test_a_grown_log_is_emptied_when_nobody_waits(sqlite, store, monkeypatch):
     assert max(sizes) <= 300_000 + 150_000
 
 
-def test_a_reader_in_the_way_of_the_checkpoint_loses_nothing_and_delays_nobody(sqlite, store, monkeypatch):
+def test_a_reader_that_blocks_a_checkpoint_loses_nothing_and_delays_no_writer(sqlite, store, monkeypatch):
     monkeypatch.setattr(engine, "WAL_BYTES_MAX", 300_000)
     inside, go = threading.Event(), threading.Event()
 

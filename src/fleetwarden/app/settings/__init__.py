@@ -223,7 +223,7 @@ class Settings(
         ge=1,
         le=86_400,
         alias="FLEET_PREPARED_TTL_S",
-        description="An authorised action that has not begun by then expires and releases its budget.",
+        description="An authorised action that has not started by then expires and releases its budget.",
     )
     fleet_lease_ttl_s: Finite = Field(
         default=15.0,
@@ -401,7 +401,7 @@ def _folder(config_dir: Path | None, environ: Mapping[str, str], working_dir: Pa
     source = "--config" if config_dir is not None else "FLEET_CONFIG"
     folder = working_dir / (config_dir if config_dir is not None else named)
     if not folder.is_dir():
-        reason = "does not exist" if not folder.exists() else "is no folder"
+        reason = "does not exist" if not folder.exists() else "is not a folder"
         raise Misconfigured(
             f"{source}: {folder} {reason}", hint="fleetwarden init DIR makes a configuration folder to start from"
         )
@@ -533,7 +533,9 @@ def _validated(
 def _contradictions(settings: Settings, written: Mapping[str, _Written]) -> Iterable[Problem]:
     gap, ttl = "FLEET_FENCE_GAP_MAX_S", "FLEET_LEASE_TTL_S"
     yield from _below(settings, written, gap, ttl, "a lease outlives the start of a call")
-    yield from _below(settings, written, "DEPLOY_WATCH_POLL", "DEPLOY_WATCH_WINDOW", "a watch looks before it ends")
+    yield from _below(
+        settings, written, "DEPLOY_WATCH_POLL", "DEPLOY_WATCH_WINDOW", "a watch must probe before it ends"
+    )
     halves = ("FLEET_HTTP_TLS_CERT_FILE", "FLEET_HTTP_TLS_KEY_FILE")
     given = [name for name in halves if getattr(settings, ALIASES[name]) is not None]
     if len(given) == 1:

@@ -45,7 +45,7 @@ def _items(call: Call, authority: Backend) -> Iterator[dict[str, Any]]:
 
 
 def _key(call: Call, given: Path | None) -> bytes | None:
-    """The key that was named, else that of this data folder unless another plane is meant.  Raises Misconfigured."""
+    """Return the given key, or the data folder's if the plane is local.  Raises Misconfigured."""
     if given is None:
         if call.names_a_plane:
             return None
@@ -100,7 +100,7 @@ def export(
         except FileExistsError as error:
             raise Conflict(f"{file} exists already; it is not overwritten", hint="name another file") from error
         except OSError as error:
-            if made:  # half an export would be taken for a whole one, and be in the way of the next
+            if made:  # a partial export could pass for a complete one, and would block a retry
                 file.unlink(missing_ok=True)
             raise Misconfigured(f"{file} cannot be written: {error.strerror}") from error
         except BaseException:

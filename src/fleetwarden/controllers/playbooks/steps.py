@@ -324,7 +324,7 @@ def _why(doing: PlaybookRun) -> str:
     if failed is None:
         return f"the playbook {doing.playbook} requested it"
     reason = str(failed.get("reason") or "")
-    return f"{failed.get('kind')} came to {str(failed.get('outcome')).replace('_', ' ')}" + (
+    return f"{failed.get('kind')} ended as {str(failed.get('outcome')).replace('_', ' ')}" + (
         f" ({reason})" if reason else ""
     )
 

@@ -161,5 +161,5 @@ def _scope(sample: SentSample, fleet: Fleet) -> tuple[Rejection, str] | None:
     workload = None if unit is None else fleet.catalogue.workloads.get(unit.workload)
     tenant = DEFAULT_TENANT if workload is None else workload.tenant
     if sample.tenant not in ("", tenant):
-        return Rejection.SCOPE, f"{sample.service} is of tenant {tenant!r}, not of {sample.tenant!r}"
+        return Rejection.SCOPE, f"{sample.service} belongs to tenant {tenant!r}, not {sample.tenant!r}"
     return None

@@ -64,7 +64,7 @@ _OUTCOMES = {
     "succeeded": "done",
     "failed": "failed",
     "simulated": "nothing was changed",
-    "abandoned": "never begun",
+    "abandoned": "never started",
 }
 
 
