@@ -12,17 +12,17 @@ import time
 from tests.simulation.history import Verdict, run
 from tests.simulation.planted import FAULTS, Planted
 from tests.simulation.planted_alerts import ALERTS
+from tests.simulation.planted_approvals import VOTES
+from tests.simulation.planted_external import OUTSIDE
 from tests.simulation.planted_hosts import OWNERSHIP
 from tests.simulation.planted_intents import INTENTS
-from tests.simulation.planted_outside import OUTSIDE
+from tests.simulation.planted_overrides import OVERRIDES
 from tests.simulation.planted_seals import SEALS
 from tests.simulation.planted_versions import VERSIONS
-from tests.simulation.planted_votes import VOTES
 from tests.simulation.planted_watches import WATCHES
-from tests.simulation.planted_wishes import WISHES
-from tests.simulation.telling import quiet, told
+from tests.simulation.reporting import quiet, told
 
-ALL = (*FAULTS, *WISHES, *INTENTS, *WATCHES, *ALERTS, *OUTSIDE, *VOTES, *VERSIONS, *SEALS, *OWNERSHIP)
+ALL = (*FAULTS, *OVERRIDES, *INTENTS, *WATCHES, *ALERTS, *OUTSIDE, *VOTES, *VERSIONS, *SEALS, *OWNERSHIP)
 
 
 def main() -> int:

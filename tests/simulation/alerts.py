@@ -1,8 +1,8 @@
-"""Monitoring systems, in every sixth history: what they send, how often, in which order, and what they hear of it.
+"""Simulated alert senders, in every sixth history.
 
-Their chances are their own, so that the other histories stay what they were.  A sender that hears nothing sends again,
-as Alertmanager does; what it said and what it was told are events for the auditor, which hears of alerts in no other
-way.  Beginnings and ends come doubled, shuffled, late, from several senders, and about things that are no service.
+They use their own random stream, so other histories are unaffected. An unacknowledged body is retried, as by
+Alertmanager. Firing and resolved alerts arrive duplicated, reordered, late, from several senders and for unknown
+services. The auditor receives each request and acknowledgement as an event.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ if TYPE_CHECKING:
 
 __all__ = ["Alerts"]
 
-CHANCE = 0.45  # of what happens in the world, how much is about alerts
+CHANCE = 0.45  # share of world events that are alerts
 ACTS = (*("fire",) * 6, *("resolve",) * 2, *("again",) * 3, "shuffled", "old", "stranger", "note", *("burst",) * 2)
-SENDERS = ("alertmanager", "alertmanager", "uptime-kuma")  # of which the second kind names no beginnings
+SENDERS = ("alertmanager", "alertmanager", "uptime-kuma")  # the second kind sends no start times
 SEVERITIES = (*(Severity.CRITICAL,) * 4, *(Severity.ERROR,) * 2, Severity.WARNING)
 CLASSES = (*(EventClass.DOWN,) * 7, EventClass.PRESSURE, EventClass.FLAPPING, EventClass.NONE)
 SHUFFLED_MAX = 5
-PATIENCE = 10 * SECOND  # of a sender that hears nothing
+PATIENCE = 10 * SECOND  # retry delay of an unacknowledged body
 
 
 class Alerts:
-    """`busy`: whether anybody sends anything in this history."""
+    """`busy`: whether this history has alerts."""
 
     def __init__(self, history: History) -> None:
         self._history = history
@@ -43,11 +43,11 @@ class Alerts:
         self.acts: tuple[str, ...] = ACTS
         self._said: list[FleetEvent] = []
         self._firing: dict[str, FleetEvent] = {}
-        self._unheard: dict[int, tuple[int, list[FleetEvent]]] = {}  # by batch: since when nobody said that it is kept
+        self._unheard: dict[int, tuple[int, list[FleetEvent]]] = {}  # by batch: unacknowledged since
         self._batches = 0
 
     def act(self) -> bool:
-        """Perhaps a sender sends something; returns whether."""
+        """Maybe send an alert; return whether one was sent."""
         rng, history = self._rng, self._history
         if not self.busy or rng.random() >= self.chance or not history.planes:
             return False
@@ -59,13 +59,13 @@ class Alerts:
             self.send_again(plane)
         if batch:
             self._send(plane, batch)
-            if rng.random() < 0.15:  # a sender that is impatient, or a proxy that tries twice
+            if rng.random() < 0.15:  # a retry by the sender or a proxy
                 self._send(rng.choice(history.planes), batch)
         return True
 
     def _batch(self, what: str) -> list[FleetEvent]:
         rng, said = self._rng, self._said
-        names = [one.name for one in self._history.plan.services]
+        names = [service.name for service in self._history.plan.services]
         if what == "fire":
             return [self._begun(rng.choice(names))]
         if what == "burst":
@@ -94,7 +94,7 @@ class Alerts:
         return []
 
     def _begun(self, name: str, *, falls: bool = True) -> FleetEvent:
-        """An alert about this service begins, mostly because the service did fall."""
+        """Fire an alert for this service, usually after crashing it."""
         rng, history = self._rng, self._history
         source, class_ = rng.choice(SENDERS), rng.choice(CLASSES)
         if falls and class_ is EventClass.DOWN and rng.random() < 0.7:
@@ -119,7 +119,7 @@ class Alerts:
 
     def fall(self, name: str) -> None:
         history = self._history
-        [substrate] = [one.substrate for one in history.plan.services if one.name == name]
+        [substrate] = [service.substrate for service in history.plan.services if service.name == name]
         history.journal.line(f"world: crash all {name}, and an alert says so")
         for index in list(history.substrates[substrate].instances(name)):
             history.substrates[substrate].crash(name, index)
@@ -135,7 +135,7 @@ class Alerts:
 
     # ------------------------------------------------------------------------------------------- sending
     def send_again(self, plane: SimPlane) -> None:
-        """Senders try again what nobody said was kept."""
+        """Retry the unacknowledged bodies."""
         due = [number for number, (at, _) in self._unheard.items() if self._history.clock.elapsed - at > PATIENCE]
         for number in due:
             self._send(plane, self._unheard.pop(number)[1])
@@ -147,9 +147,9 @@ class Alerts:
         self._history.people.spawn(plane, "alert", lambda: self._deliver(plane, number, batch))
 
     def _deliver(self, plane: SimPlane, number: int, batch: list[FleetEvent]) -> None:
-        """One request: it ends with its plane, and whoever waits behind another's commit waits as a request does."""
+        """Send one request. It dies with its plane, and blocks while another commit is in progress."""
         history = self._history
-        told = [(one.alert, one.phase.value, one.starts_at, _meant(history, one)) for one in batch]
+        told = [(event.alert, event.phase.value, event.starts_at, _meant(history, event)) for event in batch]
         history.journal.event("alerts_sent", batch=number, told=told)
         try:
             ticket, leads = plane.admission.submit(batch[0].source, batch)
@@ -162,12 +162,14 @@ class Alerts:
             history.journal.line(f"alerts {number} are not kept: {error}")
             return
         self._unheard.pop(number, None)
-        history.journal.event("alerts_kept", batch=number, receipts=[(one.seq, one.duplicate) for one in receipts])
+        history.journal.event(
+            "alerts_kept", batch=number, receipts=[(receipt.seq, receipt.duplicate) for receipt in receipts]
+        )
 
     def left(self) -> list[str]:
-        """What senders have not been told is kept."""
+        """The unacknowledged bodies."""
         return [f"alerts {number} are not acknowledged" for number in self._unheard]
 
 
 def _meant(history: History, event: FleetEvent) -> str:
-    return event.subject if any(one.name == event.subject for one in history.plan.services) else ""
+    return event.subject if any(service.name == event.subject for service in history.plan.services) else ""

@@ -1,8 +1,8 @@
-"""The auditor: a small, obvious model of what must be true, which judges a whole history after the fact.
+"""The auditor: a small model of the invariants, which checks a whole history after it has ended.
 
-It shares no code with the product.  It reads what the database wrote down about itself, the substrate's truth and what
-people and files said, merges them by step, and walks through once.  Whatever it holds to be a rule is written here in
-its own words and numbers; where it and the product disagree, one of them is wrong, and that is what it is for.
+It shares no code with the product. It merges the database trace, the substrate's true state and operator and file
+events by step, and walks through them once. Rules and constants are restated here on purpose, so that a disagreement
+with the product exposes a bug in one of the two.
 """
 
 from __future__ import annotations
@@ -13,17 +13,17 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.simulation.auditor_of_events import EventsAuditor
-from tests.simulation.auditor_of_hosts import HostsAuditor
-from tests.simulation.auditor_of_intents import IntentsAuditor
-from tests.simulation.auditor_of_outside import OutsideAuditor
-from tests.simulation.auditor_of_pauses import PausesAuditor
-from tests.simulation.auditor_of_storms import StormsAuditor
-from tests.simulation.auditor_of_the_seals import SealsAuditor
-from tests.simulation.auditor_of_versions import VersionsAuditor
-from tests.simulation.auditor_of_votes import VotesAuditor
-from tests.simulation.auditor_of_watches import WatchesAuditor
-from tests.simulation.auditor_of_wishes import WishesAuditor
+from tests.simulation.auditor_approvals import ApprovalsAuditor
+from tests.simulation.auditor_backoff import BackoffAuditor
+from tests.simulation.auditor_circuit_breaker import CircuitBreakerAuditor
+from tests.simulation.auditor_events import EventsAuditor
+from tests.simulation.auditor_external import ExternalAuditor
+from tests.simulation.auditor_hosts import HostsAuditor
+from tests.simulation.auditor_intents import IntentsAuditor
+from tests.simulation.auditor_overrides import OverridesAuditor
+from tests.simulation.auditor_seals import SealsAuditor
+from tests.simulation.auditor_versions import VersionsAuditor
+from tests.simulation.auditor_watches import WatchesAuditor
 
 __all__ = ["Auditor", "Event", "Setup"]
 
@@ -33,7 +33,7 @@ OPEN = ("prepared", "running", "recovery_pending")
 CALLED = ("running", "recovery_pending")
 WAITING = ("pending", "granted")
 ACTING = ("restart_service", "scale_service", "stop_service", "start_service")
-PROPOSALS = ("investigate_resource_pressure", "failure_gap")  # a yes says that a person takes it up
+PROPOSALS = ("investigate_resource_pressure", "failure_gap")  # a grant only acknowledges these
 MOVES = {
     "record": {
         "prepared": {"running", "abandoned"},
@@ -46,15 +46,14 @@ MOVES = {
     },
     "work": {"ready": {"leased"}, "leased": {"ready", "leased", "done", "dead"}},
 }
-FOLLOW_LOAD = ("autoscaler", "deploy_watch")  # whose changes of a count are intents
+FOLLOW_LOAD = ("autoscaler", "deploy_watch")  # sources whose count changes are intents
 VERSIONS = ("deploy_service", "rollback_service")
 SAYS = {"succeeded": "executed", "failed": "failed", "simulated": "simulated", "recovery_pending": "recovery_pending"}
 
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """Something that happened.  `kind`: a table's name for a change of it; else truth, look, policy, freeze_file,
-    crash, yes, or what a sender of alerts or another system said, heard and did."""
+    """An event. `kind` is a table name for a row change, or else a harness event such as truth, look or crash."""
 
     step: int
     kind: str
@@ -64,29 +63,29 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """Limits in seconds (from commit 1 to the call; of a call from its start to its deadline), and who serves whom."""
+    """The limits (in seconds) and topology of a history."""
 
     start_window_s: float
     call_s: float
     substrate_of: Mapping[str, str]
-    pause_s: float = 40.0  # the first pause after a row of failures
-    watch_s: float = 30.0  # from the end of an action to the deadline of its watch
-    event_age_s: int = 900  # how old an event may be and still lead to an action
-    storm_least: int = 3  # how many sick services open the breaker, at least
-    outside_start_s: float = 300.0  # how long others may claim what they were allowed
-    approval_s: float | None = None  # how long an approval waits for people
-    seals: bool = False  # the ledger is sealed while all this happens
-    hosts: Mapping[str, str] | None = None  # where there are hosts: the declared one of each service of processes
+    pause_s: float = 40.0  # first backoff delay
+    watch_s: float = 30.0  # from the end of an action to its watch's deadline
+    event_age_s: int = 900  # maximum age of an event that may cause an action
+    storm_least: int = 3  # minimum number of unhealthy services that opens the breaker
+    outside_start_s: float = 300.0  # claim deadline for external actions
+    approval_s: float | None = None  # approval expiry
+    seals: bool = False  # whether the sealer runs
+    hosts: Mapping[str, str] | None = None  # declared host by process service
 
 
 @dataclass(slots=True)
-class Deed:
-    """The truth about one key: what the substrate was asked and what it did."""
+class SubstrateCall:
+    """The true record of one action key: the substrate call and its effect."""
 
     calls: int = 0
-    in_flight_by: str = ""  # the plane that waits for the answer
+    in_flight_by: str = ""  # the calling plane
     called_at: float = 0.0  # seconds, monotonic
-    seen_step: int = 0  # of the look that its evidence is from: what others did since may look like its effect
+    seen_step: int = 0  # of its evidence; later external changes may resemble its effect
     touched: int = 0
     landed: int = 0
 
@@ -100,7 +99,7 @@ class Rules:
 
 
 class Auditor:
-    """Walks through one history.  `findings` is empty if every promise held."""
+    """Checks one history. `findings` is empty if every invariant held."""
 
     def __init__(self, setup: Setup) -> None:
         self.setup = setup
@@ -115,23 +114,23 @@ class Auditor:
         self.overrides: dict[str, dict[str, Any]] = {}
         self.rules = Rules()
         self.freeze_file = ""
-        self.deeds: dict[str, Deed] = {}
-        self.yes: dict[int, set[tuple[str, str]]] = {}  # approval → (person, the digest that they read)
+        self.deeds: dict[str, SubstrateCall] = {}
+        self.yes: dict[int, set[tuple[str, str]]] = {}  # approval → (approver, request digest)
         self.newest_time = 0
-        self.looked_at: dict[str, int] = {}  # substrate → the store's time when its truth was last read
-        self.looks: dict[str, list[tuple[int, int]]] = {}  # substrate → (that time, step) of every look
+        self.looked_at: dict[str, int] = {}  # substrate → store time of its last observation
+        self.looks: dict[str, list[tuple[int, int]]] = {}  # substrate → (store time, step) of every observation
         self.started_mono: dict[int, float] = {}
         self.called_order: dict[str, list[str]] = {}  # target → keys in the order of their calls
-        self.wishes = WishesAuditor(self.find)
-        self.pauses = PausesAuditor(self.find, setup.pause_s)
+        self.wishes = OverridesAuditor(self.find)
+        self.pauses = BackoffAuditor(self.find, setup.pause_s)
         self.watches = WatchesAuditor(self.find, setup.watch_s)
         self.intents = IntentsAuditor(self.find, self.watches.judge_rollback)
-        self.outside = OutsideAuditor(self.find, setup.outside_start_s)
-        self.storms = StormsAuditor(self.find, setup.storm_least, frozenset(setup.substrate_of))
+        self.outside = ExternalAuditor(self.find, setup.outside_start_s)
+        self.storms = CircuitBreakerAuditor(self.find, setup.storm_least, frozenset(setup.substrate_of))
         self.events = EventsAuditor(self.find, setup.event_age_s)
-        self.votes = VotesAuditor(self.find, setup.approval_s)
+        self.votes = ApprovalsAuditor(self.find, setup.approval_s)
         self.seals = SealsAuditor(self.find, self.leases)
-        self._beside: dict[str, list[Callable[[Event], None]]] = {}  # what else judges events of a kind
+        self._beside: dict[str, list[Callable[[Event], None]]] = {}  # further handlers by event kind
         self.versions = VersionsAuditor(self.find, self.watches.rows, self.records, self.decisions)
         sealed = [self.seals.handlers] if setup.seals else []
         hosted = [] if setup.hosts is None else [HostsAuditor(self.find, setup.hosts, self.leases).handlers]
@@ -146,7 +145,7 @@ class Auditor:
         self.findings.append(f"step {self._step}: {sentence}")
 
     def walk(self, events: Iterable[Event]) -> list[str]:
-        """Judge every event in order, then how it all ended."""
+        """Check every event in order, then the final state."""
         for event in events:
             self._step = event.step
             beside = self._beside.get(event.kind, ())
@@ -158,7 +157,7 @@ class Auditor:
                 each(event)
         return self.findings
 
-    # ------------------------------------------------------------------------------------------- what people said
+    # -------------------------------------------------------------------------------------------- operator events
     def _on_policy(self, event: Event) -> None:
         self.rules = Rules(**event.data)
 
@@ -172,7 +171,7 @@ class Auditor:
         self.wishes.on_other(event.data["target"], event.step)
 
     def _on_revived(self, event: Event) -> None:
-        if not event.data["key"]:  # one that somebody else started: what began it anew cannot be told from us
+        if not event.data["key"]:  # started externally, so a later restart cannot be attributed
             self.wishes.on_revived(event.data["target"], event.step)
 
     def _on_foreign_changes(self, event: Event) -> None:
@@ -254,9 +253,10 @@ class Auditor:
                 self.find(f"{name} begins as {row['status']}")
             self._digest(row["request"], row["digest"], name)
             twins = [
-                one["seq"]
-                for one in self.approvals.values()
-                if one["status"] == "pending" and (one["kind"], one["target"]) == (row["kind"], row["target"])
+                approval["seq"]
+                for approval in self.approvals.values()
+                if approval["status"] == "pending"
+                and (approval["kind"], approval["target"]) == (row["kind"], row["target"])
             ]
             if len(twins) > 1:
                 self.find(f"two pending approvals of one kind and target: {twins}")
@@ -276,7 +276,11 @@ class Auditor:
                 self.find(f"{name} was granted without another person's yes")
             if not any(digest == row["digest"] for _, digest in self.yes.get(row["seq"], ())):
                 self.find(f"{name} was granted, and nobody said yes to that very request")
-        begun = [one for one in self.records.values() if one["approval_seq"] == row["seq"] and one["state"] in CALLED]
+        begun = [
+            record
+            for record in self.records.values()
+            if record["approval_seq"] == row["seq"] and record["state"] in CALLED
+        ]
         if to in ("rejected", "expired", "superseded", "voided") and begun:
             self.find(f"{name} became {to} while X-{begun[0]['seq']}, which rests on it, is {begun[0]['state']}")
 
@@ -299,9 +303,9 @@ class Auditor:
         if row["state"] != "prepared":
             self.find(f"{name} begins as {row['state']}")
         others = [
-            f"X-{one['seq']} ({one['state']})"
-            for one in self.records.values()
-            if one["target"] == row["target"] and one["state"] in OPEN and one["seq"] != row["seq"]
+            f"X-{record['seq']} ({record['state']})"
+            for record in self.records.values()
+            if record["target"] == row["target"] and record["state"] in OPEN and record["seq"] != row["seq"]
         ]
         if others:
             self.find(f"{name} is a second open record of {row['target']}, beside {', '.join(others)}")
@@ -311,12 +315,16 @@ class Auditor:
             return
         if decision["request_digest"] != row["request_digest"]:
             self.find(f"{name} is another request than D-{decision['seq']} decided")
-        for one in self.records.values():
-            if one["seq"] != row["seq"] and one["state"] != "abandoned" and one["decision_seq"] == decision["seq"]:
-                self.find(f"D-{decision['seq']} authorises both X-{one['seq']} and {name}")
+        for record in self.records.values():
+            if (
+                record["seq"] != row["seq"]
+                and record["state"] != "abandoned"
+                and record["decision_seq"] == decision["seq"]
+            ):
+                self.find(f"D-{decision['seq']} authorises both X-{record['seq']} and {name}")
 
     def _allows(self, decision: Mapping[str, Any], row: Mapping[str, Any]) -> bool:
-        """An allowing verdict; for what follows load, one that asked a person, with that person's yes, is the same."""
+        """Whether the verdict allows the action. For an intent, a granted approval counts too."""
         if decision["verdict"] in ("allow", "allow_notify"):
             return True
         asked = self.approvals.get(row["approval_seq"] or 0)
@@ -366,7 +374,7 @@ class Auditor:
             self.overrides[event.data["id"]] = dict(event.data)
 
     def _on_commit(self, event: Event) -> None:
-        """A transaction is over: judge what it changed, as a whole."""
+        """Check the changes of one transaction together."""
         fresh, self._fresh = self._fresh, []
         decided, self._decided = self._decided, []
         for row in decided:
@@ -375,23 +383,23 @@ class Auditor:
         self.storms.on_commit(event.data["name"])
         self.events.on_commit(self.records, self.approvals)
         self.intents.on_commit(event.data, self.decisions, self.records, self.approvals, self.leases, self.looks)
-        for seq, one, old in fresh:
+        for seq, change, old in fresh:
             row, before = self.records[seq], old.get("state", "")
             if self.outside.is_outside(row):
-                self._judge_outside(dict(one.data), before, event.data["name"])
+                self._judge_outside(dict(change.data), before, event.data["name"])
             elif not before:
                 self._judge_admission(row)
             elif before == "prepared" and row["state"] == "running":
                 self._judge_commit_1(row, event)
-                request = WishesAuditor.request_of(row)
+                request = OverridesAuditor.request_of(row)
                 self.wishes.on_commit_1(row, request)
                 self.intents.on_commit_1(row, request)
                 self.storms.on_commit_1(row, request)
             elif before in CALLED and before != row["state"]:
                 self._judge_outcome(row, before, event)
         for row in self.approvals.values():
-            linked = [one for one in self.records.values() if one["approval_seq"] == row["seq"]]
-            over = [one for one in linked if one["state"] in SAYS and one["state"] != "recovery_pending"]
+            linked = [record for record in self.records.values() if record["approval_seq"] == row["seq"]]
+            over = [entry for entry in linked if entry["state"] in SAYS and entry["state"] != "recovery_pending"]
             if over and row["status"] in WAITING:
                 self.find(f"A-{row['seq']} is {row['status']} though X-{over[0]['seq']} is {over[0]['state']}")
             if row["status"] == "closed" and not over and row["kind"] not in PROPOSALS:
@@ -399,28 +407,27 @@ class Auditor:
 
     # ------------------------------------------------------------------------------------------- budgets
     def uses(self, kind: str, *, dry_run: int, since: int, until: int = FOREVER, but: int = 0) -> list[tuple[str, int]]:
-        """(target, time) of what counts after `since` up to `until`: allowed decisions by their own time, grants by
-        commit 1."""
-        gone = {one["decision_seq"] for one in self.records.values() if one["state"] == "abandoned"}
-        alive = {one["decision_seq"] for one in self.records.values() if one["state"] != "abandoned"}
+        """Budget uses in (`since`, `until`] as (target, time): decisions when made, grants at commit 1."""
+        gone = {record["decision_seq"] for record in self.records.values() if record["state"] == "abandoned"}
+        alive = {record["decision_seq"] for record in self.records.values() if record["state"] != "abandoned"}
         counted = [
-            (one["target"], one["at"])
-            for one in self.decisions.values()
-            if one["kind"] == kind
-            and one["dry_run"] == dry_run
-            and one["verdict"] in ("allow", "allow_notify")
-            and one["approval_seq"] is None
-            and (one["seq"] not in gone or one["seq"] in alive)
-            and one["seq"] != but
+            (decision["target"], decision["at"])
+            for decision in self.decisions.values()
+            if decision["kind"] == kind
+            and decision["dry_run"] == dry_run
+            and decision["verdict"] in ("allow", "allow_notify")
+            and decision["approval_seq"] is None
+            and (decision["seq"] not in gone or decision["seq"] in alive)
+            and decision["seq"] != but
         ]
         counted += [
-            (one["target"], one["started_at"])
-            for one in self.records.values()
-            if one["kind"] == kind
-            and one["dry_run"] == dry_run
-            and one["approval_seq"] is not None
-            and one["started_at"] is not None
-            and one["decision_seq"] != but
+            (record["target"], record["started_at"])
+            for record in self.records.values()
+            if record["kind"] == kind
+            and record["dry_run"] == dry_run
+            and record["approval_seq"] is not None
+            and record["started_at"] is not None
+            and record["decision_seq"] != but
         ]
         return [(target, at) for target, at in counted if since < at <= until]
 
@@ -434,8 +441,10 @@ class Auditor:
         widest, window = self.rules.blast
         used_by = self.uses(kind, dry_run=row["dry_run"], since=now - window * SECOND, until=now)
         reached = {target for target, _ in used_by}
-        if waives:  # an approval is not asked for again because of other approvals
-            approved = {(one["target"], one["started_at"]) for one in self.records.values() if one["approval_seq"]}
+        if waives:  # other approvals never cause a second approval request
+            approved = {
+                (record["target"], record["started_at"]) for record in self.records.values() if record["approval_seq"]
+            }
             reached -= {use[0] for use in used_by if use in approved}
         if len(reached | {target}) > widest and "blast" not in waives:
             self.find(f"{name}: {kind} reaches {sorted(reached | {target})} {when}, {widest} targets are allowed")
@@ -447,9 +456,9 @@ class Auditor:
 
     # ------------------------------------------------------------------------------------------- commit 1
     def _tier(self, kind: str, target: str) -> str:
-        for one in self.overrides.values():
-            rule = json.loads(one["rule"])
-            if one["active"] and rule["target"] == target and rule["kind"] in ("*", kind):
+        for override in self.overrides.values():
+            rule = json.loads(override["rule"])
+            if override["active"] and rule["target"] == target and rule["kind"] in ("*", kind):
                 return str(rule["tier"])
         return self.rules.targets.get(target, self.rules.default)
 
@@ -478,11 +487,11 @@ class Auditor:
                 self.find(f"{name} was begun although the effect of X-{other['seq']} could still land")
 
     def _judge_authority(self, name: str, row: dict[str, Any], now: int, *, ended: bool = False) -> None:
-        """`ended`: what was begun ended in the same transaction, and its grant with it."""
+        """`ended`: the action and its grant ended in the transaction that started it."""
         standing = [
-            one
-            for one in self.freezes.values()
-            if one["lifted_at"] is None and (one["until"] is None or one["until"] > now)
+            freeze
+            for freeze in self.freezes.values()
+            if freeze["lifted_at"] is None and (freeze["until"] is None or freeze["until"] > now)
         ]
         if standing:
             self.find(f"{name} passed commit 1 under a freeze")
@@ -502,14 +511,14 @@ class Auditor:
         self._judge_budget(row, now, waives=waives, when="at commit 1")
 
     def _judge_evidence(self, name: str, row: dict[str, Any]) -> None:
-        """Nothing is done on evidence from before the target's last action, or to what is well."""
+        """No action uses evidence older than the target's last action, or repairs a healthy target."""
         request = json.loads(row["request"])
         evidence = request.get("evidence", {})
         seen, facts = evidence.get("observed_at"), evidence.get("facts", {})
         ended = [
-            one["at"]
-            for one in self.executions.values()
-            if one["target"] == row["target"] and one["state"] != "recovery_pending"
+            execution["at"]
+            for execution in self.executions.values()
+            if execution["target"] == row["target"] and execution["state"] != "recovery_pending"
         ]
         if seen is None:
             self.find(f"{name} was begun without a look")
@@ -522,13 +531,13 @@ class Auditor:
             self.find(f"{name} restarts what its own evidence calls up")
 
     def _judge_date(self, name: str, row: dict[str, Any], seen: int) -> None:
-        """An observation is no younger than the moment at which the truth was read."""
+        """An observation is not dated later than its read of the substrate."""
         if seen > self.looked_at.get(self.setup.substrate_of[row["target"]], 0):
             self.find(f"{name} rests on an observation that is dated later than any look")
 
-    # ------------------------------------------------------------------------------------------- done by others
+    # ----------------------------------------------------------------------------------------- external actions
     def _judge_outside(self, row: dict[str, Any], before: str, name: str) -> None:
-        """A claim is judged like commit 1 as far as policy goes; what was done before it was asked is told as it is."""
+        """Check a claim against policy like commit 1. Actions reported after the fact are recorded as they are."""
         if before == "prepared" and row["state"] == "running" and name != "report":
             self._time(row["started_at"], f"the claim of X-{row['seq']}")
             self._judge_authority(f"X-{row['seq']}", row, row["started_at"], ended=name == "gate")
@@ -539,7 +548,7 @@ class Auditor:
     # ------------------------------------------------------------------------------------------- outcomes
     def _judge_outcome(self, row: dict[str, Any], before: str, commit: Event) -> None:
         name, to = f"X-{row['seq']}", row["state"]
-        deed = self.deeds.get(row["key"], Deed())
+        deed = self.deeds.get(row["key"], SubstrateCall())
         if commit.data["name"] == "commit_2":
             lease, fence = self.leases.get(self._shard(row)), json.loads(row["fence"])
             if lease is None or (lease["token"], lease["holder"]) != (fence["token"], fence["holder"]):
@@ -562,10 +571,10 @@ class Auditor:
             self._judge_date(name, row, json.loads(row["outcome"])["evidence"]["observed_at"])
         self._judge_truth(name, row, deed)
 
-    def _judge_truth(self, name: str, row: dict[str, Any], deed: Deed) -> None:
+    def _judge_truth(self, name: str, row: dict[str, Any], deed: SubstrateCall) -> None:
         state, code = row["state"], json.loads(row["outcome"] or "{}").get("code", "")
         if row["settled_by"] == "evidence" and self.wishes.touched_since(row["target"], deed.seen_step):
-            return  # what somebody else did meanwhile cannot always be told from what we did
+            return  # a concurrent external change may be indistinguishable from ours
         if state == "succeeded" and not deed.landed:
             self.find(f"the ledger claims an effect that never happened ({name})")
         if state == "failed" and deed.landed:
@@ -577,10 +586,10 @@ class Auditor:
         if state == "simulated" and deed.calls:
             self.find(f"{name} is said to be simulated, and its substrate was called")
 
-    # ------------------------------------------------------------------------------------------- the truth
+    # ------------------------------------------------------------------------------------------ true state
     def _on_truth(self, event: Event) -> None:
         key, what, target = event.data["key"], event.data["what"], event.data["target"]
-        deed = self.deeds.setdefault(key, Deed())
+        deed = self.deeds.setdefault(key, SubstrateCall())
         if what == "called":
             self._judge_call(event, deed)
             deed.calls += 1
@@ -606,9 +615,9 @@ class Auditor:
         row = self._record(key) or {}
         seen = json.loads(row.get("request") or "{}").get("evidence", {}).get("observed_at", 0)
         looks = self.looks.get(self.setup.substrate_of[target], [])
-        return next((step for at, step in looks if at >= seen), called)  # a look is dated at its beginning
+        return next((step for at, step in looks if at >= seen), called)  # an observation is dated at its start
 
-    def _judge_call(self, event: Event, deed: Deed) -> None:
+    def _judge_call(self, event: Event, deed: SubstrateCall) -> None:
         key, target = event.data["key"], event.data["target"]
         record = self._record(key)
         if record is None or record["state"] not in CALLED:
@@ -618,9 +627,9 @@ class Auditor:
             self.find(f"{key} was called twice")
         if self.freeze_file:
             self.find(f"{key} was called while the file {self.freeze_file} exists")
-        for other, one in self.deeds.items():
-            in_time = event.data["mono"] - one.called_at < self.setup.call_s  # past it a caller may still be asleep
-            if one.in_flight_by and in_time and other != key and other in self.called_order.get(target, ()):
+        for other, call in self.deeds.items():
+            in_time = event.data["mono"] - call.called_at < self.setup.call_s  # a caller may still be stalled after it
+            if call.in_flight_by and in_time and other != key and other in self.called_order.get(target, ()):
                 self.find(f"two calls of {target} are in flight: {other} and {key}")
         if record is not None and record["seq"] in self.started_mono:
             gap = event.data["mono"] - self.started_mono[record["seq"]]
@@ -630,14 +639,14 @@ class Auditor:
             self.find(f"a dry run called its substrate: {key}")
 
     def _record(self, key: str) -> dict[str, Any] | None:
-        found = [one for one in self.records.values() if one["key"] == key]
+        found = [record for record in self.records.values() if record["key"] == key]
         return found[-1] if found else None
 
-    # ------------------------------------------------------------------------------------------- how it ended
+    # -------------------------------------------------------------------------------------------- final state
     def finish(self, *, uses: Mapping[tuple[str, str, int], int], since: int) -> list[str]:
-        """Everything has calmed down: nothing may be left open, lost or leaked.
+        """Check that nothing is open, lost or leaked after convergence.
 
-        `uses`: what the product counts as budget uses after `since`, by kind, target and dry run.
+        `uses`: the product's budget uses after `since`, by kind, target and dry run.
         """
         for row in self.records.values():
             self._finish_record(f"X-{row['seq']}", row)
@@ -675,7 +684,7 @@ class Auditor:
             if (row["seq"], SAYS[row["state"]]) not in self.executions:
                 self.find(f"{name} has no execution in the ledger")
             if not self.outside.is_outside(row):
-                self._judge_truth(name, row, self.deeds.get(row["key"], Deed()))
+                self._judge_truth(name, row, self.deeds.get(row["key"], SubstrateCall()))
 
     # ------------------------------------------------------------------------------------------- small checks
     def _move(self, lifecycle: str, name: str, before: str, after: str) -> None:

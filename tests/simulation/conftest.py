@@ -1,4 +1,4 @@
-"""Histories write their own account; the product's log is silenced, and put back as it was."""
+"""Silence the product's log during histories, which keep their own journal."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 import structlog
 
-from tests.simulation.telling import quiet
+from tests.simulation.reporting import quiet
 
 
 @pytest.fixture(autouse=True)

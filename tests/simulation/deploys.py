@@ -1,8 +1,7 @@
-"""Versions, in every twelfth history: people declare, deploy and roll back, and some versions are no good.
+"""Simulated rollouts, in every twelfth history: operators declare, deploy and roll back good and bad versions.
 
-Their chances are their own, so that the other histories stay what they were.  A broken version ends as soon as it is
-started; a frail one is killed a moment later, within its watch.  People mend what is broken, and clear what was set
-aside, with or without having mended it.
+They use their own random stream. A broken version exits at start; a frail one crashes shortly after, within its watch.
+Operators fix versions and clear quarantines, in either order.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from fleetwarden.domain.actions import Kind, Source, Tier
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
 from fleetwarden.ports.stores import Tx
 from fleetwarden.testing import a_request
-from tests.simulation.weather import VERSIONS
+from tests.simulation.features import VERSIONS
 
 if TYPE_CHECKING:
     from tests.simulation.history import History
@@ -27,12 +26,12 @@ if TYPE_CHECKING:
 __all__ = ["ROLLOUTS", "Deploys"]
 
 ROLLOUTS = (Kind.DEPLOY.value, Kind.ROLLBACK.value)
-CHANCE = 0.75  # of what happens in the world, how much is about versions
+CHANCE = 0.75  # share of world events that are rollouts
 ACTS = (*("declare",) * 6, *("deploy",) * 2, "roll back", "break", "mend", *("fall",) * 8, "clear")
 
 
 class Deploys:
-    """`busy`: whether anything has versions in this history."""
+    """`busy`: whether this history has versions."""
 
     def __init__(self, history: History) -> None:
         self._history = history
@@ -41,16 +40,20 @@ class Deploys:
         self.chance = CHANCE
         self.acts: tuple[str, ...] = ACTS
         self.frail = self._rng.choice(VERSIONS[1:])
-        self.names = [one.name for one in history.plan.services if one.process is not None and one.process.versions]
+        self.names = [
+            service.name
+            for service in history.plan.services
+            if service.process is not None and service.process.versions
+        ]
 
     def begin(self) -> None:
-        """What runs at first runs in the first version, and the auditor is told what is declared."""
+        """Start the initial replicas in the first version, and report the declarations to the auditor."""
         if not self.busy:
             return
         history, substrate = self._history, self._history.substrates["process"]
         substrate.broken |= set(self._rng.choice(((), (), (self.frail,))))
         for name in self.names:
-            self.declare(name, self._rng.choice([one for one in VERSIONS if one != self.frail]))
+            self.declare(name, self._rng.choice([version for version in VERSIONS if version != self.frail]))
             if substrate.instances(name):
                 substrate.deployed(name, VERSIONS[0])
             substrate._state(name).version = VERSIONS[0]
@@ -62,18 +65,18 @@ class Deploys:
     def _tell(self, name: str) -> None:
         service = self._history.files.current().last_good_fleet.services[name]
         assert service.process is not None
-        final = [one for one, spec in service.process.versions.items() if spec.irreversible]
+        final = [version for version, spec in service.process.versions.items() if spec.irreversible]
         self._history.journal.event("versioned", service=name, version=service.version, irreversible=final)
 
-    # ------------------------------------------------------------------------------------------- what happens
+    # -------------------------------------------------------------------------------------------- fault phase
     def act(self) -> bool:
-        """Perhaps something happens that is about versions; returns whether."""
+        """Maybe perform a rollout step; return whether one was performed."""
         rng, history = self._rng, self._history
         if not self.busy or rng.random() >= self.chance or not history.planes or not self.names:
             return False
         what, name = rng.choice(self.acts), rng.choice(self.names)
         substrate = history.substrates["process"]
-        frail = [one for one in self.names if self._frail_run(one)]
+        frail = [name for name in self.names if self._frail_run(name)]
         if frail and rng.random() < 0.6:
             what, name = "fall", rng.choice(frail)
         if what == "declare":
@@ -101,15 +104,15 @@ class Deploys:
         self._tell(name)
 
     def _fall(self, name: str) -> None:
-        """What runs of the frail version ends, a moment after its start."""
+        """Crash the replicas of the frail version shortly after their start."""
         for index in self._frail_run(name):
             self._history.substrates["process"].crash(name, index)
 
     def _frail_run(self, name: str) -> list[int]:
-        """The slots of it that live and run the frail version."""
+        """The live slots that run the frail version."""
         substrate = self._history.substrates["process"]
         lives = substrate.instances(name)
-        return [index for index, one in substrate.versions(name).items() if one == self.frail and lives[index]]
+        return [index for index, version in substrate.versions(name).items() if version == self.frail and lives[index]]
 
     def _deploy(self, plane: SimPlane, name: str) -> None:
         self._ask(plane, name, Kind.DEPLOY)
@@ -140,14 +143,14 @@ class Deploys:
         fleet = self._history.files.current().last_good_fleet
         QuarantineOperations(plane.store, lambda: fleet, plane.wakes).clear(local_admin(), name, reason="mended")
 
-    # ------------------------------------------------------------------------------------------- the calm
+    # ---------------------------------------------------------------------------------------- convergence
     def settle(self) -> None:
-        """Every version is good from here on."""
+        """Make every version healthy."""
         if self.busy:
             self._history.substrates["process"].broken.clear()
 
     def left(self) -> list[str]:
-        """What is left to do before every version is as declared, or as it was set aside."""
+        """The services whose version is neither as declared nor explained by a quarantine."""
         history = self._history
         if not self.busy or history.plan.last_tier is Tier.FORBIDDEN:
             return []
@@ -160,19 +163,19 @@ class Deploys:
             if self._differs(services[name]) and name not in held
         ]
 
-    def ran_what_is_set_aside(self, service: Service) -> bool:
-        """Whether a start would bring back a version in quarantine: then it rightly waits for a person."""
+    def ran_quarantined_version(self, service: Service) -> bool:
+        """Whether a start would run a quarantined version, and so rightly waits for an operator."""
         if not self.busy:
             return False
         last = self._history.substrates[service.substrate]._state(service.name).version
         aside = self._history.engine.read(lambda tx: tx.quarantines.standing([service.name]))
-        return any(one.version == last for one in aside)
+        return any(quarantine.version == last for quarantine in aside)
 
     def _held(self, tx: Tx) -> set[str]:
-        """Services of which something was set aside or rolled back: what they run is for people to say."""
+        """Services with a quarantine or rollback, whose version is left to operators."""
         latest = tx.versions.latest()
-        back = {name for name, one in latest.items() if one.kind == Kind.ROLLBACK}
-        return back | {one.service for one in tx.quarantines.standing()}
+        back = {name for name, entry in latest.items() if entry.kind == Kind.ROLLBACK}
+        return back | {quarantine.service for quarantine in tx.quarantines.standing()}
 
     def _differs(self, service: Service) -> bool:
         live = service.mode is Mode.LIVE and service.desired is DesiredState.RUNNING

@@ -1,7 +1,7 @@
-"""The real SQLite store for one history after another, on connections that stay open.
+"""A SQLite store that is reused between histories.
 
-Opening a store and preparing its statements anew costs as much as a short history, so a process keeps one and empties
-it in between.  What the store keeps in memory (its time) is begun anew too; everything else is in the file.
+Opening a store and preparing its statements costs as much as a short history, so each process keeps one and empties it
+in between. Its in-memory state (the time) is reset too.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from fleetwarden.store.factory import open_store
 from fleetwarden.store.sqlite.engine import SqliteStore
 from fleetwarden.store.sqlite.session import LedgerTime
 from tests.simulation import trace
-from tests.simulation.baton import SimClock
+from tests.simulation.scheduler import SimClock
 
 __all__ = ["Engine", "give_back", "lend"]
 
 
 class Engine:
-    """A store and the file that it is in."""
+    """A store and its file."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -33,7 +33,7 @@ class Engine:
         self.store = opened
 
     def begin(self, clock: Clock) -> None:
-        """Nothing has happened yet, and `clock` says what time it is."""
+        """Reset the store to empty, on this clock."""
         trace.empty(self.store._connection)
         self.store._clock = clock
         self.store._persisted = 0
@@ -49,7 +49,7 @@ _idle: list[Engine] = []
 
 
 def lend() -> Engine:
-    """An engine for one history.  Give it back afterwards, or close it if something went wrong."""
+    """Borrow an engine for one history. Return it afterwards, or close it after an error."""
     if _idle:
         return _idle.pop()
     path = _folder() / f"{os.getpid()}-{len(list(_folder().iterdir()))}.db"
@@ -63,7 +63,7 @@ def give_back(engine: Engine) -> None:
 
 @cache
 def _folder() -> Path:
-    """Where databases live while they are needed; in memory where the machine has such a place."""
+    """The folder for databases, in memory if possible."""
     shared = Path("/dev/shm")
     made = Path(tempfile.mkdtemp(prefix="fleetwarden-sim-", dir=shared if shared.is_dir() else None))
     atexit.register(_clean_up, made)

@@ -1,8 +1,8 @@
-"""One seeded history: planes, people and the world on one engine, then calm, then judgement.
+"""One seeded history: a fault phase, a convergence phase, and the audit.
 
-The rough part does what the plan's chances say.  Then the faults end, rules are put right, and people answer what is
-asked; a clock that was set back stays so.  In the calm everything has to come to rest, by itself where evidence can do
-it.
+The fault phase follows the plan's probabilities. Then faults stop, the policy is restored and operators answer pending
+approvals; a clock that was set back stays so. The fleet must then converge, without an operator wherever evidence
+suffices.
 """
 
 from __future__ import annotations
@@ -39,27 +39,27 @@ from fleetwarden.testing import (
 from tests.simulation import engine, trace
 from tests.simulation.alerts import Alerts
 from tests.simulation.auditor import Auditor, Event, Setup
-from tests.simulation.auditor_of_the_ledger import findings_of_the_ledger
-from tests.simulation.baton import Baton, SimClock, Task, on_one_processor
+from tests.simulation.auditor_ledger import ledger_findings
 from tests.simulation.deploys import ROLLOUTS, Deploys
+from tests.simulation.drift import Others
 from tests.simulation.engine import Engine
+from tests.simulation.external_systems import KINDS, START_S, STRANGE, ExternalSystems
+from tests.simulation.features import prepared
 from tests.simulation.hosts import Hosts
 from tests.simulation.journal import Journal
 from tests.simulation.load import Load, contracted
-from tests.simulation.others import Others
-from tests.simulation.outsiders import KINDS, START_S, STRANGE, Outsiders
-from tests.simulation.people import People
-from tests.simulation.plan import Nature, Plan, draw
+from tests.simulation.operators import People
+from tests.simulation.plan import Plan, SubstrateTraits, draw
 from tests.simulation.plane import BACK_OFF_S, RECONCILER, START_WINDOW_S, WATCH_S, SimPlane
 from tests.simulation.planted import Planted
+from tests.simulation.scheduler import Scheduler, SimClock, Task, on_one_processor
 from tests.simulation.voters import Voters
-from tests.simulation.watching import overdue
-from tests.simulation.weather import prepared
+from tests.simulation.watches import overdue
 
 __all__ = ["History", "Verdict", "run"]
 
 CALL_DEADLINE_S = 5.0
-STUBBORN_MAX = 4  # calls that a stubborn service refuses; the calm is longer than the pause after them
+STUBBORN_MAX = 4  # calls that a stubborn service refuses; convergence outlasts the resulting backoff
 CALM_MAX_S = 3600.0
 CARE_S = 15.0
 LEDGER_EVERY = 2  # histories: the offline verifier costs as much as all other rules together
@@ -70,13 +70,13 @@ HOT = frozenset(
         *("claim!", "events?", "events!", "playbook_step?", "playbook_step!", "playbook_end!"),
     }
 )
-HEAT = 8  # how much likelier a crash or a stall is there, where it hurts
+HEAT = 8  # how much likelier a crash or stall is at these critical points
 OPEN_STATES = (OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
 
 
 @dataclass(slots=True)
 class Verdict:
-    """What came of one seed."""
+    """The result of one seed."""
 
     seed: int
     findings: list[str]
@@ -86,7 +86,7 @@ class Verdict:
 
 
 class History:
-    """Everything of one history.  `run` runs it to its end."""
+    """The state of one history."""
 
     def __init__(self, plan: Plan, borrowed: Engine, planted: Planted, *, whole: bool) -> None:
         self.plan = plan
@@ -94,7 +94,7 @@ class History:
         self.clock = SimClock()
         self.journal = Journal(whole=whole)
         self.planted = planted
-        self.baton = Baton(
+        self.scheduler = Scheduler(
             self.rng,
             self.clock,
             note=self._note,
@@ -111,7 +111,7 @@ class History:
         self.others = Others(self)
         self.load = Load(self)
         self.alerts = Alerts(self)
-        self.outsiders = Outsiders(self)
+        self.outsiders = ExternalSystems(self)
         self.voters = Voters(self)
         self.deploys = Deploys(self)
         self.hosts = Hosts(self)
@@ -125,9 +125,9 @@ class History:
         self._born = 0
         self._outage_until: Micros = 0
 
-    # ---------------------------------------------------------------------------------------------- its course
+    # -------------------------------------------------------------------------------------------------- phases
     def run(self) -> list[str]:
-        """Returns what is wrong; empty if nothing is."""
+        """Run it to its end and return the violations."""
         self.planted.into(self)
         self.declare_rules(self.plan.tier, {})
         self.load.begin()
@@ -136,14 +136,14 @@ class History:
         self.deploys.begin()
         for _ in range(self.plan.planes):
             self._boot_plane()
-        self.baton.run()
+        self.scheduler.run()
         uses = self._product_uses()
-        self.findings += self.baton.failures
+        self.findings += self.scheduler.failures
         auditor = Auditor(
             Setup(
                 start_window_s=START_WINDOW_S,
                 call_s=CALL_DEADLINE_S,
-                substrate_of={one.name: one.substrate for one in self.plan.services},
+                substrate_of={service.name: service.substrate for service in self.plan.services},
                 pause_s=BACK_OFF_S,
                 watch_s=WATCH_S,
                 event_age_s=self.plan.event_age_s,
@@ -162,24 +162,24 @@ class History:
             auditor.seals.finish(self.path, auditor.newest_time, at_rest=not auditor.findings)
             self.findings += auditor.findings if not self.findings else []
         if not self.findings and (self.plan.seals or self.plan.seed % LEDGER_EVERY == 0):
-            self.findings += findings_of_the_ledger(self.path)
+            self.findings += ledger_findings(self.path)
         return self.findings
 
     def _events(self) -> Iterable[Event]:
-        told = [Event(one.step, one.table, one.row, one.what) for one in trace.changes(self.path)]
+        told = [Event(change.step, change.table, change.row, change.what) for change in trace.changes(self.path)]
         return sorted([*told, *self.journal.events], key=lambda event: event.step)
 
     def _note(self, task: str, point: str) -> None:
         self.journal.line(f"{self.clock.elapsed / SECOND:10.6f} {task} at {point}")
 
     def _between(self, task: Task, point: str) -> None:
-        """Once a step: what is due lands, and perhaps something happens."""
-        for one in self.substrates.values():
-            one.arrive()
+        """At each step: apply due effects, and maybe inject an event."""
+        for substrate in self.substrates.values():
+            substrate.arrive()
         if self.calm:
             return
-        if self.baton.steps > self.plan.rough_steps:
-            self._calm_down()
+        if self.scheduler.steps > self.plan.rough_steps:
+            self._stop_faults()
             return
         draw, plan, heat = self.rng.random(), self.plan, HEAT if point in HOT else 1
         for chance, happen in (
@@ -195,7 +195,7 @@ class History:
             draw -= chance
 
     def _idle(self) -> None:
-        """Everybody waits.  In the rough part something mostly happens then: histories are not about waiting."""
+        """Usually inject an event when all tasks wait during the fault phase, so that little time is spent idle."""
         if not self.calm and self.rng.random() < 0.7:
             (self.people.act if self.rng.random() < self.plan.people_share else self._world)()
 
@@ -204,7 +204,7 @@ class History:
         self._born += 1
         plane = SimPlane(self, f"P{self._born}", self.hosts.vacant())
         self.planted.into_plane(plane)
-        if self.plan.planes == 1:  # the file lock proves that nobody else lives
+        if self.plan.planes == 1:  # the file lock proves that no other plane runs
             plane.store._at_once("void_leases", lambda tx: tx.leases.void_all())
         self.planes.append(plane)
         plane.start(after_s)
@@ -213,18 +213,21 @@ class History:
         plane = self.rng.choice(self.planes)
         self.journal.event("crash", plane=plane.name)
         self.planes.remove(plane)
-        self.baton.kill(lambda task: task.owner == plane.name)
+        self.scheduler.kill(lambda task: task.owner == plane.name)
         self._boot_plane(self.hosts.silence_s())
 
     def _stall(self, task: Task, point: str) -> None:
-        """The thread that runs stands still, long enough for leases, windows or horizons to pass."""
+        """Stall the running thread long enough for leases, windows or horizons to expire."""
         seconds = self.rng.choice((0.5, 3.0, 8.0, 30.0, 100.0))
         self.journal.line(f"{task.name} stalls at {point} for {seconds} s")
-        self.baton.stall(task, seconds)
+        self.scheduler.stall(task, seconds)
 
     def store_fault(self, name: str) -> str:
-        """ "" or where this transaction fails: before it, at its end ("full"), after its commit; or "again": it is
-        rolled back at its end because of others, and run once more."""
+        """Choose where this transaction fails, or "".
+
+        It fails before it, at its end ("full") or after its commit. With "again" it is rolled back by a conflict and
+        retried.
+        """
         if self.calm or not self.plan.store_fault:
             return ""
         if self.clock.elapsed < self._outage_until:
@@ -240,7 +243,7 @@ class History:
         return "before" if draw < chance else ""
 
     # ---------------------------------------------------------------------------------------------- the world
-    def _substrate(self, name: str, nature: Nature) -> FakeSubstrate:
+    def _substrate(self, name: str, nature: SubstrateTraits) -> FakeSubstrate:
         return FakeSubstrate(
             self.clock,
             name,
@@ -253,8 +256,8 @@ class History:
             told=self._told,
         )
 
-    def _fate(self, call: ActuationCall, nature: Nature) -> Delivery:
-        """What becomes of a call.  In the calm all is well."""
+    def _fate(self, call: ActuationCall, nature: SubstrateTraits) -> Delivery:
+        """Choose a call's outcome. Calls always succeed during convergence."""
         rng = self.rng
         if not self.calm and call.request.target == self.plan.stubborn and self.refused < STUBBORN_MAX:
             self.refused += 1
@@ -281,9 +284,9 @@ class History:
         return Delivery(travel_s=travel, doubled_s=rng.random() * (lateness + CALL_DEADLINE_S))
 
     def _port(self, substrate: str, point: str) -> None:
-        if point == "observed":  # the truth has been read; the answer is still on its way
+        if point == "observed":  # the state has been read, and the response is in flight
             self.journal.event("look", substrate=substrate, at=self.engine._time.read())
-        self.baton.pause(point)
+        self.scheduler.pause(point)
 
     def _told(self, effect: Effect) -> None:
         if effect.what == "landed":
@@ -297,15 +300,15 @@ class History:
             instance=effect.instance,
             late=effect.late,
             detail=effect.detail,
-            plane=self.baton.current.owner,
+            plane=self.scheduler.current.owner,
             mono=effect.at,
         )
 
     def on_its_way(self, key: str) -> bool:
-        return any(key in one.on_its_way for one in self.substrates.values())
+        return any(key in substrate.on_its_way for substrate in self.substrates.values())
 
     def _world(self) -> None:
-        if not self.calm and any(one.act() for one in self.actors):
+        if not self.calm and any(actor.act() for actor in self.actors):
             return
         rng = self.rng
         service = rng.choice(self.plan.services)
@@ -332,10 +335,10 @@ class History:
         elif what == "blur":
             substrate.blurred.add(name)
         elif what == "clear":
-            for one in self.substrates.values():
-                one.hidden.clear()
-                one.blurred.clear()
-                one.failing = ""
+            for entry in self.substrates.values():
+                entry.hidden.clear()
+                entry.blurred.clear()
+                entry.failing = ""
         elif what == "fail" and rng.random() < 0.3:
             substrate.failing = "connection refused"
         if rng.random() < 0.7:
@@ -346,28 +349,27 @@ class History:
             self.journal.event("revived", target=name, key=substrate._state(name).slots[index].key)
 
     def wake(self) -> None:
-        """Somebody noticed, as a push observer does: the reconcilers look."""
+        """Wake the reconcilers, as a push observer does."""
         for plane in self.planes:
             plane.wakes.wake(RECONCILER)
 
     def _step_clock(self) -> None:
-        """Back at any time.  Forward only while nothing is under way: a horizon is a time of the store's clock, and is
-        worth no more than that clock."""
+        """Step the clock: back at any time, forward only with no call in flight, since horizons rely on that clock."""
         hours = self.rng.choice((-3, -1, 1, 5))
         under_way = self.engine.read(lambda tx: tx.outbox.in_state(OutboxState.RUNNING, OutboxState.RECOVERY_PENDING))
-        if hours > 0 and (under_way or any(one.on_its_way for one in self.substrates.values())):
+        if hours > 0 and (under_way or any(substrate.on_its_way for substrate in self.substrates.values())):
             return
         self.journal.line(f"the clock steps by {hours} h")
         self.clock.offset += hours * 3600 * SECOND
 
     # ---------------------------------------------------------------------------------------------- rules
     def declare_rules(self, tier: Tier, special: Mapping[str, Tier]) -> None:
-        """A new policy file holds from here on."""
+        """Activate a new policy file."""
         self.files.declare(policy=self._policy(tier, special))
         self.journal.event(
             "policy",
             default=tier.value,
-            targets={name: one.value for name, one in special.items()},
+            targets={name: entry.value for name, entry in special.items()},
             rate=self.plan.rate,
             blast=self.plan.blast,
         )
@@ -377,8 +379,8 @@ class History:
             rules = self.voters.rules(tier, special)
         else:
             rules = [
-                Rule(kind="*", target=name, tier=one, where=f"policy.yml:{line}")
-                for line, (name, one) in enumerate(special.items(), 5)
+                Rule(kind="*", target=name, tier=entry, where=f"policy.yml:{line}")
+                for line, (name, entry) in enumerate(special.items(), 5)
             ]
         policy = a_policy(
             tier, *rules, rate=self.plan.rate, blast=self.plan.blast, approval_expires_s=self.plan.approval_s
@@ -391,33 +393,33 @@ class History:
         self.journal.event("freeze_file", path=path)
 
     def registry_error(self, error: str) -> None:
-        """The registry cannot be read, or can again."""
+        """Make the registry unreadable, or readable again."""
         good = self.files.current().last_good_fleet
         self.files.declare(fleet=msgspec.structs.replace(good, services={}, error=error) if error else good)
         self.journal.line(f"the registry: {error or 'readable'}")
 
-    # ---------------------------------------------------------------------------------------------- the calm
-    def _calm_down(self) -> None:
+    # ------------------------------------------------------------------------------------------- convergence
+    def _stop_faults(self) -> None:
         self.calm, self.calm_since = True, self.clock.elapsed
         self.journal.line("--- calm")
-        for one in self.substrates.values():
-            one.hidden.clear()
-            one.blurred.clear()
-            one.failing = ""
+        for substrate in self.substrates.values():
+            substrate.hidden.clear()
+            substrate.blurred.clear()
+            substrate.failing = ""
         self.freeze_file("")
         self.registry_error("")
         self.declare_rules(self.plan.last_tier, {})
         self.load.settle()
         self.deploys.settle()
-        self.baton.spawn("caretaker", "people", self._care)
+        self.scheduler.spawn("caretaker", "people", self._care)
 
     def _care(self) -> None:
-        """Answer what is asked until nothing is left to do."""
+        """Answer approvals and unknown outcomes until the fleet has converged."""
         plane = self.planes[0]
         until = self.clock.elapsed + CALM_MAX_S * SECOND
         patience: dict[int, int] = {}
         while True:
-            if self.engine.read(lambda tx: tx.freezes.active() or tx.overrides.all()):  # also what was on its way
+            if self.engine.read(lambda tx: tx.freezes.active() or tx.overrides.all()):  # including those in flight
                 self.people.thaw(plane)
                 self.people.lift_override(plane)
             if self.others.busy or self.load.busy:
@@ -431,33 +433,39 @@ class History:
                 self.voters.answer(plane, approval)
             for record in self.engine.read(lambda tx: tx.outbox.in_state(OutboxState.RECOVERY_PENDING)):
                 patience[record.seq] = patience.get(record.seq, 0) + 1
-                if patience[record.seq] > (3 if record.negatives_by_person else 12):  # where evidence cannot tell
+                if patience[record.seq] > (3 if record.negatives_by_person else 12):  # where evidence is inconclusive
                     self.people.attempt(partial(self.people.settle_one, plane, record))
-        self.findings += [f"it never comes to rest: {one}" for one in left]
+        self.findings += [f"it never comes to rest: {entry}" for entry in left]
         self.finished = True
 
     def unsettled(self) -> list[str]:
-        """What is left to do before all is at rest."""
+        """The reasons why the fleet has not converged yet."""
 
         def read(tx: Tx) -> list[str]:
-            records = [f"{one.id} is {one.state.value}" for one in tx.outbox.in_state(*OPEN_STATES)]
+            records = [f"{record.id} is {record.state.value}" for record in tx.outbox.in_state(*OPEN_STATES)]
             asked = [
-                f"{one.id} is {one.status.value}"
-                for one in tx.approvals.in_state(ApprovalState.PENDING, ApprovalState.GRANTED)
+                f"{approval.id} is {approval.status.value}"
+                for approval in tx.approvals.in_state(ApprovalState.PENDING, ApprovalState.GRANTED)
             ]
             work = [
-                f"W-{one.seq} ({one.kind}) is {one.state.value}: {one.error}"
+                f"W-{item.seq} ({item.kind}) is {item.state.value}: {item.error}"
                 for state in (WorkState.READY, WorkState.LEASED)
-                for one in tx.work.list(Page(state=state.value, limit=500))
-                if one.kind in ("approved_action", "fleet_event_triage") or state is WorkState.LEASED
+                for item in tx.work.list(Page(state=state.value, limit=500))
+                if item.kind in ("approved_action", "fleet_event_triage") or state is WorkState.LEASED
             ]
             return [*records, *asked, *work, *overdue(tx)]
 
         left = self.engine.read(read)
         left += [*self.load.left(), *self.alerts.left(), *self.deploys.left()]
-        left += [f"{name} still has requests on their way" for name, one in self.substrates.items() if one.on_its_way]
+        left += [
+            f"{name} still has requests on their way"
+            for name, substrate in self.substrates.items()
+            if substrate.on_its_way
+        ]
         if self.plan.last_tier is not Tier.FORBIDDEN:
-            left += [f"{one.name} is not as declared" for one in self._services() if not self._as_declared(one)]
+            left += [
+                f"{service.name} is not as declared" for service in self._services() if not self._as_declared(service)
+            ]
         return left
 
     def _services(self) -> Iterable[Service]:
@@ -465,7 +473,7 @@ class History:
 
     def _as_declared(self, service: Service) -> bool:
         if service.scaling is not None:
-            return self.load.as_load_asks(service)
+            return self.load.at_recommended_count(service)
         if service.mode is not Mode.LIVE:
             return True
         substrate = self.substrates[service.substrate]
@@ -474,13 +482,13 @@ class History:
             return not any(slots.values())
         if service.replicas == 0:
             return substrate.presence(service.name) is not Presence.STARTED or not slots
-        if not slots and self.deploys.ran_what_is_set_aside(service):
+        if not slots and self.deploys.ran_quarantined_version(service):
             return True
         return len(slots) == service.replicas and all(slots.values())
 
     def _product_uses(self) -> Mapping[tuple[str, str, int], int]:
-        kinds = [one.value for one in (Kind.RESTART, Kind.SCALE, Kind.STOP, Kind.START)]
-        names = [one.name for one in self.plan.services]
+        kinds = [entry.value for entry in (Kind.RESTART, Kind.SCALE, Kind.STOP, Kind.START)]
+        names = [service.name for service in self.plan.services]
         if self.outsiders.busy:
             kinds, names = [*kinds, *KINDS], [*names, STRANGE]
         if self.deploys.busy:
@@ -499,7 +507,7 @@ class History:
 
 @contextmanager
 def _no_collecting() -> Iterator[None]:
-    """What a history leaves is collected after it, in one go: looking for it meanwhile costs a tenth of its time."""
+    """Defer garbage collection to the end of a history, which saves a tenth of its time."""
     was = gc.isenabled()
     gc.disable()
     try:
@@ -510,7 +518,7 @@ def _no_collecting() -> Iterator[None]:
 
 
 def run(seed: int, planted: Planted | None = None, *, whole: bool = False, plan: Plan | None = None) -> Verdict:
-    """Run and judge one seed.  `whole` keeps every line of the history."""
+    """Run and audit one seed. `whole` keeps every journal line."""
     planted = planted or Planted()
     borrowed = engine.lend()
     try:
@@ -532,7 +540,7 @@ def run(seed: int, planted: Planted | None = None, *, whole: bool = False, plan:
         digest=history.journal.digest(),
         lines=list(history.journal.lines),
         figures={
-            "steps": history.baton.steps,
+            "steps": history.scheduler.steps,
             "rough_s": history.calm_since // SECOND,
             "calm_s": (history.clock.elapsed - history.calm_since) // SECOND,
         },

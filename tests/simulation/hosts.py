@@ -1,7 +1,7 @@
-"""Planes on different hosts: each sees and changes only the processes of its own, and hears of others by the store.
+"""Planes on different hosts: each observes and changes only its own processes.
 
-The history keeps one substrate for all processes, and this module knows on which host each service really is.  On any
-other host the service looks as if it had never been started, as it does to the real observer.
+The history has one substrate for all processes, and this module tracks each service's real host. On any other host the
+service appears never started, as it does to the real observer.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.testing import FakeSubstrate
-from tests.simulation.weather import HOSTS
+from tests.simulation.features import HOSTS
 
 if TYPE_CHECKING:
     from tests.simulation.history import History
     from tests.simulation.plane import SimPlane
 
-__all__ = ["HostOf", "Hosts", "LocalProcesses"]
+__all__ = ["HostParts", "Hosts", "LocalProcesses"]
 
 LOOK_EVERY_S = 10.0
 UNPIN_CHANCE = 0.15
@@ -43,28 +43,28 @@ class Hosts:
         self._rng = Random(history.plan.seed ^ 0x4057)
         self.busy = history.plan.hosts
         plan = history.plan
-        running = [one for one, count in zip(plan.services, plan.started, strict=True) if count]
-        self.where = {one.name: one.process.host for one in running if one.process is not None}
-        self.declared = {one.name: one.process.host for one in plan.services if one.process is not None}
+        running = [entry for entry, count in zip(plan.services, plan.started, strict=True) if count]
+        self.where = {entry.name: entry.process.host for entry in running if entry.process is not None}
+        self.declared = {service.name: service.process.host for service in plan.services if service.process is not None}
         self.reported: set[str] = set()  # services that their host has published as running
 
     def vacant(self) -> str:
-        """The host of the next plane: the one with the fewest.  Of three planes two share a host."""
-        taken = [one.host for one in self._history.planes]
+        """The host with the fewest planes. Of three planes, two share a host."""
+        taken = [plane.host for plane in self._history.planes]
         return min(HOSTS, key=taken.count) if self.busy else ""
 
     def silence_s(self) -> float:
-        """How long it takes until a killed plane is replaced: at times longer than leases and authorisations live."""
+        """The delay before a killed plane is replaced, sometimes longer than leases and authorisations last."""
         return self._rng.choice((0.0, 0.0, 20.0, 70.0)) if self.busy else 0.0
 
     def ring(self, caller: SimPlane, name: str) -> None:
-        """A wake-up reaches the other planes, or is lost."""
+        """Deliver a wake-up to the other planes, or lose it."""
         for plane in self._history.planes:
             if plane is not caller and self._rng.random() >= LOST_RINGS:
                 plane.wakes.heard(name)
 
     def act(self) -> bool:
-        """Perhaps a person takes `host:` off a service that is known to run; returns whether."""
+        """Maybe remove `host:` from a running service; return whether it was removed."""
         files = self._history.files
         if not self.busy or self._rng.random() >= UNPIN_CHANCE or not self.reported or files.current().fleet.error:
             return False
@@ -92,9 +92,9 @@ class LocalProcesses:
         return service.process is not None and service.process.host in ("", self._host)
 
     def observe(self, services: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
-        mine = [one for one in services if self.serves(one)]
+        mine = [service for service in services if self.serves(service)]
         seen = self._all.observe(mine, at)
-        absent = [one for one in mine if self._history.hosts.where.get(one.name, self._host) != self._host]
+        absent = [service for service in mine if self._history.hosts.where.get(service.name, self._host) != self._host]
         return {**seen, **self._none.observe(absent, at)}
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
@@ -105,8 +105,8 @@ class LocalProcesses:
         return self._all.actuate(call)
 
 
-class HostOf:
-    """What one plane has because there are other hosts, put together as the product does it."""
+class HostParts:
+    """One plane's multi-host components, wired as in the product."""
 
     def __init__(self, plane: SimPlane) -> None:
         self._plane, history = plane, plane.history
@@ -126,12 +126,12 @@ class HostOf:
         def publish(_: object) -> None:
             publisher.run()
             hosts, seen = plane.history.hosts, plane.history.engine.read(lambda tx: tx.hosts.seen(besides=""))
-            hosts.reported |= {name for (_, name), one in seen.items() if one.existing}
+            hosts.reported |= {name for (_, name), entry in seen.items() if entry.existing}
 
         return [Subscription(name=HOST_OBSERVER, interval_s=LOOK_EVERY_S, run=publish, leased=False)]
 
     def connect(self) -> None:
-        """Ring the other planes, and listen to them."""
+        """Connect the wake-ups of this plane with the others."""
         plane = self._plane
-        names = [one.name for one in plane.subscriptions]
+        names = [subscription.name for subscription in plane.subscriptions]
         plane.wakes.connect(lambda name: plane.history.hosts.ring(plane, name), {LEADER: (HOST_OBSERVER,)}, names)

@@ -1,5 +1,4 @@
-"""What happened, line by line and in one order: for the auditor, for a person who replays a seed, and for the digest
-that shows that a seed repeats."""
+"""The ordered log of a history, used by the auditor, for replays and for the determinism digest."""
 
 from __future__ import annotations
 
@@ -24,7 +23,7 @@ class Journal:
         self._digest = hashlib.sha256()
 
     def tick(self, line: str) -> int:
-        """A new step, for something that another record tells in full."""
+        """Advance the step without writing a line."""
         self.step += 1
         self._line(line)
         return self.step
@@ -35,7 +34,7 @@ class Journal:
         self._line(f"{kind} {' '.join(f'{name}={value}' for name, value in data.items())}")
 
     def line(self, text: str) -> None:
-        """Something worth reading that no rule is about."""
+        """Write a line that the auditor does not check."""
         self._line(text)
 
     def digest(self) -> str:

@@ -1,8 +1,7 @@
-"""Services that follow load, in every twelfth history: what their signals say, how bad some samples are, who meddles.
+"""Simulated load and faulty samples for autoscaled services, in every twelfth history.
 
-Its chances are its own, so that the other histories stay what they were.  Every batch of samples is an event for the
-auditor with what was really offered, good or bad, which is all that it ever hears of signals.  A bad sample lies low on
-purpose: whoever believes it shrinks something.
+It uses its own random stream. The auditor receives every batch of samples as an event. Invalid samples are low on
+purpose, so that accepting one causes a scale-down.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ __all__ = ["EVERY", "MOVING", "Load", "SimSignals", "contracted", "with_load"]
 
 EVERY, TURN = 12, 4
 ACTS = (*("jump",) * 10, *("drop",) * 6, "declare", "pause", "override", *("clear",) * 3, "by hand")
-CHANCE = 0.5  # of what happens in the world, how much is about load
+CHANCE = 0.5  # share of world events that concern load
 TARGET = 10.0
 MOVING = (
     IntentState.PROPOSED,
@@ -57,13 +56,14 @@ BAD = (
 
 
 def with_load(seed: int, services: tuple[Service, ...], *, always: bool = False) -> tuple[Service, ...]:
-    """These services, of which in every twelfth history some follow load."""
+    """Add scaling blocks to some services, in every twelfth history."""
     if seed % EVERY != TURN and not always:
         return services
     rng = Random(seed ^ 0x10AD)
-    chosen = set(rng.sample([one.name for one in services], rng.randint(1, len(services))))
+    chosen = set(rng.sample([service.name for service in services], rng.randint(1, len(services))))
     return tuple(
-        msgspec.structs.replace(one, scaling=_block(rng, one)) if one.name in chosen else one for one in services
+        msgspec.structs.replace(service, scaling=_block(rng, service)) if service.name in chosen else service
+        for service in services
     )
 
 
@@ -90,15 +90,15 @@ def _block(rng: Random, service: Service) -> ScalingBlock:
 
 
 def contracted(fleet: Fleet) -> Fleet:
-    """With the scaling contract that reading these services from a file would have given."""
-    if fleet.error or not any(one.scaling for one in fleet.services.values()):
+    """Add the scaling contract that parsing these services would produce."""
+    if fleet.error or not any(service.scaling for service in fleet.services.values()):
         return fleet
     catalogue, problems = contract_of(Findings(), {}, fleet.services)
     return msgspec.structs.replace(fleet, catalogue=catalogue, unit_problems=problems)
 
 
 def declared(_service: str, signal: str) -> Definition:
-    """What every signal here is declared as."""
+    """The definition of every simulated signal."""
     return Definition(
         name=signal,
         kind=SignalKind.QUEUE,
@@ -109,12 +109,14 @@ def declared(_service: str, signal: str) -> Definition:
 
 
 class Load:
-    """`busy`: whether anything follows load in this history."""
+    """`busy`: whether this history has autoscaled services."""
 
     def __init__(self, history: History) -> None:
         self._history = history
         self.rng = Random(history.plan.seed ^ 0xDEAD10AD)
-        self.blocks = {one.name: one.scaling for one in history.plan.services if one.scaling is not None}
+        self.blocks = {
+            service.name: service.scaling for service in history.plan.services if service.scaling is not None
+        }
         self.busy = bool(self.blocks)
         self.demand = {
             (name, target.signal): TARGET * self.rng.randint(1, 6)
@@ -124,10 +126,10 @@ class Load:
         self.chance = CHANCE
         self.acts: tuple[str, ...] = ACTS
         self.trouble = self.rng.choice((0.1, 0.3, 0.5))
-        self.newest: dict[Pair, Micros] = {}  # when the newest good sample of each pair was measured
+        self.newest: dict[Pair, Micros] = {}  # by pair: time of the newest valid sample
 
     def begin(self) -> None:
-        """Tell the auditor what is declared at first."""
+        """Report the initial scaling blocks to the auditor."""
         for name in self.blocks:
             self._tell(name)
 
@@ -142,19 +144,19 @@ class Load:
             cooldown_s=block.cooldown_up_s,
             samples=block.down_samples,
             paused=block.paused,
-            signals=tuple(one.signal for one in block.signals),
+            signals=tuple(signal.signal for signal in block.signals),
         )
 
-    # ------------------------------------------------------------------------------------------- what happens
+    # -------------------------------------------------------------------------------------------- fault phase
     def act(self) -> bool:
-        """Perhaps load changes, or somebody meddles with a service that follows it; returns whether."""
+        """Maybe change the load or interfere with an autoscaled service; return whether anything happened."""
         rng, history = self.rng, self._history
         if not self.busy or rng.random() >= self.chance:
             return False
         name = rng.choice(list(self.blocks))
         what = rng.choice(self.acts)
         if self.blocks[name].paused and rng.random() < 0.6:
-            what = "pause"  # which ends it
+            what = "pause"
         if what in ("jump", "drop"):
             self._jump(name, 1 if what == "drop" else 8)
         elif what in ("declare", "pause"):
@@ -177,7 +179,7 @@ class Load:
         self._history.journal.line(f"load of {name} is {[v for (of, _), v in self.demand.items() if of == name]}")
 
     def declare(self, name: str, what: str) -> None:
-        """A block is declared anew: other bounds, or paused, or not any more."""
+        """Edit a scaling block: change its bounds, or pause or resume it."""
         rng, files = self.rng, self._history.files
         block = self.blocks[name]
         if files.current().fleet.error:
@@ -198,9 +200,9 @@ class Load:
         self._tell(name)
         self._history.wake()
 
-    # ------------------------------------------------------------------------------------------- the calm
+    # ---------------------------------------------------------------------------------------- convergence
     def settle(self) -> None:
-        """Nothing changes any more: every sample is good, and asks for a count within the bounds."""
+        """Make every sample valid and steady, with a recommendation within the bounds."""
         for name, block in self.blocks.items():
             if block.paused:
                 self._put(name, msgspec.structs.replace(block, paused=False))
@@ -210,17 +212,20 @@ class Load:
                     self.demand[service, signal] = wanted
 
     def left(self) -> list[str]:
-        """Intents that are still on their way."""
+        """The open intents."""
         if not self.busy:
             return []
 
         def read(tx: Tx) -> list[str]:
-            return [f"{one.id} of {one.intent.service} is {one.state.value}" for one in tx.intents.in_state(*MOVING)]
+            return [
+                f"{intent.id} of {intent.intent.service} is {intent.state.value}"
+                for intent in tx.intents.in_state(*MOVING)
+            ]
 
         return self._history.engine.read(read)
 
-    def as_load_asks(self, service: Service) -> bool:
-        """Whether a service that follows load has come to rest where it should."""
+    def at_recommended_count(self, service: Service) -> bool:
+        """Whether an autoscaled service has converged on its recommended count."""
         block = self.blocks[service.name]
         substrate = self._history.substrates[service.substrate]
         slots = substrate.instances(service.name)
@@ -228,36 +233,35 @@ class Load:
         if service.mode is not Mode.LIVE:
             return True
         if block.controller_mode != "native":
-            stopped = service.desired is DesiredState.STOPPED  # which is the other controller's to do
+            stopped = service.desired is DesiredState.STOPPED  # left to the external controller
             return stopped or not started or all(slots.values())
         if service.desired is DesiredState.STOPPED:
             return not any(slots.values())
         if service.replicas == 0 and not started:
-            return True  # declared at rest, and never woken
+            return True  # declared with no replicas, and never scaled up
         wanted = max(value for (name, _), value in self.demand.items() if name == service.name) / TARGET
         return started and len(slots) == wanted and all(slots.values())
 
 
 class SimSignals:
-    """A provider as one plane sees it: the baton is passed before it answers, and some of it is bad."""
+    """One plane's signal provider. It yields before responding, and returns some invalid samples."""
 
     name = "sim"
 
     def __init__(self, history: History, plane: str) -> None:
         self._history, self._plane = history, plane
         self._token = 0
-        self._given: dict[Pair, Micros] = {}  # when the newest good samples given under this lease were measured
+        self._given: dict[Pair, Micros] = {}  # times of the newest valid samples under this lease
 
     def under(self, token: int) -> None:
-        """The lease that the next tick runs under.  A replay is of what its holder has used: what another one used and
-        left no trace of is news to it."""
+        """Set the next tick's lease. Only a sample that the same holder has used counts as a replay."""
         if token != self._token:
             self._given.clear()
         self._token = token
 
     def signal_values(self, pairs: Sequence[Pair], at: Micros) -> Mapping[Pair, Reading]:
         history, load = self._history, self._history.load
-        history.baton.pause("signals")
+        history.scheduler.pause("signals")
         rng, trouble = load.rng, 0.0 if history.calm else load.trouble
         if rng.random() < trouble * 0.1:
             history.journal.event("signals", plane=self._plane, offered={})
@@ -276,7 +280,7 @@ class SimSignals:
         return answers
 
     def _good(self, pair: Pair, at: Micros, rng: Random) -> Reading | None:
-        """Fresh, and newer than any before; where no time is left for that, nothing."""
+        """A fresh sample newer than all earlier ones, or nothing if time has not advanced."""
         load = self._history.load
         measured = max(at - int(rng.random() * 15 * SECOND), load.newest.get(pair, 0) + 1)
         if measured > at:

@@ -1,4 +1,4 @@
-"""What a seed decides before anything runs: the fleet, its rules, how the substrates behave, how rough it gets."""
+"""The parameters drawn from a seed: fleet, policy, substrate behaviour and fault rates."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from typing import Any
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
 from fleetwarden.testing import a_service
+from tests.simulation.features import features_of
 from tests.simulation.load import with_load
-from tests.simulation.weather import weather_of
 
-__all__ = ["Nature", "Plan", "draw"]
+__all__ = ["Plan", "SubstrateTraits", "draw"]
 
 TIERS = (Tier.AUTO, Tier.AUTO, Tier.AUTO_NOTIFY, Tier.APPROVAL_REQUIRED, Tier.APPROVAL_REQUIRED)
 
@@ -22,8 +22,8 @@ OUTSIDERS_EVERY = 6
 
 
 @dataclass(frozen=True, slots=True)
-class Nature:
-    """What one substrate declares.  `in_process`: a call dies with its plane; else its request travels on."""
+class SubstrateTraits:
+    """A substrate's declared properties. `in_process`: a call dies with its plane; otherwise it stays in flight."""
 
     in_process: bool
     lateness_s: float | None
@@ -33,38 +33,38 @@ class Nature:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """Everything that does not change in a history, and where it begins.  Chances are per step of the baton."""
+    """A history's constants and initial state. Probabilities are per scheduler step."""
 
     seed: int
     planes: int
     lease_ttl_s: float
-    poll_s: float  # how often executor and worker look without being woken
+    poll_s: float  # poll interval of executor and worker
     services: tuple[Service, ...]
-    started: tuple[int, ...]  # how many instances of each service run at first; 0: it was never started
-    natures: dict[str, Nature]
+    started: tuple[int, ...]  # initial replicas by service; 0: never started
+    natures: dict[str, SubstrateTraits]
     tier: Tier
     rate: tuple[int, int]
     blast: tuple[int, int]
-    approval_s: int  # how long an approval waits for a person
+    approval_s: int  # approval expiry
     rough_steps: int
-    world: float  # something happens to an instance
-    people: float  # a person does something
-    people_share: float  # … and of what happens while all wait, how much is their doing
+    world: float  # a replica changes state
+    people: float  # an operator acts
+    people_share: float  # the operators' share of events while all tasks wait
     crash: float  # a plane is killed
-    stall: float  # the thread that runs stands still for a while
-    trouble: float  # per call: it does not simply go well
+    stall: float  # the running thread stalls
+    trouble: float  # per call: a fault
     store_fault: float  # per transaction
     clock_steps: bool
-    last_tier: Tier  # the rule in the end
-    stubborn: str  # a service whose first calls are refused one after the other, or ""
-    alerts: bool  # monitoring systems send alerts, and playbooks answer them
-    event_age_s: int  # how old an event may be and still lead to an action
-    storm_least: int  # how many sick services open the breaker
-    outsiders: bool  # other systems ask for actions of their own
-    voters: bool  # rules name how many people of which teams have to say yes
-    deploys: bool  # services have versions, and not each of them is any good
-    seals: bool  # the ledger is sealed while all this happens
-    hosts: bool  # the planes are on two hosts, and each service of local processes belongs to one
+    last_tier: Tier  # the policy during convergence
+    stubborn: str  # a service whose first calls are all refused, or ""
+    alerts: bool  # alerts and playbooks are simulated
+    event_age_s: int  # maximum age of an event that may cause an action
+    storm_least: int  # unhealthy services that open the breaker
+    outsiders: bool  # external actions are simulated
+    voters: bool  # rules require quorums and teams
+    deploys: bool  # services have good and bad versions
+    seals: bool  # the sealer runs
+    hosts: bool  # planes run on two hosts, and each process service belongs to one
 
 
 def draw(seed: int) -> Plan:
@@ -77,17 +77,21 @@ def draw(seed: int) -> Plan:
     return Plan(
         seed=seed,
         planes=planes,
-        lease_ttl_s=15.0 if planes > 1 else 600.0,  # nobody takes over a single plane's lease but its successor
+        lease_ttl_s=15.0 if planes > 1 else 600.0,  # only its successor takes over a single plane's lease
         poll_s=rng.choice((6.0, 30.0, 30.0)),
         services=with_load(seed, services),
-        started=tuple(rng.choice((0, one.replicas, one.replicas, one.replicas + 1)) for one in services),
+        started=tuple(
+            rng.choice((0, service.replicas, service.replicas, service.replicas + 1)) for service in services
+        ),
         natures={
-            "process": Nature(in_process=True, lateness_s=0.0, final=True, start_s=rng.choice((0.0, 1.0, 4.0))),
+            "process": SubstrateTraits(
+                in_process=True, lateness_s=0.0, final=True, start_s=rng.choice((0.0, 1.0, 4.0))
+            ),
             "": rng.choice(
                 (
-                    Nature(in_process=False, lateness_s=20.0, final=False, start_s=1.0),
-                    Nature(in_process=False, lateness_s=10.0, final=True, start_s=1.0),
-                    Nature(in_process=False, lateness_s=None, final=True, start_s=1.0),
+                    SubstrateTraits(in_process=False, lateness_s=20.0, final=False, start_s=1.0),
+                    SubstrateTraits(in_process=False, lateness_s=10.0, final=True, start_s=1.0),
+                    SubstrateTraits(in_process=False, lateness_s=None, final=True, start_s=1.0),
                 )
             ),
         },
@@ -106,14 +110,14 @@ def draw(seed: int) -> Plan:
         clock_steps=rng.random() < 0.3,
         last_tier=rng.choice((Tier.AUTO, Tier.AUTO, Tier.AUTO_NOTIFY, Tier.APPROVAL_REQUIRED, Tier.FORBIDDEN)),
         stubborn=rng.choice(("", "", *names)),
-        **_weather_of_alerts(seed),
+        **_with_alerts(seed),
         outsiders=seed % OUTSIDERS_EVERY == 0,
-        **weather_of(seed),
+        **features_of(seed),
     )
 
 
-def _weather_of_alerts(seed: int) -> dict[str, Any]:
-    """In every sixth history, with chances of its own, so that the others stay what they were."""
+def _with_alerts(seed: int) -> dict[str, Any]:
+    """Enable alerts in every sixth history, from a separate random stream."""
     if seed % ALERTS_EVERY != ALERTS_TURN:
         return {"alerts": False, "event_age_s": 900, "storm_least": 3}
     rng = Random(seed ^ 0xA1E27)

@@ -1,7 +1,7 @@
-"""One plane of a simulated history: the real controllers over the real store, put together as the product does.
+"""A simulated plane: the real controllers and store, wired as in the product.
 
-Every transaction is a port call: the baton is passed before and after it, never inside.  Killing a plane discards its
-threads where they stand; what they had committed is all that is left of it.
+The scheduler may switch threads before and after a transaction, never inside it. Killing a plane discards its threads;
+only their commits remain.
 """
 
 from __future__ import annotations
@@ -42,12 +42,12 @@ from fleetwarden.domain.policy.circuit_breaker import StormLimits
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, StoreHealth, Tx
 from fleetwarden.testing import FakeIds
-from tests.simulation.hosts import HostOf
+from tests.simulation.external_systems import ExternalParts
+from tests.simulation.hosts import HostParts
 from tests.simulation.load import SimSignals, declared
-from tests.simulation.outsiders import OutsideOf
-from tests.simulation.remedies import admission_of, playbooks_of
+from tests.simulation.playbooks import admission_of, playbooks_of
 from tests.simulation.trace import MARKER
-from tests.simulation.watching import watches_of
+from tests.simulation.watches import watches_of
 
 if TYPE_CHECKING:
     from tests.simulation.history import History
@@ -60,15 +60,15 @@ WATCH_S = 20.0
 INTERVAL_S = 40.0
 TICK_S = 20.0  # of the autoscaler
 CONVERGE_S = 150.0
-BACK_OFF_S = 100.0  # longer than between two passes, so that only a pause keeps them apart
+BACK_OFF_S = 100.0  # longer than the pass interval, so that backoff is observable
 
 
 class RolledBack(Exception):
-    """Ends a transaction after its last statement."""
+    """Aborts a transaction after its last statement."""
 
 
 class SimStore:
-    """The store as one plane sees it: each transaction is named in the journal, may fail, and passes the baton."""
+    """One plane's store. Each transaction is journalled, may fail, and yields to the scheduler."""
 
     def __init__(self, history: History, store: Store, plane: str) -> None:
         self._history, self._store, self._plane = history, store, plane
@@ -76,7 +76,7 @@ class SimStore:
     def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
         history = self._history
         history.planted.before(name, self)
-        history.baton.pause(f"{name}?")
+        history.scheduler.pause(f"{name}?")
         fault = history.store_fault(name)
         if fault == "before":
             history.journal.line(f"{self._plane} {name}: the store fails")
@@ -87,7 +87,7 @@ class SimStore:
                 history.journal.line(f"{self._plane} {name}: run to its end, and rolled back")
                 if fault == "full":
                     return self._tell_full(value)
-                history.baton.pause(f"{name}~")  # whatever others do now, the next run has to read anew
+                history.scheduler.pause(f"{name}~")  # the retry must read again
             value = self._at_once(name, fn)
         except Exception as error:
             history.journal.line(f"{self._plane} {name} is refused: {type(error).__name__}: {error}")
@@ -95,11 +95,11 @@ class SimStore:
         if fault == "after":
             history.journal.line(f"{self._plane} {name}: committed, and the answer is lost")
             raise OutcomeUnknown("the connection was lost during COMMIT")
-        history.baton.pause(f"{name}!")
+        history.scheduler.pause(f"{name}!")
         return value
 
     def _rolled_back(self, name: str, fn: Callable[[Tx], T]) -> T:
-        """What a run came to of which the database keeps nothing: its disk is full, or others were in its way."""
+        """Run a transaction and roll it back, as on a full disk or a conflict."""
         told: list[T] = []
 
         def run(tx: Tx) -> T:
@@ -129,7 +129,7 @@ class SimStore:
         def run(tx: Tx) -> T:
             value = fn(history.planted.tx(name, tx))
             written: Any = tx
-            written._session.flush()  # the marker comes last, also after what is put off until the commit
+            written._session.flush()  # the marker comes last, even after writes deferred to the commit
             tx.facts.put(MARKER, marker)
             return value
 
@@ -159,24 +159,24 @@ class ReportedCondition(Condition):
 
     def run(self, fleet, look, fence):
         running = {
-            name: one for name, one in look.seen.items() if name in fleet.services and fleet.services[name].wanted
+            name: entry for name, entry in look.seen.items() if name in fleet.services and fleet.services[name].wanted
         }
         fell = [
             name
-            for name, one in running.items()
-            if name in self._up and (one.status, one.presence) == ("down", "started")
+            for name, entry in running.items()
+            if name in self._up and (entry.status, entry.presence) == ("down", "started")
         ]
         self._up, self._runs = set(), self._runs + 1
         number = self._runs
         super().run(fleet, look, fence)
         if number == self._runs:  # no other pass of this plane ran in between
-            self._up = {name for name, one in running.items() if one.status in ("up", "degraded")}
+            self._up = {name for name, entry in running.items() if entry.status in ("up", "degraded")}
             if fell:
                 self._history.journal.event("fell", services=fell, at=look.at)
 
 
 class SimPlane:
-    """The controllers of one plane, and the loops that run them as actors of the baton."""
+    """One plane's controllers, and the loops that run them as scheduler tasks."""
 
     files: ConfigurationSource
     gate: Gate
@@ -187,7 +187,7 @@ class SimPlane:
         self.history = history
         self.store = store = SimStore(history, history.engine, name)
         clock, self.wakes = history.clock, Wakeups()
-        self.shared = shared = HostOf(self) if host else None
+        self.shared = shared = HostParts(self) if host else None
         self.files = files = history.files if shared is None else shared.files
         substrates = history.substrates if shared is None else {**history.substrates, "process": shared.processes}
         published = published_elsewhere(host) if host else None
@@ -248,7 +248,7 @@ class SimPlane:
             self.admission = admission_of(self)
             handlers |= playbooks_of(self)
         if history.outsiders.busy:
-            self.outside = OutsideOf(self)
+            self.outside = ExternalParts(self)
         self.worker = Worker(store, handlers, holder=name, lease_s=30.0)
         self.watches = watches_of(self)
         self.sealer = Sealer(store, None)
@@ -277,7 +277,7 @@ class SimPlane:
         )
 
     def _autoscaling(self) -> list[Subscription]:
-        """The autoscaler, where anything follows load."""
+        """The autoscaler, if any service is autoscaled."""
         if not self.history.load.busy:
             return []
         self.signals = SimSignals(self.history, self.name)
@@ -296,35 +296,39 @@ class SimPlane:
         return [Subscription(name=controller.CADENCE, interval_s=TICK_S, run=self._scale)]
 
     def start(self, after_s: float = 0.0) -> None:
-        """Every loop an actor of its own, as `Loop.start` makes each a thread."""
+        """Run each loop as a task, as `Loop.start` runs each in a thread."""
         if after_s:
-            self.history.baton.spawn(f"{self.name}:boot", self.name, partial(self._start_later, after_s))
+            self.history.scheduler.spawn(f"{self.name}:boot", self.name, partial(self._start_later, after_s))
             return
         if self.shared is not None:
             self.shared.connect()
             beat = partial(self.loop._beat_on, self.shared.heartbeat)
-            self.history.baton.spawn(f"{self.name}:heartbeat", self.name, beat)
-        for one in self.subscriptions:
-            self.history.baton.spawn(f"{self.name}:{one.name}", self.name, partial(self.loop._serve, one))
+            self.history.scheduler.spawn(f"{self.name}:heartbeat", self.name, beat)
+        for subscription in self.subscriptions:
+            self.history.scheduler.spawn(
+                f"{self.name}:{subscription.name}", self.name, partial(self.loop._serve, subscription)
+            )
 
     def _start_later(self, after_s: float) -> None:
         self.history.clock.wait(Event(), after_s)
         self.start()
 
     def _dispatch(self, job: Callable[[], None]) -> None:
-        self.history.baton.spawn(f"{self.name}:action", self.name, job)
+        self.history.scheduler.spawn(f"{self.name}:action", self.name, job)
 
     def _execute(self, fence: LeaseFence | None) -> int:
         assert fence is not None
         return self.recovery.run(fence) + self.executor.run_prepared(fence)
 
     def _observe(self, _: LeaseFence | None) -> None:
-        """What health rests on, also where another plane leads the reconciler."""
+        """Observe for health, even if another plane leads the reconciler."""
         configuration = self.files.current()
         look = self.sightings.look(list(configuration.fleet.services.values()))
         self.supervision.configured(look.at, configuration)
-        used = {one.substrate for one in configuration.fleet.services.values()}
-        asked = {one.name: one.substrates for one in self.sightings.observers if one.substrates & used}
+        used = {service.substrate for service in configuration.fleet.services.values()}
+        asked = {
+            observer.name: observer.substrates for observer in self.sightings.observers if observer.substrates & used
+        }
         self.supervision.observed(look.at, asked, look.failed, errors=look.errors)
 
     def _reconcile(self, fence: LeaseFence | None) -> object:

@@ -1,8 +1,7 @@
-"""The fences of the product, taken away one by one: each weaker product must be caught by the auditor.
+"""Planted faults: each disables a safeguard of the action protocol, and the auditor must catch it.
 
-A fault is planted from outside, by replacing one function or by what one transaction gets to see; the product has no
-hooks for it.  Where the product has two fences for one danger, both go, and the fault says so.  `tilt` makes the
-weather that the fault needs likelier; it changes nothing else.
+A fault replaces a function or alters a transaction's view; the product has no hooks for it. Where two safeguards cover
+one hazard, both are disabled. `bias` only makes the conditions that the fault needs likelier.
 """
 
 from __future__ import annotations
@@ -32,9 +31,9 @@ from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
 from fleetwarden.store.repositories.actions.approvals import StoredApprovals
 from fleetwarden.store.repositories.actions.outbox import StoredOutbox
-from tests.simulation.plan import Nature, Plan
+from tests.simulation.features import NO_WEATHER
+from tests.simulation.plan import Plan, SubstrateTraits
 from tests.simulation.plane import SimPlane, SimStore
-from tests.simulation.weather import NO_WEATHER
 
 if TYPE_CHECKING:
     from tests.simulation.history import History
@@ -46,19 +45,19 @@ ALONE = {"alerts": False, "event_age_s": 900, "storm_least": 3, "outsiders": Fal
 
 
 class Planted:
-    """One fault, for one history at a time; this one is none.  `undo` takes it out again."""
+    """A planted fault, for one history at a time. The base class plants nothing; `undo` removes the fault."""
 
     name = "none"
-    tilt: ClassVar[Mapping[str, Any]] = {}
+    bias: ClassVar[Mapping[str, Any]] = {}
     spoils_engine = False
-    shows_as = ""  # words of the finding, where the fault takes further fences away that are caught by themselves
+    shows_as = ""  # text of the expected finding, if the fault also causes others
 
     def __init__(self) -> None:
         self._patches: list[Any] = []
 
     def plan(self, plan: Plan) -> Plan:
-        """With the weather that the fault needs; alerts and other systems only where it is about them."""
-        return plan if type(self) is Planted else dataclasses.replace(plan, **{**ALONE, **self.tilt})
+        """Adjust the plan for this fault. Alerts and external systems are enabled only if it needs them."""
+        return plan if type(self) is Planted else dataclasses.replace(plan, **{**ALONE, **self.bias})
 
     def into(self, history: History) -> None:
         """Called before the first plane is built."""
@@ -70,11 +69,11 @@ class Planted:
         """Called before a transaction, while others may still run."""
 
     def tx(self, name: str, tx: Tx) -> Tx:
-        """What a transaction of that name gets to see."""
+        """The view that the named transaction gets."""
         return tx
 
     def after(self, name: str) -> None:
-        """Called when the transaction is over."""
+        """Called after the transaction."""
 
     def undo(self) -> None:
         while self._patches:
@@ -87,20 +86,20 @@ class Planted:
 
 
 class Remote(Planted):
-    """Every service is on the remote substrate, whose requests may arrive late and, if not final, twice."""
+    """Puts every service on the remote substrate, whose calls may arrive late and, if not final, twice."""
 
     lateness_s: ClassVar[float | None] = 20.0
     final = False
 
     def plan(self, plan: Plan) -> Plan:
-        services = tuple(msgspec.structs.replace(one, process=None, mode=Mode.LIVE) for one in plan.services)
-        nature = Nature(in_process=False, lateness_s=self.lateness_s, final=self.final, start_s=1.0)
+        services = tuple(msgspec.structs.replace(service, process=None, mode=Mode.LIVE) for service in plan.services)
+        nature = SubstrateTraits(in_process=False, lateness_s=self.lateness_s, final=self.final, start_s=1.0)
         tilted = dataclasses.replace(plan, services=services, natures={**plan.natures, "": nature})
         return super().plan(tilted)
 
 
 class Through:
-    """Somebody else, but for a few attributes."""
+    """A proxy that overrides some attributes."""
 
     def __init__(self, target: Any, **changed: Any) -> None:
         self._target, self._changed = target, changed
@@ -122,7 +121,7 @@ class NoPolicyAtCommit1(Planted):
         self.replace(preflight, "_policy_again", lambda *_: allowed)
 
 
-class PolicyBesideCommit1(Planted):
+class PolicyOutsideCommit1(Planted):
     name = "policy is asked again before commit 1's transaction, not in it"
 
     def into(self, history: History) -> None:
@@ -161,9 +160,9 @@ class NoFreezeAtCommit1(Planted):
         self.replace(preflight, "evaluate_policy", blind)
 
 
-class FilesBesideTransactions(Planted):
+class FilesOutsideTransactions(Planted):
     name = "the policy file is read before the transaction, not in it"
-    tilt: ClassVar[Mapping[str, Any]] = {"tier": Tier.AUTO, "people": 0.2, "people_share": 0.7, "rough_steps": 400}
+    bias: ClassVar[Mapping[str, Any]] = {"tier": Tier.AUTO, "people": 0.2, "people_share": 0.7, "rough_steps": 400}
 
     def into(self, history: History) -> None:
         self.files = history.files
@@ -171,14 +170,14 @@ class FilesBesideTransactions(Planted):
         self.inside: list[Configuration] = []
         self.current = current = history.files.current
         self.replace(history.files, "current", lambda: self.inside[0] if self.inside else current())
-        self.baton = history.baton
+        self.scheduler = history.scheduler
 
     def before(self, name: str, store: SimStore) -> None:
-        self.read[self.baton.current.name] = self.current()
+        self.read[self.scheduler.current.name] = self.current()
 
     def tx(self, name: str, tx: Tx) -> Tx:
         if name in ("admit", "commit_1"):
-            self.inside.append(self.read[self.baton.current.name])
+            self.inside.append(self.read[self.scheduler.current.name])
         return tx
 
     def after(self, name: str) -> None:
@@ -187,7 +186,7 @@ class FilesBesideTransactions(Planted):
 
 class NoLeaseAtCommit1(Planted):
     name = "the lease is not checked at commit 1"
-    tilt: ClassVar[Mapping[str, Any]] = {
+    bias: ClassVar[Mapping[str, Any]] = {
         "planes": 2,
         "lease_ttl_s": 5.0,
         "poll_s": 6.0,
@@ -213,9 +212,9 @@ def unfenced(tx: Tx) -> Tx:
     return checked
 
 
-class LapsedAuthorisation(Planted):
+class ExpiredAuthorisation(Planted):
     name = "an authorisation does not lapse"
-    tilt: ClassVar[Mapping[str, Any]] = {"stall": 0.02}
+    bias: ClassVar[Mapping[str, Any]] = {"stall": 0.02}
 
     def tx(self, name: str, tx: Tx) -> Tx:
         if name != "commit_1":
@@ -227,13 +226,13 @@ class LapsedAuthorisation(Planted):
 
 class NotNeededAnyMore(Planted):
     name = "nobody asks at commit 1 whether the action is still needed"
-    tilt: ClassVar[Mapping[str, Any]] = {"tier": Tier.AUTO, "world": 0.25, "stall": 0.01, "rough_steps": 400}
+    bias: ClassVar[Mapping[str, Any]] = {"tier": Tier.AUTO, "world": 0.25, "stall": 0.01, "rough_steps": 400}
 
     def into(self, history: History) -> None:
         self.replace(preflight, "still_needed", ignore)
 
 
-class NoFreshLook(Planted):
+class NoFreshObservation(Planted):
     name = "commit 1 goes by the last look, and nobody compares its age (two fences)"
 
     def into(self, history: History) -> None:
@@ -244,16 +243,16 @@ class NoFreshLook(Planted):
 
 class NoHoldUntilHorizon(Remote):
     name = "a target is not held until its last call's horizon"
-    tilt: ClassVar[Mapping[str, Any]] = {"tier": Tier.AUTO}
+    bias: ClassVar[Mapping[str, Any]] = {"tier": Tier.AUTO}
 
     def into(self, history: History) -> None:
         self.replace(gate, "held_until", ignore)
         self.replace(preflight, "held_until", ignore)
 
 
-class NoPauses(Planted):
+class NoBackoff(Planted):
     name = "what failed three times in a row is tried again at once"
-    tilt: ClassVar[Mapping[str, Any]] = {
+    bias: ClassVar[Mapping[str, Any]] = {
         "tier": Tier.AUTO,
         "rate": (99, 30),
         "blast": (9, 30),
@@ -292,7 +291,7 @@ class CallBeforeTheFence(Planted):
 
 class NoStartWindow(Planted):
     name = "a call may begin at any time after its fence"
-    tilt: ClassVar[Mapping[str, Any]] = {"stall": 0.02}
+    bias: ClassVar[Mapping[str, Any]] = {"stall": 0.02}
 
     def into_plane(self, plane: SimPlane) -> None:
         call = plane.executor._call
@@ -305,7 +304,7 @@ class NoStartWindow(Planted):
 
 class NoFreezeFileBeforeTheCall(Planted):
     name = "a FREEZE file that appears after commit 1 is not looked for"
-    tilt: ClassVar[Mapping[str, Any]] = {"people": 0.15}
+    bias: ClassVar[Mapping[str, Any]] = {"people": 0.15}
 
     def into_plane(self, plane: SimPlane) -> None:
         call = plane.executor._call
@@ -368,7 +367,7 @@ class OldEvidence(Planted):
 
 class StampedAtArrival(Remote):
     name = "an observation is dated when it arrives"
-    tilt: ClassVar[Mapping[str, Any]] = {
+    bias: ClassVar[Mapping[str, Any]] = {
         "poll_s": 6.0,
         "stall": 0.03,
         "tier": Tier.AUTO,
@@ -382,7 +381,7 @@ class StampedAtArrival(Remote):
         def late(self: ObservationCollector, services: Sequence[Any]) -> Observation:
             seen = look(self, services)
             at = self._store.read(lambda tx: tx.now())
-            dated = {name: msgspec.structs.replace(one, observed_at=at) for name, one in seen.seen.items()}
+            dated = {name: msgspec.structs.replace(entry, observed_at=at) for name, entry in seen.seen.items()}
             return Observation(at, dated, seen.failed)
 
         self.replace(ObservationCollector, "look", late)
@@ -395,9 +394,9 @@ class NegativeBeforeHorizon(Planted):
         self.replace(evidence, "after_horizon", lambda *_: True)
 
 
-class PersonBeforeHorizon(Remote):
+class OperatorBeforeHorizon(Remote):
     name = "a person may settle as failed before the horizon"
-    tilt: ClassVar[Mapping[str, Any]] = {"people": 0.1, "people_share": 0.6, "trouble": 0.9, "rough_steps": 400}
+    bias: ClassVar[Mapping[str, Any]] = {"people": 0.1, "people_share": 0.6, "trouble": 0.9, "rough_steps": 400}
 
     def into(self, history: History) -> None:
         self.replace(recovery, "after_horizon", lambda *_: True)
@@ -405,7 +404,7 @@ class PersonBeforeHorizon(Remote):
 
 class OwnOrphansIgnored(Planted):
     name = "a running record under one's own token is never marked"
-    tilt: ClassVar[Mapping[str, Any]] = {"planes": 1, "lease_ttl_s": 600.0, "store_fault": 0.15}
+    bias: ClassVar[Mapping[str, Any]] = {"planes": 1, "lease_ttl_s": 600.0, "store_fault": 0.15}
 
     def into(self, history: History) -> None:
         self.replace(
@@ -450,7 +449,7 @@ class DatedByTheCall(Planted):
 class OpenAfterCommit2(Planted):
     name = "commit 2 does not close the approval"
     names: ClassVar[tuple[str, ...]] = ("commit_2",)
-    tilt: ClassVar[Mapping[str, Any]] = {"tier": Tier.APPROVAL_REQUIRED}
+    bias: ClassVar[Mapping[str, Any]] = {"tier": Tier.APPROVAL_REQUIRED}
 
     def tx(self, name: str, tx: Tx) -> Tx:
         if name not in self.names:
@@ -465,7 +464,7 @@ class OpenAfterCommit2(Planted):
 
 class OpenAfterSettlement(OpenAfterCommit2):
     name = "settling an unknown outcome does not close the approval"
-    tilt: ClassVar[Mapping[str, Any]] = {"tier": Tier.APPROVAL_REQUIRED, "trouble": 0.9, "rough_steps": 400}
+    bias: ClassVar[Mapping[str, Any]] = {"tier": Tier.APPROVAL_REQUIRED, "trouble": 0.9, "rough_steps": 400}
     names = ("settle", "settle_by_person")
 
 
@@ -473,7 +472,7 @@ class ExpiresWhileRunning(Remote):
     name = "an approval can expire or be rejected while its action runs (controller and store)"
     lateness_s = None
     final = True
-    tilt: ClassVar[Mapping[str, Any]] = {
+    bias: ClassVar[Mapping[str, Any]] = {
         "tier": Tier.APPROVAL_REQUIRED,
         "people_share": 0.5,
         "approval_s": 40,
@@ -490,7 +489,7 @@ class ExpiresWhileRunning(Remote):
 
 class RejectedRuns(Planted):
     name = "a grant that was taken back is carried out all the same (three fences)"
-    tilt: ClassVar[Mapping[str, Any]] = {
+    bias: ClassVar[Mapping[str, Any]] = {
         "tier": Tier.APPROVAL_REQUIRED,
         "approval_s": 40,
         "people": 0.1,
@@ -506,7 +505,7 @@ class RejectedRuns(Planted):
 
 class GrantForWhatIsNeededNow(Planted):
     name = "a grant carries out what is needed now instead of what was asked"
-    tilt: ClassVar[Mapping[str, Any]] = {"tier": Tier.APPROVAL_REQUIRED}
+    bias: ClassVar[Mapping[str, Any]] = {"tier": Tier.APPROVAL_REQUIRED}
 
     def into_plane(self, plane: SimPlane) -> None:
         again = plane.desk._admit_again
@@ -522,9 +521,9 @@ class GrantForWhatIsNeededNow(Planted):
 
 
 # -------------------------------------------------------------------------------------------------- budgets
-class BudgetBeside(Planted):
+class BudgetOutsideTransaction(Planted):
     name = "budgets are read before the transaction that spends them"
-    tilt: ClassVar[Mapping[str, Any]] = {"tier": Tier.AUTO, "blast": (1, 60), "people": 0.1}
+    bias: ClassVar[Mapping[str, Any]] = {"tier": Tier.AUTO, "blast": (1, 60), "people": 0.1}
 
     def into(self, history: History) -> None:
         self.history = history
@@ -544,22 +543,22 @@ class BudgetBeside(Planted):
                 for kind in ("restart_service", "scale_service", "stop_service", "start_service")
             }
 
-        self.seen[self.history.baton.current.name] = self.history.engine.read(read)
+        self.seen[self.history.scheduler.current.name] = self.history.engine.read(read)
 
     def tx(self, name: str, tx: Tx) -> Tx:
         if name not in ("admit", "admit_grant", "commit_1"):
             return tx
-        remembered = self.seen[self.history.baton.current.name]
+        remembered = self.seen[self.history.scheduler.current.name]
 
         def uses(kind: str, target: str, since: int, *, dry_run: bool, limit: int) -> Sequence[Use]:
             if dry_run:
                 return tx.decisions.uses(kind, target, since, dry_run=True, limit=limit)
-            return [one for one in remembered.get(kind, []) if one.target == target and one.at > since][:limit]
+            return [use for use in remembered.get(kind, []) if use.target == target and use.at > since][:limit]
 
         def targets(kind: str, since: int, *, dry_run: bool) -> Sequence[Use]:
             if dry_run:
                 return tx.decisions.targets(kind, since, dry_run=True)
-            newest = {one.target: one for one in reversed(remembered.get(kind, [])) if one.at > since}
+            newest = {use.target: use for use in reversed(remembered.get(kind, [])) if use.at > since}
             return list(newest.values())
 
         return Through(tx, decisions=Through(tx.decisions, uses=uses, targets=targets))
@@ -567,7 +566,7 @@ class BudgetBeside(Planted):
 
 class PreparedLater(Planted):
     name = "the decision and its record are written in two transactions"
-    tilt: ClassVar[Mapping[str, Any]] = {"crash": 0.03, "tier": Tier.AUTO}
+    bias: ClassVar[Mapping[str, Any]] = {"crash": 0.03, "tier": Tier.AUTO}
 
     def into_plane(self, plane: SimPlane) -> None:
         prepare = plane.gate.prepare
@@ -582,9 +581,9 @@ class PreparedLater(Planted):
 
 
 # -------------------------------------------------------------------------------------------------- the store
-class ToldThoughRolledBack(Planted):
+class NotifiedDespiteRollback(Planted):
     name = "a caller whose transaction was rolled back at its end is told that it was committed"
-    tilt: ClassVar[Mapping[str, Any]] = {"store_fault": 0.15, "tier": Tier.AUTO}
+    bias: ClassVar[Mapping[str, Any]] = {"store_fault": 0.15, "tier": Tier.AUTO}
 
     def into(self, history: History) -> None:
         self.replace(SimStore, "_tell_full", lambda self, value: value)
@@ -592,7 +591,7 @@ class ToldThoughRolledBack(Planted):
 
 class StaleFirstRun(Planted):
     name = "a transaction that has to run again answers with what its first run found"
-    tilt: ClassVar[Mapping[str, Any]] = {"store_fault": 0.3, "tier": Tier.AUTO, "people": 0.2, "rough_steps": 500}
+    bias: ClassVar[Mapping[str, Any]] = {"store_fault": 0.3, "tier": Tier.AUTO, "people": 0.2, "rough_steps": 500}
 
     def into(self, history: History) -> None:
         again = SimStore._rolled_back
@@ -613,16 +612,16 @@ class StaleFirstRun(Planted):
 
 FAULTS: Sequence[Callable[[], Planted]] = (
     NoPolicyAtCommit1,
-    PolicyBesideCommit1,
+    PolicyOutsideCommit1,
     NoFreezeAtCommit1,
-    FilesBesideTransactions,
+    FilesOutsideTransactions,
     NoLeaseAtCommit1,
     NoLeaseAtCommit2,
-    LapsedAuthorisation,
+    ExpiredAuthorisation,
     NotNeededAnyMore,
-    NoFreshLook,
+    NoFreshObservation,
     NoHoldUntilHorizon,
-    NoPauses,
+    NoBackoff,
     TwoOpenRecords,
     CallBeforeTheFence,
     NoStartWindow,
@@ -632,7 +631,7 @@ FAULTS: Sequence[Callable[[], Planted]] = (
     OldEvidence,
     StampedAtArrival,
     NegativeBeforeHorizon,
-    PersonBeforeHorizon,
+    OperatorBeforeHorizon,
     OwnOrphansIgnored,
     OthersOrphansIgnored,
     LiveThreadsMarked,
@@ -642,8 +641,8 @@ FAULTS: Sequence[Callable[[], Planted]] = (
     ExpiresWhileRunning,
     RejectedRuns,
     GrantForWhatIsNeededNow,
-    BudgetBeside,
+    BudgetOutsideTransaction,
     PreparedLater,
-    ToldThoughRolledBack,
+    NotifiedDespiteRollback,
     StaleFirstRun,
 )

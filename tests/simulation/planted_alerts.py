@@ -1,7 +1,4 @@
-"""The promises about alerts, playbooks and storms, broken one by one, as `planted` does it for the protocol.
-
-Each plays in histories with alerts, with the weather that it needs.
-"""
+"""Planted faults for alerts, playbooks and the circuit breaker."""
 
 from __future__ import annotations
 
@@ -42,9 +39,9 @@ __all__ = ["ALERTS"]
 
 
 class OnAlerts(Planted):
-    """Every history has senders of alerts and lets playbooks act, unless the tilt says otherwise."""
+    """Enables alerts and allows playbooks to act, unless `bias` overrides that."""
 
-    tilt: ClassVar[Mapping[str, Any]] = {
+    bias: ClassVar[Mapping[str, Any]] = {
         "alerts": True,
         "tier": Tier.AUTO,
         "world": 0.1,
@@ -59,13 +56,13 @@ class OnAlerts(Planted):
     }
 
 
-STORMY: Mapping[str, Any] = {**OnAlerts.tilt, "storm_least": 1, "world": 0.2}
+STORMY: Mapping[str, Any] = {**OnAlerts.bias, "storm_least": 1, "world": 0.2}
 
 
 # -------------------------------------------------------------------------------------------------- events
-class KeptBeforeItIs(OnAlerts):
+class AcknowledgedBeforeCommit(OnAlerts):
     name = "a sender is told that its alerts are kept although the commit failed"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnAlerts.tilt, "store_fault": 0.1}
+    bias: ClassVar[Mapping[str, Any]] = {**OnAlerts.bias, "store_fault": 0.1}
 
     def into(self, history: History) -> None:
         def hopeful(_: IngestQueue, batch: Sequence[Ticket], error: FleetError) -> None:
@@ -89,7 +86,7 @@ class EveryDeliveryIsNew(OnAlerts):
         self.replace(stored_events, "place", forgetful)
 
 
-class KeptWithoutAStep(OnAlerts):
+class StoredWithoutWorkItem(OnAlerts):
     name = "of several new alerts in one body only the first one is followed by a step"
 
     def into(self, history: History) -> None:
@@ -99,7 +96,7 @@ class KeptWithoutAStep(OnAlerts):
         )
 
 
-class StrangersAreOurs(OnAlerts):
+class UnknownServiceMatches(OnAlerts):
     name = "an alert about nothing of ours is given to some service"
 
     def into(self, history: History) -> None:
@@ -107,13 +104,13 @@ class StrangersAreOurs(OnAlerts):
         some = history.plan.services[0].name
 
         def guessed(self: EventMatcher, events: Sequence[FleetEvent]) -> list[FleetEvent]:
-            return [msgspec.structs.replace(one, service=one.service or some) for one in placed(self, events)]
+            return [msgspec.structs.replace(entry, service=entry.service or some) for entry in placed(self, events)]
 
         self.replace(EventMatcher, "placed", guessed)
 
 
 # -------------------------------------------------------------------------------------------------- playbooks
-class LateOnesAreAnswered(OnAlerts):
+class LateAlertsAreHandled(OnAlerts):
     name = "what came too late, or has ended by then, is answered like anything else"
 
     def into(self, history: History) -> None:
@@ -125,9 +122,9 @@ class LateOnesAreAnswered(OnAlerts):
         self.replace(runner, "inert", eager)
 
 
-class AgeBeginsAnew(OnAlerts):
+class AgeRestarts(OnAlerts):
     name = "an event is as old as its last step, as if each restart of a plane began its time anew"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnAlerts.tilt, "event_age_s": 20, "tier": Tier.AUTO, "people": 0.1}
+    bias: ClassVar[Mapping[str, Any]] = {**OnAlerts.bias, "event_age_s": 20, "tier": Tier.AUTO, "people": 0.1}
 
     def into(self, history: History) -> None:
         over = runner.PlaybookRunner._over
@@ -141,7 +138,7 @@ class AgeBeginsAnew(OnAlerts):
 
 class StepsHaveNoNames(OnAlerts):
     name = "a step asks under a new key each time that it is taken"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnAlerts.tilt, "rate": (9, 30), "blast": (9, 30)}
+    bias: ClassVar[Mapping[str, Any]] = {**OnAlerts.bias, "rate": (9, 30), "blast": (9, 30)}
 
     def into(self, history: History) -> None:
         numbers = count(1)
@@ -152,13 +149,13 @@ class StepsHaveNoNames(OnAlerts):
         )
 
     def before(self, name: str, store: SimStore) -> None:
-        """The store fails when a step that was authorised is written down; what was restarted falls once more."""
+        """Fail the store when an authorised step is recorded, and crash the restarted replica again."""
         history = self.history
         if history.calm:
             return
         if name == "playbook_step":
             prepared = history.engine.read(lambda tx: tx.outbox.in_state(OutboxState.PREPARED))
-            mine = {one.request.target for one in prepared if one.request.source == Source.PLAYBOOK} - self.lost
+            mine = {entry.request.target for entry in prepared if entry.request.source == Source.PLAYBOOK} - self.lost
             if mine:
                 self.lost |= mine
                 raise StoreUnavailable("the store fails, and nothing was kept")
@@ -167,10 +164,10 @@ class StepsHaveNoNames(OnAlerts):
                 history.alerts.fall(target)
 
 
-class TakenOverAsks(OnAlerts):
+class FencedWorkerProposes(OnAlerts):
     name = "a step that another plane has taken over asks all the same"
-    tilt: ClassVar[Mapping[str, Any]] = {
-        **OnAlerts.tilt,
+    bias: ClassVar[Mapping[str, Any]] = {
+        **OnAlerts.bias,
         "planes": 2,
         "lease_ttl_s": 15.0,
         "poll_s": 6.0,
@@ -189,13 +186,13 @@ class TakenOverAsks(OnAlerts):
         self.replace(Gate, "admit", heedless)
 
     def before(self, name: str, store: SimStore) -> None:
-        """The thread that asks stands still for longer than its step is leased."""
-        baton = self.history.baton
-        if name == "admit" and baton.current.name.endswith(":worker") and not self.history.calm:
-            baton.stall(baton.current, 40.0)
+        """Stall the requesting thread for longer than its step's lease."""
+        scheduler = self.history.scheduler
+        if name == "admit" and scheduler.current.name.endswith(":worker") and not self.history.calm:
+            scheduler.stall(scheduler.current, 40.0)
 
 
-class WellIsRestarted(OnAlerts):
+class HealthyIsRestarted(OnAlerts):
     name = "a playbook asks for a restart of what has recovered"
 
     def into(self, history: History) -> None:
@@ -228,7 +225,7 @@ class PressureIsRestarted(OnAlerts):
         self.replace(runner, "built_in", blunt)
 
 
-class ToldBeside(OnAlerts):
+class NotifiedOutsideTransaction(OnAlerts):
     name = "people are told in a transaction before the one that says so in the log"
 
     def into(self, history: History) -> None:
@@ -245,7 +242,7 @@ class ToldBeside(OnAlerts):
 
 class BudgetWithoutPlaybooks(OnAlerts):
     name = "what playbooks did does not count towards budgets"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnAlerts.tilt, "rate": (1, 90), "blast": (1, 90), "world": 0.25}
+    bias: ClassVar[Mapping[str, Any]] = {**OnAlerts.bias, "rate": (1, 90), "blast": (1, 90), "world": 0.25}
 
     def into(self, history: History) -> None:
         def others(uses: Callable[..., Any]) -> Callable[..., Any]:
@@ -267,7 +264,7 @@ def _without(tx: Tx, method: str) -> Callable[..., Any]:
 
     def kept(*given: Any, **more: Any) -> Any:
         found = read(*given, **more)
-        return [one for one in found if tx.decisions.get(one.decision_seq).request.source != Source.PLAYBOOK]
+        return [entry for entry in found if tx.decisions.get(entry.decision_seq).request.source != Source.PLAYBOOK]
 
     return kept
 
@@ -275,15 +272,15 @@ def _without(tx: Tx, method: str) -> Callable[..., Any]:
 # -------------------------------------------------------------------------------------------------- storms
 class StormIsIgnored(OnAlerts):
     name = "an open breaker holds nobody"
-    tilt = STORMY
+    bias = STORMY
 
     def into(self, history: History) -> None:
         self.replace(PolicyContext, "_storm", lambda *_: "")
 
 
-class StormIsAskedOnce(OnAlerts):
+class StormNotRechecked(OnAlerts):
     name = "what was authorised before the breaker opened begins all the same"
-    tilt: ClassVar[Mapping[str, Any]] = {**STORMY, "storm_least": 2, "stall": 0.02, "rate": (9, 30), "blast": (9, 30)}
+    bias: ClassVar[Mapping[str, Any]] = {**STORMY, "storm_least": 2, "stall": 0.02, "rate": (9, 30), "blast": (9, 30)}
 
     def tx(self, name: str, tx: Tx) -> Tx:
         if name != "commit_1":
@@ -293,9 +290,9 @@ class StormIsAskedOnce(OnAlerts):
         return calm
 
 
-class EachLookPages(OnAlerts):
+class EachPassPages(OnAlerts):
     name = "a page goes out whenever something changes in a storm"
-    tilt = STORMY
+    bias = STORMY
 
     def into(self, history: History) -> None:
         tell = circuit_breaker._notify
@@ -304,7 +301,7 @@ class EachLookPages(OnAlerts):
 
 class AlertsPageInAStorm(OnAlerts):
     name = "what is told of an event in a storm is as loud as ever"
-    tilt: ClassVar[Mapping[str, Any]] = {**STORMY, "event_age_s": 60}
+    bias: ClassVar[Mapping[str, Any]] = {**STORMY, "event_age_s": 60}
 
     def into(self, history: History) -> None:
         for owner in (runner, playbooks_steps):
@@ -313,7 +310,7 @@ class AlertsPageInAStorm(OnAlerts):
 
 class StormNeverOpens(OnAlerts):
     name = "however many services are sick, no breaker opens"
-    tilt = STORMY
+    bias = STORMY
 
     def into(self, history: History) -> None:
         self.replace(circuit_breaker, "step", lambda storms, *_, **__: storms)
@@ -321,7 +318,7 @@ class StormNeverOpens(OnAlerts):
 
 class StormEndsAtOnce(OnAlerts):
     name = "the breaker closes with the first calm look"
-    tilt = STORMY
+    bias = STORMY
 
     def into(self, history: History) -> None:
         self.replace(policy_circuit_breaker, "CALM", 0)
@@ -329,7 +326,7 @@ class StormEndsAtOnce(OnAlerts):
 
 class StormOpensEarly(OnAlerts):
     name = "the breaker opens one service too early"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnAlerts.tilt, "storm_least": 2, "world": 0.2}
+    bias: ClassVar[Mapping[str, Any]] = {**OnAlerts.bias, "storm_least": 2, "world": 0.2}
 
     def into(self, history: History) -> None:
         threshold = policy_circuit_breaker.StormLimits.threshold
@@ -337,22 +334,22 @@ class StormOpensEarly(OnAlerts):
 
 
 ALERTS: Sequence[Callable[[], Planted]] = (
-    KeptBeforeItIs,
+    AcknowledgedBeforeCommit,
     EveryDeliveryIsNew,
-    KeptWithoutAStep,
-    StrangersAreOurs,
-    LateOnesAreAnswered,
-    AgeBeginsAnew,
+    StoredWithoutWorkItem,
+    UnknownServiceMatches,
+    LateAlertsAreHandled,
+    AgeRestarts,
     StepsHaveNoNames,
-    TakenOverAsks,
-    WellIsRestarted,
+    FencedWorkerProposes,
+    HealthyIsRestarted,
     FlappingIsRestarted,
     PressureIsRestarted,
-    ToldBeside,
+    NotifiedOutsideTransaction,
     BudgetWithoutPlaybooks,
     StormIsIgnored,
-    StormIsAskedOnce,
-    EachLookPages,
+    StormNotRechecked,
+    EachPassPages,
     AlertsPageInAStorm,
     StormNeverOpens,
     StormEndsAtOnce,

@@ -1,4 +1,4 @@
-"""The fences between hosts, taken away one by one, as `planted` does it for the protocol."""
+"""Planted faults for host ownership."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ __all__ = ["OWNERSHIP"]
 
 
 class OnHosts(Planted):
-    tilt: ClassVar[Mapping[str, Any]] = {"hosts": True, "tier": Tier.AUTO, "stall": 0.02, "trouble": 0.6}
+    bias: ClassVar[Mapping[str, Any]] = {"hosts": True, "tier": Tier.AUTO, "stall": 0.02, "trouble": 0.6}
 
 
 class AnyHostExecutes(OnHosts):

@@ -1,7 +1,4 @@
-"""The fences around what follows load, taken away one by one, as `planted` does it for the protocol.
-
-Each plays in histories in which services follow load.  Where the product has two fences for one danger, both go.
-"""
+"""Planted faults for autoscaling. Where two safeguards cover one hazard, both are disabled."""
 
 from __future__ import annotations
 
@@ -45,9 +42,9 @@ __all__ = ["INTENTS", "OnLoad"]
 
 
 class OnLoad(Planted):
-    """Every history has live services that follow load, and policy lets them, unless the tilt says otherwise."""
+    """Enables live autoscaled services under a permissive policy, unless `bias` overrides that."""
 
-    tilt: ClassVar[Mapping[str, Any]] = {
+    bias: ClassVar[Mapping[str, Any]] = {
         "tier": Tier.AUTO,
         "rate": (9, 30),
         "blast": (9, 30),
@@ -62,35 +59,35 @@ class OnLoad(Planted):
     change: ClassVar[Mapping[str, Any]] = {}  # of every block
     trouble: ClassVar[float] = 0.1  # of a sample
     acts: ClassVar[tuple[str, ...]] = ()  # that are likelier
-    slow: ClassVar[Mapping[str, float]] = {}  # transactions before which a thread often stands still, so many seconds
+    slow: ClassVar[Mapping[str, float]] = {}  # stall duration in seconds, by the transaction that follows
 
     def into(self, history: History) -> None:
         history.load.chance = 0.8
         history.load.acts += self.acts
         history.load.trouble = self.trouble
-        self.baton, self.chance = history.baton, Random(history.plan.seed)
+        self.scheduler, self.chance = history.scheduler, Random(history.plan.seed)
         self.weaken(history)
 
     def weaken(self, history: History) -> None:
-        """Take the fence away."""
+        """Disable the safeguard."""
 
     def accepted(self, history: History) -> list[str]:
-        """The services of which an intent waits to be carried out."""
+        """The services with an accepted intent."""
         rows = history.engine.read(lambda tx: tx.intents.in_state(IntentState.INTENT_ACCEPTED))
-        return [one.intent.service for one in rows if one.action_seq is None]
+        return [row.intent.service for row in rows if row.action_seq is None]
 
     def before(self, name: str, store: SimStore) -> None:
         if name in self.slow and self.chance.random() < 0.5:
-            self.baton.stall(self.baton.current, self.slow[name])
+            self.scheduler.stall(self.scheduler.current, self.slow[name])
 
     def plan(self, plan: Plan) -> Plan:
         tilted = super().plan(plan)
-        bare = tuple(msgspec.structs.replace(one, scaling=None, mode=Mode.LIVE) for one in tilted.services)
+        bare = tuple(msgspec.structs.replace(service, scaling=None, mode=Mode.LIVE) for service in tilted.services)
         services = tuple(
-            one
-            if one.scaling is None
-            else msgspec.structs.replace(one, scaling=msgspec.structs.replace(one.scaling, **self.change))
-            for one in with_load(plan.seed, bare, always=True)
+            service
+            if service.scaling is None
+            else msgspec.structs.replace(service, scaling=msgspec.structs.replace(service.scaling, **self.change))
+            for service in with_load(plan.seed, bare, always=True)
         )
         return dataclasses.replace(tilted, services=services)
 
@@ -106,13 +103,13 @@ RESTLESS = {
     "up_step": Step(amount=5),
     "down_step": Step(amount=5),
 }
-ASKED = {**OnLoad.tilt, "tier": Tier.APPROVAL_REQUIRED, "people": 0.08, "people_share": 0.5, "rough_steps": 400}
+ASKED = {**OnLoad.bias, "tier": Tier.APPROVAL_REQUIRED, "people": 0.08, "people_share": 0.5, "rough_steps": 400}
 
 
-# -------------------------------------------------------------------------------------------------- the put
+# ------------------------------------------------------------------------------------------ writing intents
 class PutUnderAnOldLease(OnLoad):
     name = "the lease is not checked where an intent is put"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnLoad.tilt, **TWO_PLANES}
+    bias: ClassVar[Mapping[str, Any]] = {**OnLoad.bias, **TWO_PLANES}
     trouble = 0.5
     slow: ClassVar[Mapping[str, float]] = {"put_intents": 70.0}
 
@@ -135,7 +132,7 @@ class PutOverAnyRevision(PutUnderAnOldLease):
 
 class PutOverWhatRuns(OnLoad):
     name = "a newer intent is put while the latest one is carried out or unknown (autoscaler, desk and store)"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnLoad.tilt, "trouble": 0.8, "rough_steps": 400}
+    bias: ClassVar[Mapping[str, Any]] = {**OnLoad.bias, "trouble": 0.8, "rough_steps": 400}
     change: ClassVar[Mapping[str, Any]] = {"cooldown_up_s": 0.0, "cooldown_down_s": 0.0}
 
     def weaken(self, history: History) -> None:
@@ -167,9 +164,9 @@ class PutLater(OnLoad):
         return Through(tx, intents=Through(tx.intents, put=later, accept_many=all_later))
 
 
-class AcceptedUnasked(OnLoad):
+class AcceptedWithoutApproval(OnLoad):
     name = "an intent that waits for a person is accepted without one"
-    tilt: ClassVar[Mapping[str, Any]] = {**ASKED, "people": 0.0, "people_share": 0.0}
+    bias: ClassVar[Mapping[str, Any]] = {**ASKED, "people": 0.0, "people_share": 0.0}
 
     def weaken(self, history: History) -> None:
         def accept(_: Any, tx: Tx, __: Any, seq: int, ___: float) -> int:
@@ -185,7 +182,7 @@ class AcceptedUnasked(OnLoad):
 # -------------------------------------------------------------------------------------------------- commit 1
 class StaleIntentAtCommit1(OnLoad):
     name = "commit 1 does not read the latest intent again (nor is what was superseded taken back)"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnLoad.tilt, "planes": 1, "lease_ttl_s": 600.0, "rough_steps": 400}
+    bias: ClassVar[Mapping[str, Any]] = {**OnLoad.bias, "planes": 1, "lease_ttl_s": 600.0, "rough_steps": 400}
     slow: ClassVar[Mapping[str, float]] = {"commit_1": 30.0}
     shows_as = "which carries it out, is running"
     change = RESTLESS
@@ -213,30 +210,30 @@ class StaleIntentAtCommit1(OnLoad):
         return Through(tx, intents=Through(tx.intents, by_action=remembered, latest=lambda _: told[0]))
 
 
-class IntentBesideCommit1(StaleIntentAtCommit1):
+class IntentOutsideCommit1(StaleIntentAtCommit1):
     name = "the latest intent is read before commit 1's transaction, not in it"
 
     def weaken(self, history: History) -> None:
         super().weaken(history)
         self.engine = history.engine
         self.read: dict[str, Mapping[str, IntentRow]] = {}
-        self.names = [one.name for one in history.plan.services]
+        self.names = [service.name for service in history.plan.services]
 
     def before(self, name: str, store: SimStore) -> None:
         super().before(name, store)
         if name == "commit_1":
             latest = self.engine.read(lambda tx: tx.intents.latest_of(self.names))
-            self.read[self.baton.current.name] = latest
+            self.read[self.scheduler.current.name] = latest
 
     def tx(self, name: str, tx: Tx) -> Tx:
         if name != "commit_1":
             return tx
-        read = self.read[self.baton.current.name]
+        read = self.read[self.scheduler.current.name]
         by_action = tx.intents.by_action
 
         def remembered(seq: int) -> IntentRow | None:
             row = by_action(seq)
-            return None if row is None else next((one for one in read.values() if one.seq == row.seq), row)
+            return None if row is None else next((entry for entry in read.values() if entry.seq == row.seq), row)
 
         return Through(tx, intents=Through(tx.intents, by_action=remembered, latest=read.get))
 
@@ -251,7 +248,7 @@ class NoCooldownAtCommit1(OnLoad):
         self.replace(intent_validation, "cooldown", over)
 
     def before(self, name: str, store: SimStore) -> None:
-        """Somebody sets the count by hand between the two."""
+        """Set the count manually between the two steps."""
         super().before(name, store)
         history = self.history
         if name == "authorise_intents" and not history.calm:
@@ -276,7 +273,7 @@ class NoBoundsAtCommit1(OnLoad):
     name = "the bounds are asked where an intent is put, and not again"
     slow: ClassVar[Mapping[str, float]] = {"authorise_intents": 15.0}
     acts: ClassVar[tuple[str, ...]] = ("declare",) * 8
-    tilt: ClassVar[Mapping[str, Any]] = {**OnLoad.tilt, "rough_steps": 400}
+    bias: ClassVar[Mapping[str, Any]] = {**OnLoad.bias, "rough_steps": 400}
 
     def weaken(self, history: History) -> None:
         self.replace(intent_validation, "unit_refusal", ignore)
@@ -298,7 +295,7 @@ class PausedIsScaled(OnLoad):
         self.replace(intent_validation, "closed", ignore)
 
     def before(self, name: str, store: SimStore) -> None:
-        """Somebody pauses what is about to be carried out."""
+        """Pause the service just before its intent is executed."""
         load = self.history.load
         if name == "authorise_intents" and not self.history.calm:
             for service in self.accepted(self.history):
@@ -307,15 +304,15 @@ class PausedIsScaled(OnLoad):
 
 
 class Unanswered(OnLoad):
-    """People are asked, and answer only what a fault has them answer; load jumps and drops, and tells the truth."""
+    """Scaling needs approval, which only the fault gives. Load swings, and all samples are valid."""
 
-    tilt: ClassVar[Mapping[str, Any]] = {**ASKED, "people": 0.0, "people_share": 0.0, "world": 0.3}
+    bias: ClassVar[Mapping[str, Any]] = {**ASKED, "people": 0.0, "people_share": 0.0, "world": 0.3}
     change = RESTLESS
     acts: ClassVar[tuple[str, ...]] = ("jump", "drop") * 10
     trouble = 0.0
 
 
-class LateYes(Unanswered):
+class StaleGrant(Unanswered):
     name = "a yes counts although load does not ask for it any more (grant and re-check)"
 
     def weaken(self, history: History) -> None:
@@ -324,7 +321,7 @@ class LateYes(Unanswered):
             self.replace(owner, "evidence_gone", ignore)
 
     def before(self, name: str, store: SimStore) -> None:
-        """Somebody says yes to what load does not ask any more."""
+        """Grant an intent that the load no longer justifies."""
         super().before(name, store)
         history = self.history
         if name == "commit_1" or history.calm:
@@ -339,7 +336,7 @@ class LateYes(Unanswered):
                     history.people.spawn(plane, "grant", partial(history.people.grant, plane, approval, "carol"))
 
 
-class WithdrawnIsCarriedOut(Unanswered):
+class WithdrawnIsExecuted(Unanswered):
     name = "a withdrawn question leaves its approval open"
 
     def weaken(self, history: History) -> None:
@@ -351,7 +348,7 @@ class WithdrawnIsCarriedOut(Unanswered):
         self.replace(intent_approvals, "supersede", forgetful)
 
     def before(self, name: str, store: SimStore) -> None:
-        """Somebody pauses what a person is asked about."""
+        """Pause a service that has a pending approval."""
         super().before(name, store)
         load = self.history.load
         if name == "put_intents" and not self.history.calm:
@@ -361,7 +358,7 @@ class WithdrawnIsCarriedOut(Unanswered):
 
 
 def questions(history: History) -> Sequence[IntentRow]:
-    """What waits for a person."""
+    """The pending approvals."""
     return history.engine.read(lambda tx: tx.intents.in_state(IntentState.PROPOSED))
 
 
@@ -369,10 +366,10 @@ def approval_of(history: History, seq: int) -> ActionApproval:
     return history.engine.read(lambda tx: tx.approvals.get(seq))
 
 
-# -------------------------------------------------------------------------------------------------- its end
+# ------------------------------------------------------------------------------------------- ending intents
 class RefusedStaysAccepted(OnLoad):
     name = "an accepted intent that policy refuses is not ended (by the re-check, or by its age)"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnLoad.tilt, "last_tier": Tier.FORBIDDEN}
+    bias: ClassVar[Mapping[str, Any]] = {**OnLoad.bias, "last_tier": Tier.FORBIDDEN}
 
     def weaken(self, history: History) -> None:
         for owner in (intent_dispatch, preflight):
@@ -382,7 +379,7 @@ class RefusedStaysAccepted(OnLoad):
 
 class EndsWithoutItsApproval(OnLoad):
     name = "an intent that ends leaves the grant for it open"
-    tilt: ClassVar[Mapping[str, Any]] = {**ASKED, "world": 0.2}
+    bias: ClassVar[Mapping[str, Any]] = {**ASKED, "world": 0.2}
 
     def tx(self, name: str, tx: Tx) -> Tx:
         if name not in ("put_intents", "authorise_intents", "commit_1", "tend_intents", "put_service_override"):
@@ -398,7 +395,7 @@ class EndsWithoutItsApproval(OnLoad):
 class WithdrawnWithoutItsIntent(OnLoad):
     name = "a question that another request takes the place of leaves its intent waiting"
     acts: ClassVar[tuple[str, ...]] = ("by hand",) * 4
-    tilt: ClassVar[Mapping[str, Any]] = ASKED
+    bias: ClassVar[Mapping[str, Any]] = ASKED
 
     def weaken(self, history: History) -> None:
         self.replace(gate, "approval_withdrawn", ignore)
@@ -479,7 +476,7 @@ class OneSampleIsEnough(OnLoad):
         compiled = compile_blocks
 
         def hasty(blocks: Sequence[tuple[str, ScalingBlock]]) -> BlockTable:
-            return compiled([(name, msgspec.structs.replace(one, down_samples=1)) for name, one in blocks])
+            return compiled([(name, msgspec.structs.replace(block, down_samples=1)) for name, block in blocks])
 
         self.replace(controller, "compile_blocks", hasty)
 
@@ -496,7 +493,7 @@ class DeclaredCountPutBack(OnLoad):
 class ExternalIsStopped(OnLoad):
     name = "what another controller writes is stopped and started all the same (need and evaluation)"
     change: ClassVar[Mapping[str, Any]] = {"controller_mode": "external_hpa"}
-    tilt: ClassVar[Mapping[str, Any]] = {**OnLoad.tilt, "people": 0.1, "people_share": 0.5}
+    bias: ClassVar[Mapping[str, Any]] = {**OnLoad.bias, "people": 0.1, "people_share": 0.5}
 
     def weaken(self, history: History) -> None:
         for owner in (planner, evaluation):
@@ -518,15 +515,15 @@ INTENTS: Sequence[Callable[[], Planted]] = (
     PutOverAnyRevision,
     PutOverWhatRuns,
     PutLater,
-    AcceptedUnasked,
+    AcceptedWithoutApproval,
     StaleIntentAtCommit1,
-    IntentBesideCommit1,
+    IntentOutsideCommit1,
     NoCooldownAtCommit1,
     NoCooldown,
     NoBoundsAtCommit1,
     PausedIsScaled,
-    LateYes,
-    WithdrawnIsCarriedOut,
+    StaleGrant,
+    WithdrawnIsExecuted,
     RefusedStaysAccepted,
     EndsWithoutItsApproval,
     WithdrawnWithoutItsIntent,

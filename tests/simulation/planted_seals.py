@@ -1,7 +1,4 @@
-"""The promises of the sealed ledger, broken one by one, as `planted` does it for the protocol.
-
-Nobody in a history reads a seal: what is wrong with one shows at the end, when all of them are verified.
-"""
+"""Planted faults for the sealed ledger. They show only at the end, when all seals are verified."""
 
 from __future__ import annotations
 
@@ -37,9 +34,9 @@ _DROPPED = Statement(
 
 
 class OnSeals(Planted):
-    """In every history the ledger is sealed."""
+    """Enables sealing."""
 
-    tilt: ClassVar[Mapping[str, Any]] = {"seals": True}
+    bias: ClassVar[Mapping[str, Any]] = {"seals": True}
 
 
 class SealedRowChanges(OnSeals):
@@ -72,7 +69,7 @@ class SealedRowIsDropped(OnSeals):
         self.replace(StoredLedger, "seal", tidied)
 
 
-class OneIsLeftOut(OnSeals):
+class RowNotSealed(OnSeals):
     name = "a seal counts a row that its root leaves out"
 
     def into(self, history: History) -> None:
@@ -84,7 +81,7 @@ class OneIsLeftOut(OnSeals):
         self.replace(domain_ledger, "merkle_root", shorter)
 
 
-class SealsStandAlone(OnSeals):
+class SealsNotChained(OnSeals):
     name = "a seal does not name the one before it"
 
     def into(self, history: History) -> None:
@@ -113,7 +110,7 @@ class NeverEntered(OnSeals):
 
 class AnybodySeals(OnSeals):
     name = "a plane seals though it does not hold the lease any more"
-    tilt: ClassVar[Mapping[str, Any]] = {
+    bias: ClassVar[Mapping[str, Any]] = {
         "seals": True,
         "planes": 3,
         "lease_ttl_s": 5.0,
@@ -137,8 +134,8 @@ class SealedOnce(OnSeals):
 SEALS: Sequence[Callable[[], Planted]] = (
     SealedRowChanges,
     SealedRowIsDropped,
-    OneIsLeftOut,
-    SealsStandAlone,
+    RowNotSealed,
+    SealsNotChained,
     NeverEntered,
     AnybodySeals,
     SealedOnce,

@@ -1,4 +1,4 @@
-"""The promises about versions, quarantines and rollbacks, broken one by one, as `planted` does it for the protocol."""
+"""Planted faults for versions, quarantine and rollback."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ __all__ = ["VERSIONS"]
 
 
 class OnVersions(Planted):
-    """In every history services have versions, one of which does not live long."""
+    """Enables versions, one of which crashes shortly after its start."""
 
-    tilt: ClassVar[Mapping[str, Any]] = {
+    bias: ClassVar[Mapping[str, Any]] = {
         "deploys": True,
         "world": 0.2,
         "people": 0.0,
@@ -37,14 +37,14 @@ class OnVersions(Planted):
     }
 
 
-class NothingIsSetAside(OnVersions):
+class NoQuarantine(OnVersions):
     name = "a version that failed its watch is not set aside"
 
     def into(self, history: History) -> None:
         self.replace(watch_finish, "quarantine", ignore)
 
 
-class SetAsideIsStarted(OnVersions):
+class QuarantinedIsStarted(OnVersions):
     name = "what was set aside is deployed again (proposal and gate)"
 
     def into(self, history: History) -> None:
@@ -81,7 +81,7 @@ class RollbacksAreRolledBack(OnVersions):
         self.replace(watch_start, "_on_fail", always)
 
 
-class NobodyGoesBack(OnVersions):
+class NoRollback(OnVersions):
     name = "a failed watch leads to nothing"
 
     def into(self, history: History) -> None:
@@ -96,11 +96,11 @@ class NotOnRecord(OnVersions):
 
 
 VERSIONS: Sequence[Callable[[], Planted]] = (
-    NothingIsSetAside,
-    SetAsideIsStarted,
+    NoQuarantine,
+    QuarantinedIsStarted,
     BackToWhatRanBefore,
     RolledBackIsDeployed,
     RollbacksAreRolledBack,
-    NobodyGoesBack,
+    NoRollback,
     NotOnRecord,
 )

@@ -1,4 +1,4 @@
-"""The promises of watches, broken one by one, as `planted` does it for the protocol."""
+"""Planted faults for watches."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class DoneAndNotWatched(Planted):
         self.replace(settlement, "is_watched", lambda *_, **__: False)
 
 
-class WindowBeginsAnew(Planted):
+class WindowRestarts(Planted):
     name = "each step gives its watch a new window, as after every restart of a plane"
 
     def into(self, history: History) -> None:
@@ -42,7 +42,7 @@ class WindowBeginsAnew(Planted):
         self.replace(StoredWatches, "change", anew)
 
 
-class WellBeforeItsTime(Planted):
+class SuccessBeforeDeadline(Planted):
     name = "one healthy look ends a watch as a success"
 
     def into(self, history: History) -> None:
@@ -56,7 +56,7 @@ class WellBeforeItsTime(Planted):
         self.replace(watcher, "verdict", soon)
 
 
-class UnseenIsWell(Planted):
+class UnobservedIsSuccess(Planted):
     name = "a watch that saw nothing ends as a success"
 
     def into(self, history: History) -> None:
@@ -73,7 +73,7 @@ class UnseenIsWell(Planted):
 
 class BackToAnotherCount(OnLoad):
     name = "a failed watch goes back to one more than the count from before"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnLoad.tilt, "world": 0.25, "rough_steps": 400}
+    bias: ClassVar[Mapping[str, Any]] = {**OnLoad.bias, "world": 0.25, "rough_steps": 400}
     change: ClassVar[Mapping[str, Any]] = {"cooldown_up_s": 0.0, "cooldown_down_s": 0.0}
 
     def weaken(self, history: History) -> None:
@@ -92,8 +92,8 @@ def _from(watch: DeployWatch, count: int) -> DeployWatch:
 
 WATCHES: Sequence[Callable[[], Planted]] = (
     DoneAndNotWatched,
-    WindowBeginsAnew,
-    WellBeforeItsTime,
-    UnseenIsWell,
+    WindowRestarts,
+    SuccessBeforeDeadline,
+    UnobservedIsSuccess,
     BackToAnotherCount,
 )

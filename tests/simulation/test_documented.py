@@ -46,7 +46,7 @@ def test_the_page_names_every_planted_fault_and_no_other() -> None:
     assert sorted(named) == sorted(fault.__name__ for fault in ALL)
 
 
-def test_each_rule_of_the_protocol_has_a_planted_fault_that_there_is() -> None:
+def test_each_protocol_rule_has_an_existing_planted_fault() -> None:
     table = PAGE.read_text(encoding="utf-8").partition(PROTOCOL)[2]
     rows = re.findall(r"^\| `(\w+)`: .+? \| (.+) \|$", table, re.MULTILINE)
     rules = [rule for rule, _ in rows]

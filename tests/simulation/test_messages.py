@@ -1,7 +1,7 @@
-"""Seeded histories of messages: two planes that lead by turns and die at any step, targets and a store that fail.
+"""Seeded histories of notification delivery, with failing targets, a failing store and two planes that crash.
 
-Beside the large histories, because nothing of it touches a service.  The auditor reads the journal and what targets
-took, and nothing of the product's own tables.
+They are separate from the main histories because they touch no service. The auditor reads only the journal and the
+messages that targets received.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ CRITICAL_BOUND_S = 40.0
 
 
 class Killed(BaseException):
-    """A plane dies where it stands."""
+    """Simulates a plane's crash."""
 
 
-class Weather:
-    """What goes wrong, by seed."""
+class Faults:
+    """The faults of a seed."""
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
@@ -49,16 +49,16 @@ class Weather:
 
 
 class FaultyStore:
-    """Fails before, dies after, or loses the answer of, some transactions."""
+    """Fails before some transactions, crashes after them, or loses their response."""
 
-    def __init__(self, store: Store, weather: Weather) -> None:
-        self._store, self._weather = store, weather
+    def __init__(self, store: Store, faults: Faults) -> None:
+        self._store, self._faults = store, faults
 
     def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
-        if self._weather.chance(0.03):
+        if self._faults.chance(0.03):
             raise StoreUnavailable("the store fails")
         value = self._store.transact(name, fn)
-        if self._weather.chance(0.04):
+        if self._faults.chance(0.04):
             raise Killed
         return value
 
@@ -81,28 +81,28 @@ class Source:
 
 
 class History:
-    """One history; `took`: when each target took a message, and the message."""
+    """One history. `took`: the messages that each target received, with their times."""
 
     def __init__(self, seed: int, folder: Any) -> None:
-        self.weather, self.clock = Weather(seed), FakeClock()
+        self.faults, self.clock = Faults(seed), FakeClock()
         self.engine = open_store(f"sqlite:///{folder}/messages-{seed}.db", self.clock)
         engine: Any = self.engine
-        engine._connection.execute("PRAGMA synchronous=OFF")  # no power fails here
+        engine._connection.execute("PRAGMA synchronous=OFF")  # power loss is not simulated
         self.took: dict[str, list[tuple[int, Message]]] = {"good": [], "bad": []}
         self.written = 0
         self.alone = 0  # notices before the storm
 
     def send(self, target: Target, message: Message) -> None:
-        if self.weather.chance(0.05):
-            raise Killed  # before it went out
-        if target.name == "bad" and self.weather.chance(0.6):
+        if self.faults.chance(0.05):
+            raise Killed  # before sending
+        if target.name == "bad" and self.faults.chance(0.6):
             raise Retryable("not now")
         self.took[target.name].append((self.clock.now(), message))
-        if self.weather.chance(0.05):
-            raise Killed  # it went out, and nobody wrote it down
+        if self.faults.chance(0.05):
+            raise Killed  # sent, but not recorded
 
     def plane(self, name: str) -> Callable[[], None]:
-        store: Any = FaultyStore(self.engine, self.weather)
+        store: Any = FaultyStore(self.engine, self.faults)
         spread = NotificationRouter(store, Source(), lambda _: "")
         deliver = NotificationSender(store, Source(), self, lambda job: job(), sender=name)
 
@@ -120,8 +120,8 @@ class History:
     def tell(self, count: int) -> None:
         def write(tx: Tx) -> None:
             for _ in range(count):
-                severity = self.weather.random.choice(("critical", "error", "info"))
-                subject = self.weather.random.choice("abc") if count == 1 else f"s{self.written}"
+                severity = self.faults.random.choice(("critical", "error", "info"))
+                subject = self.faults.random.choice("abc") if count == 1 else f"s{self.written}"
                 text = f"<{self.written}>"
                 tx.journal.write(topic="notice", actor="gate", subject=subject, severity=severity, summary=text)
                 self.written += 1
@@ -129,13 +129,13 @@ class History:
         self.engine.transact("tell", write)
 
     def run(self) -> list[str]:
-        """What the auditor found."""
+        """Return the violations."""
         planes = {name: self.plane(name) for name in ("p1", "p2")}
         for step in range(STEPS):
             if step == STEPS // 2:
                 self.alone = self.written
                 self.tell(STORM)
-            elif self.weather.chance(0.3):
+            elif self.faults.chance(0.3):
                 self.tell(1)
             for name, one_pass in list(planes.items()):
                 try:
@@ -144,9 +144,9 @@ class History:
                     planes[name] = self.plane(name)
                 except FleetError:
                     pass
-            self.clock.advance(self.weather.random.choice((0.5, 1, 2)))
-        self.weather.calm = True
-        for _ in range(60):  # long enough for every claim, window and back-off to be over
+            self.clock.advance(self.faults.random.choice((0.5, 1, 2)))
+        self.faults.calm = True
+        for _ in range(60):  # long enough for every claim, window and backoff to end
             for one_pass in planes.values():
                 one_pass()
             self.clock.advance(30)
@@ -154,7 +154,7 @@ class History:
 
     def audit(self) -> list[str]:
         entries = self.engine.read(lambda tx: tx.journal.list(Page(kind="notice", limit=500)))
-        known = {one.summary: one for one in entries}
+        known = {entry.summary: entry for entry in entries}
         found = []
         for target, took in self.took.items():
             said: Counter[str] = Counter()
@@ -173,13 +173,13 @@ class History:
                 found.append(f"{target} got {len(numbers)} messages in spite of folding")
         late = [
             summary
-            for summary, one in known.items()
-            if one.severity == "critical" and int(summary[1:-1]) < self.alone and not self._told_by(summary, one.at)
+            for summary, entry in known.items()
+            if entry.severity == "critical" and int(summary[1:-1]) < self.alone and not self._told_by(summary, entry.at)
         ]
-        return found + [f"{one} is critical and was told too late" for one in late]
+        return found + [f"{entry} is critical and was told too late" for entry in late]
 
     def _told_by(self, summary: str, since: int) -> bool:
-        bound = since + int((CRITICAL_BOUND_S + 3 * 60) * SECOND)  # two claims of planes that died, and a fault each
+        bound = since + int((CRITICAL_BOUND_S + 3 * 60) * SECOND)  # two claims by crashed planes, and one fault each
         return any(at <= bound and summary in message.body for at, message in self.took["good"])
 
 
@@ -191,12 +191,12 @@ def histories(folder: Any, number: int) -> Iterator[tuple[int, list[str]]]:
 
 
 @pytest.mark.req("PLB-5")
-def test_every_notice_is_told_or_counted_at_least_once_and_nothing_else_is(tmp_path: Any) -> None:
+def test_exactly_the_notices_are_sent_or_counted_at_least_once(tmp_path: Any) -> None:
     assert [(seed, found) for seed, found in histories(tmp_path, HISTORIES) if found] == []
 
 
 def _mark_first(real: Callable[..., int]) -> Callable[..., int]:
-    """Spreading that moves its mark in a transaction of its own, before the messages are written."""
+    """A router that commits its cursor before writing the messages."""
 
     def spread(self: NotificationRouter, tx: Tx, fence: LeaseFence | None) -> int:
         entries = routing._new(tx, 1)
@@ -210,7 +210,7 @@ def _mark_first(real: Callable[..., int]) -> Callable[..., int]:
 
 
 def _settled_before(_: Callable[..., bool]) -> Callable[..., bool]:
-    """Delivering that writes down that a message went out before it does."""
+    """A sender that records a message as sent before sending it."""
 
     def send(self: NotificationSender, claimed: Any) -> bool:
         self._store.transact("settle_message", lambda tx: delivery._settle(claimed, "", tx))

@@ -1,6 +1,6 @@
-"""The auditor sees: each fence that is taken away is missed within a few histories, and by nothing else's fault.
+"""The auditor catches each planted fault within a few histories, and those histories pass without the fault.
 
-Which history it was is printed (`-rP` shows it); the bound leaves room for histories to change.
+`-rP` prints the seed that caught it. The bound leaves room for histories to change.
 """
 
 from __future__ import annotations
@@ -10,18 +10,18 @@ import pytest
 from tests.simulation.__main__ import ALL
 from tests.simulation.history import run
 from tests.simulation.plan import draw
-from tests.simulation.telling import told
+from tests.simulation.reporting import told
 
 HISTORIES_MAX = 400
-# Where the search begins: the history that caught it once, so that hundreds need not be run again each time.  When
-# histories change, another one catches it, a little later; nothing but time rests on these numbers.
+# The seed that last caught each fault, where the search starts.  If histories change, a later seed catches it;
+# these numbers affect only the run time.
 BEGIN_AT = {
-    "PolicyBesideCommit1": 40,
+    "PolicyOutsideCommit1": 40,
     "NoFreezeAtCommit1": 174,
-    "FilesBesideTransactions": 302,
+    "FilesOutsideTransactions": 302,
     "NoLeaseAtCommit1": 313,
     "NoLeaseAtCommit2": 254,
-    "NoPauses": 149,
+    "NoBackoff": 149,
     "RejectedRuns": 34,
     "NotNeededAnyMore": 203,
     "NoStartWindow": 41,
@@ -31,17 +31,17 @@ BEGIN_AT = {
     "LiveThreadsMarked": 81,
     "OpenAfterSettlement": 22,
     "StaleFirstRun": 25,
-    "OnlyTheFilesCount": 87,
+    "OverridesIgnored": 87,
     "PutUnderAnOldLease": 9,
     "PutOverAnyRevision": 9,
     "PutOverWhatRuns": 130,
     "StaleIntentAtCommit1": 25,
-    "IntentBesideCommit1": 40,
+    "IntentOutsideCommit1": 40,
     "NoCooldownAtCommit1": 88,
     "NoBoundsAtCommit1": 22,
     "PausedIsScaled": 17,
-    "LateYes": 4,
-    "WithdrawnIsCarriedOut": 25,
+    "StaleGrant": 4,
+    "WithdrawnIsExecuted": 25,
     "RefusedStaysAccepted": 12,
     "EndsWithoutItsApproval": 40,
     "WithdrawnWithoutItsIntent": 11,
@@ -49,25 +49,25 @@ BEGIN_AT = {
     "MissingIsZero": 12,
     "ReplaysCount": 37,
     "DeclaredCountPutBack": 3,
-    "WindowBeginsAnew": 9,
-    "WellBeforeItsTime": 9,
-    "UnseenIsWell": 125,
+    "WindowRestarts": 9,
+    "SuccessBeforeDeadline": 9,
+    "UnobservedIsSuccess": 125,
     "BackToAnotherCount": 824,
-    "StormIsAskedOnce": 112,
+    "StormNotRechecked": 112,
     "StormNeverOpens": 15,
     "UnknownIsHandedOut": 12,
     "RolledBackIsDeployed": 35,
     "BackToWhatRanBefore": 8,
-    "NobodyGoesBack": 15,
-    "SetAsideIsStarted": 4,
+    "NoRollback": 15,
+    "QuarantinedIsStarted": 4,
     "NoHoldUntilHorizon": 23,
     "UnknownIsFailed": 11,
-    "PersonBeforeHorizon": 18,
+    "OperatorBeforeHorizon": 18,
     "OpenAfterCommit2": 5,
     "ExpiresWhileRunning": 17,
     "GrantForWhatIsNeededNow": 5,
-    "BudgetBeside": 22,
-    "ToldThoughRolledBack": 53,
+    "BudgetOutsideTransaction": 22,
+    "NotifiedDespiteRollback": 53,
     "NoCooldown": 17,
     "NoPolicyAtTheClaim": 6,
     "AnybodySeals": 15,
@@ -85,18 +85,18 @@ BEGIN_AT = {
 )  # fmt: skip
 @pytest.mark.parametrize("fault", ALL, ids=lambda fault: fault.__name__)
 @pytest.mark.slow
-def test_the_missing_fence_is_caught(fault) -> None:
+def test_the_planted_fault_is_caught(fault) -> None:
     begin = BEGIN_AT.get(fault.__name__, 0)
     for seed in range(begin, begin + HISTORIES_MAX):
         verdict = run(seed, fault())
-        if any(fault.shows_as in one for one in verdict.findings):
+        if any(fault.shows_as in finding for finding in verdict.findings):
             break
     else:
         pytest.fail(f"{HISTORIES_MAX} histories did not show that {fault.name}")
     print(f"{fault.name}: caught by seed {seed}, looked for from {begin} on: {verdict.findings[0]}")
-    same_weather = run(seed, plan=fault().plan(draw(seed)))
-    assert not same_weather.findings, told(same_weather)
+    without_fault = run(seed, plan=fault().plan(draw(seed)))
+    assert not without_fault.findings, told(without_fault)
 
 
-def test_the_search_begins_for_faults_that_there_are() -> None:
+def test_start_seeds_name_existing_faults() -> None:
     assert set(BEGIN_AT) <= {fault.__name__ for fault in ALL}

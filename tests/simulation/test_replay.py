@@ -1,4 +1,4 @@
-"""A seed is a history: the same one in this process, after others, and in another process."""
+"""A seed gives the same history when repeated, after other seeds and in another process."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.simulation.history import run
 ROOT = Path(__file__).resolve().parents[2]
 DIGEST = """
 from tests.simulation.history import run
-from tests.simulation.telling import quiet
+from tests.simulation.reporting import quiet
 quiet()
 print(run({seed}).digest)
 """
@@ -50,7 +50,7 @@ def test_a_seed_repeats_in_another_process_whatever_its_hashes_are() -> None:
 
 
 @pytest.mark.slow
-def test_a_replay_tells_the_whole_history() -> None:
+def test_a_replay_prints_the_whole_history() -> None:
     told = subprocess.run(
         [sys.executable, "-m", "tests.simulation", "--seed", "3"], cwd=ROOT, capture_output=True, text=True, check=True
     ).stdout

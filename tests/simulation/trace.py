@@ -1,8 +1,6 @@
-"""Every change of the database, in order, written down by the database itself.
+"""An ordered trace of database changes, written by triggers.
 
-Triggers copy each change of the tables that the rules are about into a table of their own, so that what the auditor
-reads owes nothing to the product's code.  A fact that the harness writes at the end of each transaction says which step
-of the history it was.
+The auditor's input thus depends on no product code. A fact written at the end of each transaction gives its step.
 """
 
 from __future__ import annotations
@@ -59,7 +57,7 @@ _WATCHED: dict[str, tuple[str, ...]] = {
         "late", "closes", "ended_at", "ended_by", "remediation_status", "remediation_log",
     ),
 }  # fmt: skip
-# Of these tables only some rows are about a rule: what is open of storms, notices of storms and events, and pages.
+# Only some rows of these tables are traced: open storms, notices of storms and events, and pages.
 _TOLD = """NEW.severity = 'critical' OR NEW.detail LIKE '%"storm"%' OR NEW.detail LIKE '%"event"%'"""
 _SOME: dict[str, tuple[str, tuple[str, ...], str]] = {
     "storms": ("facts", ("value", "at"), "NEW.name = 'storms'"),
@@ -72,7 +70,7 @@ _SOME: dict[str, tuple[str, tuple[str, ...], str]] = {
 
 
 class Change(NamedTuple):
-    """One row as it is after a change.  `table` "commit" closes a transaction; `row` then says which."""
+    """A row after a change. The `table` "commit" ends a transaction, and its `row` identifies it."""
 
     step: int
     what: str  # insert | update | delete
@@ -112,7 +110,7 @@ def _unless_silent(what: str) -> str:
 
 
 def empty(connection: sqlite3.Connection) -> None:
-    """Make the database as it was when it was new: for the next history on the same connections."""
+    """Empty the database for the next history on the same connections."""
     tables = [
         name
         for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table' ORDER BY rootpage DESC")
@@ -139,7 +137,7 @@ def changes(path: Path) -> Iterator[Change]:
                 waiting.append((what, table, row))
                 continue
             step = int(row["step"])
-            yield from (Change(step, *one) for one in waiting)
+            yield from (Change(step, *change) for change in waiting)
             yield Change(step, what, table, row)
             waiting = []
         assert not waiting, "a transaction without its marker"

@@ -1,7 +1,7 @@
-"""People who vote, in every twelfth history: rules that name how many of which teams, and people of several teams.
+"""Simulated voters of several teams under quorum rules, in every twelfth history.
 
-Their chances are their own, so that the other histories stay what they were.  They vote twice, on what they asked for
-themselves, for teams that are not asked, after a no, and after the time is over; the auditor hears what each was told.
+They use their own random stream. They vote twice, on their own requests, for the wrong team, after a rejection and
+after expiry. The auditor receives each response.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ if TYPE_CHECKING:
 __all__ = ["Voters"]
 
 TEAMS = {"alice": ("blue",), "bob": ("blue", "green"), "olga": ("green",)}
-CALM = ("carol", "dave", "erin")  # of both teams: what nobody but they answers is answered in the calm
+CALM = ("carol", "dave", "erin")  # members of both teams, who answer during convergence
 BOTH = ("blue", "green")
-CHANCE = 0.35  # of what happens in the world, how much is somebody's vote
+CHANCE = 0.35  # share of world events that are votes
 
 
 class Voters:
-    """`busy`: whether there are any in this history."""
+    """`busy`: whether this history has voters."""
 
     def __init__(self, history: History) -> None:
         self._history = history
@@ -39,11 +39,11 @@ class Voters:
         self.chance = CHANCE
 
     def rules(self, tier: Tier, special: Mapping[str, Tier]) -> list[Rule]:
-        """A rule for each service that says who has to be asked; the auditor is told."""
+        """Build an approver rule for each service, and report it to the auditor."""
         rng, history = self._rng, self._history
         count = rng.choice((1, 2, 2, 3))
         teams = rng.choice((None, None, ("blue",), BOTH, BOTH) + ((),) * (not history.calm and rng.random() < 0.3))
-        owners = {one.name: one.owner for one in history.plan.services}
+        owners = {service.name: service.owner for service in history.plan.services}
         history.journal.event("approvers", count=count, teams=teams, owners=owners)
         approvers = Approvers(teams=teams, count=count)
         return [
@@ -52,11 +52,11 @@ class Voters:
         ]
 
     def teams(self, person: str) -> tuple[str, ...]:
-        """Of whoever answers."""
+        """The voter's teams."""
         return TEAMS.get(person, BOTH) if self.busy else ()
 
     def act(self) -> bool:
-        """Perhaps somebody answers something; returns whether."""
+        """Maybe vote; return whether a vote was cast."""
         rng, history = self._rng, self._history
         if not self.busy or rng.random() >= self.chance or not history.planes:
             return False
@@ -66,7 +66,7 @@ class Voters:
         return True
 
     def _vote(self, plane: SimPlane, by: str, *, no: bool) -> None:
-        """On what is open; now and then on what has ended."""
+        """Vote on an open approval, or sometimes on an ended one."""
         rng, history = self._rng, self._history
         found = history.engine.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING, ApprovalState.GRANTED))
         if found:
@@ -77,7 +77,7 @@ class Voters:
                 history.people.grant(plane, approval, by)
 
     def answer(self, plane: SimPlane, approval: ActionApproval) -> None:
-        """In the calm: as many as are needed say yes."""
+        """Grant with a full quorum, during convergence."""
         people = self._history.people
         for by in CALM if self.busy else CALM[:1]:
             people.attempt(partial(people.grant, plane, approval, by))

@@ -1,8 +1,4 @@
-"""The auditor's rules on approvals: who may answer, whose yes counts how often, what a no does, when time is up.
-
-It counts the votes of each approval itself, from the rows in which they were cast and from what people were told.  As
-the auditor itself it knows rows and events only, and shares nothing with the product.
-"""
+"""Approval invariants: eligibility, one vote per person, rejection and expiry. Votes are recounted from their rows."""
 
 from __future__ import annotations
 
@@ -11,14 +7,14 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any
 
-__all__ = ["VotesAuditor"]
+__all__ = ["ApprovalsAuditor"]
 
 SECOND = 1_000_000
 Row = Mapping[str, Any]
 
 
-class VotesAuditor:
-    """`find` takes a sentence for what is wrong.  `open_s`: how long an approval waits for people."""
+class ApprovalsAuditor:
+    """`find` records a violation. `open_s`: the approval expiry."""
 
     def __init__(self, find: Callable[[str], None], open_s: float | None) -> None:
         self._find = find
@@ -27,7 +23,7 @@ class VotesAuditor:
         self._votes: dict[int, dict[str, dict[str, Any]]] = {}  # approval → person → vote
         self._no: set[tuple[int, str]] = set()
         self._approvers: Row | None = None
-        self._overridden: set[str] = set()  # services whose rule somebody has set aside at run time
+        self._overridden: set[str] = set()  # services with a runtime policy override
         self._fresh: set[int] = set()
         self.figures: Counter[str] = Counter()
         self.handlers = {
@@ -47,12 +43,12 @@ class VotesAuditor:
         target = json.loads(event.data["rule"])["target"]
         (self._overridden.discard if event.what == "delete" else self._overridden.add)(target)
 
-    # ------------------------------------------------------------------------------------------- what people said
+    # -------------------------------------------------------------------------------------------- operator events
     def _on_no(self, event: Any) -> None:
         self._no.add((event.data["approval"], event.data["by"]))
 
     def _on_heard(self, event: Any) -> None:
-        """Somebody was told what came of their yes: then it is kept."""
+        """An acknowledged vote must be stored."""
         seq, by = event.data["approval"], event.data["by"]
         self.figures[event.data["what"]] += 1
         if by not in self._votes.get(seq, ()):
@@ -146,7 +142,7 @@ class VotesAuditor:
         return any(vote["decision"] == "denied" for vote in self._votes.get(seq, {}).values())
 
     def _on_commit(self, _: Any) -> None:
-        """A transaction is over: what it left of each approval fits its votes."""
+        """At a commit, each approval's state matches its votes."""
         if not self._fresh:
             return
         fresh, self._fresh = self._fresh, set()

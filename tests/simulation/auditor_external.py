@@ -1,8 +1,4 @@
-"""The auditor's rules on actions that others carry out: claimed once, under a yes that holds, and ended once.
-
-It holds what each of the others was told and really did against the rows.  As the auditor itself it knows rows and
-events only, and shares nothing with the product.
-"""
+"""External action invariants: each is claimed once, under a valid authorisation, and gets one result."""
 
 from __future__ import annotations
 
@@ -11,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any
 
-__all__ = ["OutsideAuditor"]
+__all__ = ["ExternalAuditor"]
 
 SECOND = 1_000_000
 ALLOWS = ("allow", "allow_notify")
@@ -22,13 +18,13 @@ Row = Mapping[str, Any]
 Rows = Mapping[int, dict[str, Any]]
 
 
-class OutsideAuditor:
-    """`find` takes a sentence for what is wrong.  `start_s`: how long what was allowed may be claimed."""
+class ExternalAuditor:
+    """`find` records a violation. `start_s`: the claim deadline."""
 
     def __init__(self, find: Callable[[str], None], start_s: float) -> None:
         self._find = find
         self._start = int(start_s * SECOND)
-        self._records: dict[int, list[int]] = {}  # by the decision that was first given
+        self._records: dict[int, list[int]] = {}  # by original decision
         self._of: dict[int, int] = {}  # record → that decision
         self._told: set[tuple[int, str, bool]] = set()
         self._handed: Counter[int] = Counter()
@@ -37,10 +33,10 @@ class OutsideAuditor:
 
     @staticmethod
     def is_outside(row: Row) -> bool:
-        """Whether nobody of ours carries it out."""
+        """Whether the action is executed externally."""
         return row["kind"] not in OURS and json.loads(row["request"])["source"] == "api"
 
-    # ------------------------------------------------------------------------------------------- what others know
+    # -------------------------------------------------------------------------------------------- external events
     def on_event(self, data: Row, records: Rows) -> None:
         what, decision, by, ok = data["what"], data["decision"], data["by"], data["ok"]
         self.figures[what] += 1
@@ -51,19 +47,19 @@ class OutsideAuditor:
             self._handed[decision] += 1
             if self._handed[decision] > 1:
                 self._find(f"D-{decision} was handed out {self._handed[decision]} times, this time to {by}")
-            if not any(json.loads(one["fence"])["holder"] == by for one in mine):
+            if not any(json.loads(record["fence"])["holder"] == by for record in mine):
                 self._find(f"{by} was told to go ahead with D-{decision}, and no record says so")
         elif what == "acted":
             self._acted[decision] += 1
             if self._acted[decision] > 1:
                 self._find(f"D-{decision} was carried out twice")
-        elif what == "heard" and not any(one["state"] == ("succeeded" if ok else "failed") for one in mine):
+        elif what == "heard" and not any(record["state"] == ("succeeded" if ok else "failed") for record in mine):
             self._find(f"{by} heard that {'success' if ok else 'failure'} of D-{decision} is written, and it is not")
-        elif what == "opened" and not any(one["state"] == "succeeded" for one in mine):
+        elif what == "opened" and not any(record["state"] == "succeeded" for record in mine):
             self._find(f"a gate was opened by D-{decision}, and nothing was closed by that")
 
     def _first(self, decision: int, records: Rows) -> int:
-        """The decision that was first given, where this one is of a grant's record."""
+        """The original decision, if this one belongs to a grant."""
         return next((self._of[seq] for seq in self._of if records[seq]["decision_seq"] == decision), decision)
 
     # ------------------------------------------------------------------------------------------- records
@@ -75,7 +71,7 @@ class OutsideAuditor:
             self._find(f"{name} had ended as {old['state']}, and became {row['state']} ({row['outcome']})")
 
     def _judge_new(self, name: str, row: Row, decisions: Rows, approvals: Rows) -> None:
-        """Taken up: under an authorisation that holds, and for the first time."""
+        """A claim needs a valid authorisation that has not been claimed before."""
         asked = approvals.get(row["approval_seq"] or 0)
         first = decisions[row["decision_seq"] if asked is None else asked["decision_seq"]]
         self._of[row["seq"]] = first["seq"]
@@ -94,7 +90,7 @@ class OutsideAuditor:
             )
 
     def on_outcome(self, row: Row, before: str, executions: Mapping[tuple[int, str], Row]) -> None:
-        """It ended: as its holder said, or as a person did after nobody knew; or nobody said anything in time."""
+        """The result is the one that the claimant or an operator reported, or unknown after a timeout."""
         name, to, decision = f"X-{row['seq']}", row["state"], self._of[row["seq"]]
         holder = json.loads(row["fence"])["holder"]
         self.figures[f"{before} to {to}{' by a person' if row['settled_by'] not in ('', holder) else ''}"] += 1

@@ -1,8 +1,4 @@
-"""The auditor's rules on events: what was acknowledged is kept once, and a remedy does each of its steps once.
-
-It keeps its own account of what senders said and were told, and of the rows of events as they were written.  As the
-auditor itself it knows rows and events only, and shares nothing with the product.
-"""
+"""Event invariants: an acknowledged alert is stored once, and each playbook step runs once."""
 
 from __future__ import annotations
 
@@ -19,18 +15,18 @@ SECOND = 1_000_000
 TRIAGE = "fleet_event_triage"
 FLAPPING_WINDOW_S = 1800
 FLAPPING_FROM = 3
-SAME_WITHIN_S = 300  # of an end: until then what began before it is a delivery that it overtook
-GAP_FROM = 3  # outages in a row that nothing healed
+SAME_WITHIN_S = 300  # for this long after a resolution, an earlier firing counts as a late delivery
+GAP_FROM = 3  # consecutive outages without a successful repair
 HEALED = ("succeeded", "recovered", "resolved")
 GRAVE = ("critical", "error")
 ALLOWS = ("allow", "allow_notify")
 FIXED = ("at", "key", "source", "severity", "phase", "class", "service", "body", "flap", "late")
-Statement = tuple[str, str, int | None]  # an alert, what is said of it, and the beginning that the sender names
+Statement = tuple[str, str, int | None]  # alert, phase and start time
 Rows = Mapping[int, dict[str, Any]]
 
 
 class EventsAuditor:
-    """`find` takes a sentence for what is wrong.  `age_s`: how old an event may be and still lead to an action."""
+    """`find` records a violation. `age_s`: the maximum age of an event that may cause an action."""
 
     def __init__(self, find: Callable[[str], None], age_s: int) -> None:
         self._find = find
@@ -41,16 +37,16 @@ class EventsAuditor:
         self._meant: dict[Statement, str] = {}
         self._sent: Counter[Statement] = Counter()
         self._kept: Counter[Statement] = Counter()
-        self._new_to: Counter[int] = Counter()  # by event: how often a sender was told that it was new
-        self._born: list[int] = []  # events of this transaction …
-        self._work: list[str] = []  # … and the steps that were enqueued in it
-        self._logged: list[tuple[int, list[Any]]] = []  # … and the lines that were added to logs in it
+        self._new_to: Counter[int] = Counter()  # by event: how often it was acknowledged as new
+        self._born: list[int] = []  # events of this transaction
+        self._work: list[str] = []  # work items enqueued in it
+        self._logged: list[tuple[int, list[Any]]] = []  # log lines added in it
         self._told: Counter[tuple[str, str]] = Counter()  # by event and playbook: notices
-        self._lines: Counter[tuple[str, str]] = Counter()  # by event and playbook: steps that told people
+        self._lines: Counter[tuple[str, str]] = Counter()  # by event and playbook: notifying steps
         self._asked: dict[tuple[str, str], int] = {}  # by event and step: the decision
         self.answered: Counter[str] = Counter()  # by playbook
 
-    # ------------------------------------------------------------------------------------------- what senders know
+    # ----------------------------------------------------------------------------------------------- sender events
     def on_sent(self, data: Mapping[str, Any]) -> None:
         batch = []
         for alert, phase, begun, meant in data["told"]:
@@ -61,7 +57,7 @@ class EventsAuditor:
         self._batches[data["batch"]] = batch
 
     def on_kept(self, data: Mapping[str, Any]) -> None:
-        """A sender heard that all of its body is kept."""
+        """A sender received the acknowledgement of a body."""
         batch = self._batches[data["batch"]]
         if len(batch) != len(data["receipts"]):
             self._find(f"{len(batch)} alerts were sent, and {len(data['receipts'])} acknowledged")
@@ -109,7 +105,7 @@ class EventsAuditor:
         self._born.append(row["seq"])
 
     def _goes_on(self, statement: Statement, row: Mapping[str, Any]) -> bool:
-        """Whether it is true a second time: what had ended is told again long after its end, or that ends."""
+        """Whether a duplicate is legitimate: a resolved alert fires again much later, or that recurrence resolves."""
         alert, phase, begun = statement
         other = self._stored.get((alert, "resolved" if phase == "firing" else "firing", begun), 0)
         if other < self._stored[statement]:
@@ -125,7 +121,7 @@ class EventsAuditor:
         if "event" in detail:
             self._told[detail["event"], detail.get("playbook", "")] += 1
 
-    # ------------------------------------------------------------------------------------------- its log
+    # ----------------------------------------------------------------------------------- remediation log
     def _judge_log(self, name: str, old: dict[str, Any], row: dict[str, Any]) -> None:
         if (old["remediation_status"], old["remediation_log"]) == (row["remediation_status"], row["remediation_log"]):
             return
@@ -138,7 +134,7 @@ class EventsAuditor:
         for line in fresh:
             if before and line["at"] < before[-1]["at"]:
                 self._find(f"time went back in the log of {name}")
-            again = [one for one in before if "step" in line and one.get("step", -1) >= line["step"]]
+            again = [entry for entry in before if "step" in line and entry.get("step", -1) >= line["step"]]
             if again:
                 self._find(f"{name} took its step {line['step']} ({line['kind']}) again")
             if line["kind"] == "notify":
@@ -148,7 +144,7 @@ class EventsAuditor:
         self._logged.append((row["seq"], fresh))
 
     def _judge_answered(self, name: str, row: dict[str, Any], line: Mapping[str, Any]) -> None:
-        """A playbook takes it up: only what began, is grave, lasts, is young, and is about a service."""
+        """A playbook handles only a firing, severe, open and recent alert about a service."""
         at = _micros(line["at"])
         why = {
             f"it is {row['phase']}": row["phase"] != "firing",
@@ -171,23 +167,23 @@ class EventsAuditor:
         if row["class"] == "pressure":
             return "resource_pressure"
         count, current = 0, []  # alerts of one body, and different alerts that overlap, are one outage
-        for one in sorted(outages, key=lambda one: (one["at"], one["seq"])):
-            if json.loads(one["body"])["labels"].get("severity") in ("warning", "info"):
+        for outage in sorted(outages, key=lambda entry: (entry["at"], entry["seq"])):
+            if json.loads(outage["body"])["labels"].get("severity") in ("warning", "info"):
                 continue
-            overlaps = any(other["ended_by"] is None or other["ended_by"] > one["seq"] for other in current)
-            again = any(_statement(other)[0] == _statement(one)[0] for other in current)
-            if not current or (current[-1]["at"] != one["at"] and (again or not overlaps)):
+            overlaps = any(other["ended_by"] is None or other["ended_by"] > outage["seq"] for other in current)
+            again = any(_statement(other)[0] == _statement(outage)[0] for other in current)
+            if not current or (current[-1]["at"] != outage["at"] and (again or not overlaps)):
                 count, current = count + 1, []
-            current.append(one)
+            current.append(outage)
         if row["class"] == "flapping" or (row["class"] == "down" and count >= FLAPPING_FROM):
             return "service_flapping"
         return "service_down" if row["class"] == "down" else "tell"
 
-    # ------------------------------------------------------------------------------------------- what it leads to
+    # ------------------------------------------------------------------------------------------ resulting actions
     def on_decision(self, row: Mapping[str, Any]) -> None:
         if row["source"] != "playbook":
             return
-        name, key = f"D-{row['seq']}", row["key"].partition(".")  # what follows a dot: a grant of what was asked
+        name, key = f"D-{row['seq']}", row["key"].partition(".")  # a suffix after a dot marks a grant
         event, place, what = _parts(key[0])
         about = self.rows.get(event)
         if about is None:
@@ -220,26 +216,26 @@ class EventsAuditor:
             self._find(f"{name} is asked for E-{about['seq']}, {old:.0f} s old, {self._age / SECOND:.0f} s are allowed")
 
     def _judge_gap(self, name: str, service: str) -> None:
-        """The failure itself is put before a person once nothing has healed several outages in a row."""
-        newest = sorted(self._outages(service, 0), key=lambda one: (one["at"], one["seq"]), reverse=True)
-        ill = list(takewhile(lambda one: one["remediation_status"] not in HEALED, newest))
-        times = {one["at"] for one in ill if one["severity"] in GRAVE}
+        """A failure_gap approval is requested only after several consecutive unrepaired outages."""
+        newest = sorted(self._outages(service, 0), key=lambda entry: (entry["at"], entry["seq"]), reverse=True)
+        ill = list(takewhile(lambda outage: outage["remediation_status"] not in HEALED, newest))
+        times = {outage["at"] for outage in ill if outage["severity"] in GRAVE}
         if len(times) < GAP_FROM:
             healed = f", before them E-{newest[len(ill)]['seq']} was healed" if len(ill) < len(newest) else ""
             self._find(f"{name} says that {service} is never healed, there are {len(times)} outages{healed}")
 
     def _outages(self, service: str, since: int) -> list[dict[str, Any]]:
-        """What began an outage of it, and came in time."""
+        """The timely events that began an outage of the service."""
         return [
-            one
-            for one in self.rows.values()
-            if (one["service"], one["class"], one["phase"]) == (service, "down", "firing")
-            and not one["late"]
-            and one["repeat_of"] is None
-            and one["at"] > since
+            row
+            for row in self.rows.values()
+            if (row["service"], row["class"], row["phase"]) == (service, "down", "firing")
+            and not row["late"]
+            and row["repeat_of"] is None
+            and row["at"] > since
         ]
 
-    # ------------------------------------------------------------------------------------------- a commit
+    # -------------------------------------------------------------------------------------------- commits
     def on_commit(self, records: Rows, approvals: Rows) -> None:
         born, self._born = self._born, []
         work, self._work = self._work, []
@@ -272,11 +268,11 @@ class EventsAuditor:
         if line["kind"] == "escalate" and line.get("approval") and int(str(line["approval"])[2:]) not in approvals:
             self._find(f"{name} was put before a person as {line['approval']}, which is not there")
 
-    # ------------------------------------------------------------------------------------------- the end
+    # --------------------------------------------------------------------------------------- final state
     def finish(self, work: Iterable[Mapping[str, Any]], records: Iterable[Mapping[str, Any]]) -> None:
-        for one in work:
-            if one["kind"] == TRIAGE and one["state"] != "done":
-                self._find(f"at the end W-{one['seq']} ({one['key']}) is {one['state']}")
+        for item in work:
+            if item["kind"] == TRIAGE and item["state"] != "done":
+                self._find(f"at the end W-{item['seq']} ({item['key']}) is {item['state']}")
         kept: Counter[Statement] = Counter()
         for row in self.rows.values():
             kept[_statement(row)] += 1 + row["repeats"]
@@ -291,7 +287,7 @@ class EventsAuditor:
         self._judge_records(records)
 
     def _judge_records(self, records: Iterable[Mapping[str, Any]]) -> None:
-        """Each decide step led to one action at most, whatever died between."""
+        """Each decide step led to at most one action, despite crashes."""
         done: dict[tuple[int, str, str], list[str]] = {}
         for row in records:
             if row["key"].startswith("playbook:") and row["state"] != "abandoned":
@@ -302,7 +298,7 @@ class EventsAuditor:
 
 
 def _parts(key: str) -> tuple[int, str, str]:
-    """The event, the place of the step and what it asks: `playbook:E-7:1:decide`, or `failure_gap:E-7`."""
+    """Split a key such as `playbook:E-7:1:decide` or `failure_gap:E-7` into event, step number and step."""
     if key.startswith("failure_gap:"):
         return int(key.partition(":E-")[2]), "end", "gap"
     _, event, place, what = key.split(":", 3)

@@ -1,7 +1,7 @@
-"""What people do in a history: answer approvals, freeze and thaw, change the rules, ask for things, settle.
+"""Simulated operators: they answer approvals, freeze, edit the policy, propose actions and settle outcomes.
 
-Each act is a thread of its own that belongs to the plane it talks to, and dies with it.  A refusal is an answer like
-any other.  People know the truth where the product cannot (they look at the substrate), and are otherwise careless.
+Each act is a thread of the plane that it calls, and dies with it. Refusals are expected. Operators can inspect the
+substrate's true state, and are otherwise careless.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ FORBIDDEN, ALLOWED = Tier.FORBIDDEN.value, Tier.AUTO.value
 
 
 class People:
-    """Acts are drawn by weight.  `calm` people only help the fleet to come to rest."""
+    """Acts are drawn by weight. With `calm`, operators only help the fleet converge."""
 
     def __init__(self, history: History, rng: Random) -> None:
         self._history, self._rng = history, rng
@@ -50,7 +50,7 @@ class People:
         ]
 
     def act(self) -> None:
-        """Somebody does something; as often as not a thing that needs no plane."""
+        """Perform a random act; about half of them need no plane."""
         rng = self._rng
         if rng.random() < 0.25:
             rng.choice((self.change_rules, self.change_rules, self.touch_freeze_file, self.declare, self.break_files))()
@@ -62,7 +62,9 @@ class People:
 
     def spawn(self, plane: SimPlane, what: str, act: Callable[[], object]) -> None:
         self._count += 1
-        self._history.baton.spawn(f"{plane.name}:person-{self._count}-{what}", plane.name, lambda: self.attempt(act))
+        self._history.scheduler.spawn(
+            f"{plane.name}:person-{self._count}-{what}", plane.name, lambda: self.attempt(act)
+        )
 
     def attempt(self, act: Callable[[], object]) -> None:
         try:
@@ -72,13 +74,13 @@ class People:
 
     # ---------------------------------------------------------------------------------------- approvals
     def answer(self, plane: SimPlane) -> None:
-        """Grant something that is on the list, or was on it a moment ago."""
+        """Grant an approval that is pending, or just was."""
         approval = self._an_approval(ApprovalState.PENDING)
         if approval is not None:
             self.grant(plane, approval, self._rng.choice(NAMES))
 
     def answer_twice(self, plane: SimPlane) -> None:
-        """Two people press the button at once; or one does, twice."""
+        """Send two concurrent votes, from one or two people."""
         approval = self._an_approval(ApprovalState.PENDING)
         if approval is not None:
             first, second = self._rng.choice(NAMES), self._rng.choice(NAMES)
@@ -111,7 +113,7 @@ class People:
 
     # ---------------------------------------------------------------------------------------- requests
     def propose(self, plane: SimPlane) -> None:
-        """Ask for an action; at times with a key that was used before, for the same thing or for another."""
+        """Propose an action, sometimes reusing an idempotency key for the same or another request."""
         rng, fleet = self._rng, plane.files.current().last_good_fleet
         service = rng.choice(list(fleet.services.values()))
         if service.mode is Mode.OBSERVE:
@@ -135,7 +137,7 @@ class People:
         self._history.journal.line(f"{by} asked for {kind} {service.name}: {answer.answer.value}, {answer.reason}")
 
     def scale(self, plane: SimPlane, name: str, count: int) -> None:
-        """A person sets the count of a service that follows load, once and by hand."""
+        """Scale an autoscaled service manually."""
         service = plane.files.current().last_good_fleet.services[name]
         if service.mode is Mode.OBSERVE:
             return
@@ -153,7 +155,7 @@ class People:
 
     # ---------------------------------------------------------------------------------------- unknown outcomes
     def settle(self, plane: SimPlane) -> None:
-        """Settle an unknown outcome by the truth, as far as anybody can know it; perhaps too early."""
+        """Settle an unknown outcome from the substrate's true state, possibly too early."""
         found = self._history.engine.read(lambda tx: tx.outbox.in_state(OutboxState.RECOVERY_PENDING))
         if found:
             self.settle_one(plane, self._rng.choice(list(found)))
@@ -162,7 +164,7 @@ class People:
         history = self._history
         happened = record.key in history.landed
         if not happened and record.negatives_by_person and history.on_its_way(record.key):
-            return  # no bound is known, and it can be seen to be on its way
+            return  # lateness is unbounded, and the call is visibly in flight
         plane.recovery.settle_by_person(record.seq, succeeded=happened, reason="I looked", by="alice")
 
     # ---------------------------------------------------------------------------------------- rules
@@ -179,13 +181,13 @@ class People:
     def thaw(self, plane: SimPlane) -> None:
         def run(tx: Tx) -> None:
             tx.lock_admission(exclusive=True)
-            for one in tx.freezes.active():
-                tx.freezes.lift(one.seq, "alice")
+            for entry in tx.freezes.active():
+                tx.freezes.lift(entry.seq, "alice")
 
         plane.store.transact("freeze_off", run)
 
     def override(self, plane: SimPlane) -> None:
-        """A rule for one service, written at run time."""
+        """Write a runtime policy override for one service."""
         name = self._rng.choice(self._history.plan.services).name
         rule = {"kind": "*", "target": name, "tier": self._rng.choice((FORBIDDEN, ALLOWED))}
         active = self._rng.random() < 0.8
@@ -199,13 +201,13 @@ class People:
     def lift_override(self, plane: SimPlane) -> None:
         def run(tx: Tx) -> None:
             tx.lock_admission(exclusive=True)
-            for one in tx.overrides.all():
-                tx.overrides.delete(one.id)
+            for override in tx.overrides.all():
+                tx.overrides.delete(override.id)
 
         plane.store.transact("delete_override", run)
 
     def change_rules(self) -> None:
-        """A new policy file: another default, perhaps a rule of its own for one service."""
+        """Write a new policy: another default, and possibly a rule for one service."""
         rng, plan = self._rng, self._history.plan
         special = {}
         if rng.random() < 0.4:
@@ -216,11 +218,11 @@ class People:
         self._history.freeze_file("" if self._history.files.freeze_file() else "FREEZE")
 
     def break_files(self) -> None:
-        """The registry cannot be read for a while."""
+        """Make the registry unreadable for a while."""
         self._history.registry_error("" if self._history.files.current().fleet.error else "fleet.yml:3 is broken")
 
     def declare(self) -> None:
-        """A service is declared anew: another count, another state, another mode."""
+        """Change a service's declared count, state or mode."""
         rng, files = self._rng, self._history.files
         if files.current().fleet.error:
             self._history.registry_error("")

@@ -1,7 +1,4 @@
-"""The auditor's rules on storms: while a breaker is open controllers act on nothing, and each opening is told once.
-
-As the auditor itself it knows rows and events only, and shares nothing with the product.
-"""
+"""Circuit breaker invariants: controllers do not act while it is open, and each opening is notified once."""
 
 from __future__ import annotations
 
@@ -9,7 +6,7 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Any
 
-__all__ = ["StormsAuditor"]
+__all__ = ["CircuitBreakerAuditor"]
 
 SECOND = 1_000_000
 CALM = 300 * SECOND
@@ -24,10 +21,10 @@ Open = dict[str, dict[str, Any]]
 Rows = Mapping[int, Mapping[str, Any]]
 
 
-class StormsAuditor:
-    """`find` takes a sentence for what is wrong.  `least`: how many sick services open a breaker, at least.
+class CircuitBreakerAuditor:
+    """`find` records a violation.
 
-    `services`: all that are declared.
+    `least`: the minimum number of unhealthy services that opens a breaker. `services`: all declared services.
     """
 
     def __init__(self, find: Callable[[str], None], least: int, services: frozenset[str]) -> None:
@@ -36,8 +33,8 @@ class StormsAuditor:
         self._services = services
         self._cleared = False
         self.open: Open = {}
-        self.opened = 0  # how often one was, in this history
-        self._changes: list[tuple[Open, int]] = []  # of this transaction: what is open then, and when
+        self.opened = 0  # openings in this history
+        self._changes: list[tuple[Open, int]] = []  # of this transaction: the open breakers, and the time
         self._told: list[dict[str, Any]] = []
 
     def on_change(self, row: Mapping[str, Any]) -> None:
@@ -47,10 +44,10 @@ class StormsAuditor:
         detail = json.loads(row["detail"])
         if "storm" in detail:
             self._told.append({**row, "detail": detail})
-        elif row["severity"] == "critical" and FLEET in self.open and _is_about_sickness(detail):
+        elif row["severity"] == "critical" and FLEET in self.open and _is_about_outage(detail):
             self._find(f"another page goes out while the storm breaker is open: J-{row['seq']} by {row['actor']}")
 
-    # ------------------------------------------------------------------------------------------- who acts
+    # -------------------------------------------------------------------------------------------- actions
     def on_decision(self, row: Mapping[str, Any]) -> None:
         if row["verdict"] in ALLOWS:
             self._judge(f"D-{row['seq']} allows", row["kind"], row["target"], json.loads(row["request"]))
@@ -64,12 +61,12 @@ class StormsAuditor:
         if covered and kind in DENIED and request["source"] in CONTROLLERS:
             self._find(f"{what} {kind} of {target} for a controller while the storm breaker is open")
 
-    # ------------------------------------------------------------------------------------------- what is open
+    # ------------------------------------------------------------------------------------------ open breakers
     def on_commit(self, name: str) -> None:
         self._cleared |= name == "storm_clear"
         changes, self._changes = self._changes, []
         told, self._told = self._told, []
-        pages = [one for one in told if one["severity"] == "critical"]
+        pages = [entry for entry in told if entry["severity"] == "critical"]
         expected = 0
         for after, at in changes:
             before, self.open = self.open, after
@@ -89,9 +86,11 @@ class StormsAuditor:
             self._find(f"{len(pages)} pages went out for {expected} openings of the storm breaker")
 
     def on_fell(self, data: Mapping[str, Any], records: Rows) -> None:
-        """Enough services that fail at once, while nothing is done to them, have to open the breaker."""
+        """Enough simultaneous failures without an action in flight must open the breaker."""
         busy = {
-            one["target"] for one in records.values() if one["state"] in OPEN or (one["finished_at"] or 0) >= data["at"]
+            record["target"]
+            for record in records.values()
+            if record["state"] in OPEN or (record["finished_at"] or 0) >= data["at"]
         }
         fell = set(data["services"]) - busy
         if len(fell) >= self._threshold(len(self._services)) and FLEET not in self.open and not self._cleared:
@@ -109,7 +108,7 @@ class StormsAuditor:
             )
 
     def _judge_closed(self, name: str, scope: str, was: Mapping[str, Any], at: int, told: list[dict[str, Any]]) -> None:
-        if not any(scope in one["detail"]["storm"] for one in told):
+        if not any(scope in entry["detail"]["storm"] for entry in told):
             self._find(f"nobody was told that the storm of {scope or 'the fleet'} is over")
         if name == "storm_clear":
             return
@@ -119,6 +118,6 @@ class StormsAuditor:
             self._find(f"the storm of {scope or 'the fleet'} ended after {waited} s of calm, 300 s have to pass")
 
 
-def _is_about_sickness(detail: Mapping[str, Any]) -> bool:
-    """Whether a notice says what a storm's page says already: that something does not work, and is not repaired."""
+def _is_about_outage(detail: Mapping[str, Any]) -> bool:
+    """Whether a notification repeats the storm's: something is down and not being repaired."""
     return "event" in detail or "watch" in detail or detail.get("incident") == "repeated_failure"

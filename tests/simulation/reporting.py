@@ -1,4 +1,4 @@
-"""What a failing history tells: its seed, what is wrong, its last steps, and how to have it again."""
+"""The report of a failing history: seed, violations, last steps and the command to replay it."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ SHOWN = 60
 
 
 def quiet() -> None:
-    """The product's log lines are not wanted: a history writes its own."""
+    """Silence the product's log; a history keeps its own journal."""
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(50))
 
 
 def told(verdict: Verdict) -> str:
-    """A failure in words, short enough to read and complete enough to act on."""
+    """Format a failing history."""
     return "\n".join(
         [
             f"seed {verdict.seed} ({verdict.figures['steps']} steps):",

@@ -1,7 +1,7 @@
-"""The auditor's rules on hosts: whoever leads proposes, and only the owning host acts.  No code of the product.
+"""Host invariants: the leader proposes, and only the owning host executes.
 
-Nobody moves a service in a history.  So it has one host for good: the one that was declared at first, or else the first
-one that it is placed on or authorised for.
+Services never move in a history. A service's host is the declared one, or else the first that it is placed on or
+authorised for.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ Row = Mapping[str, Any]
 
 
 class HostsAuditor:
-    """`declared`: the host of each service of local processes, or ""; `leases`: the main auditor's rows."""
+    """`declared`: the host of each process service, or "". `leases`: the main auditor's lease rows."""
 
     def __init__(
         self, find: Callable[[str], None], declared: Mapping[str, str], leases: Mapping[tuple[str, str], Row]
@@ -64,7 +64,7 @@ class HostsAuditor:
             self._find(f"{name} was dropped by {host} while {row['host']} could still begin it")
 
     def _judge_mark(self, row: Row, host: str) -> None:
-        """What another host began is its own for as long as the lease lives under which it did."""
+        """Another host's action may not be recovered while its lease is valid."""
         fence = json.loads(row["fence"])
         lease = self._leases[fence["cadence"], fence["shard"]]
         held = (lease["holder"], lease["token"]) == (fence["holder"], fence["token"])

@@ -1,9 +1,4 @@
-"""The auditor's rules on versions: what failed its watch is set aside, nobody starts it, and what was well comes back.
-
-It keeps its own account of quarantines, of what was declared and of which version passed or failed, and holds every
-deploy and every rollback against it.  As the auditor itself it knows rows and events only, and shares nothing with the
-product.
-"""
+"""Version invariants: a failed version is quarantined and not started, and a verified one is restored."""
 
 from __future__ import annotations
 
@@ -18,7 +13,7 @@ VERSIONS = ("deploy_service", "rollback_service")
 ROLLBACK = "rollback_service"
 ALLOWS = ("allow", "allow_notify", "queue_approval")
 ATTEMPTS_MAX = 3
-LEFT_ALONE = (  # what a failed watch may lead to instead of a rollback, in the words that people are told
+LEFT_ALONE = (  # notification texts of the valid alternatives to a rollback
     "no longer running", "mode is observe", "no longer in the registry", "left to watch", "was not allowed",
     "gave up after",
 )  # fmt: skip
@@ -27,25 +22,25 @@ Rows = Mapping[int, dict[str, Any]]
 
 
 class VersionsAuditor:
-    """`find` takes a sentence for what is wrong; the rows are kept up to date by whoever walks."""
+    """`find` records a violation. The main auditor keeps the rows up to date."""
 
     def __init__(self, find: Callable[[str], None], watches: Rows, records: Rows, decisions: Rows) -> None:
         self._find = find
         self._watches, self._records, self._decisions = watches, records, decisions
         self._declared: dict[str, str] = {}
-        self._final: dict[str, set[str]] = {}  # versions that cannot be left, nor gone back to
-        self._cleared: Counter[str] = Counter()  # how often people cleared what was set aside
+        self._final: dict[str, set[str]] = {}  # irreversible versions
+        self._cleared: Counter[str] = Counter()  # number of cleared quarantines
         self._quarantines: dict[int, dict[str, Any]] = {}
         self._ran: dict[str, list[dict[str, Any]]] = {}  # service → its versions as they were rolled out
-        self._rows_of: dict[int, dict[str, Any]] = {}  # action → the version that it left
-        self._states: dict[int, str] = {}  # record → where it was
+        self._rows_of: dict[int, dict[str, Any]] = {}  # action → previous version
+        self._states: dict[int, str] = {}  # record → previous state
         self._begun: list[int] = []  # records whose commit 1 is in this transaction
         self._ended: list[int] = []
-        self._failed: set[int] = set()  # watches whose verdict has been judged
+        self._failed: set[int] = set()  # watches whose verdict has been checked
         self._fresh: set[int] = set()
         self._proposed: dict[int, list[int]] = {}  # failed watch → decisions to roll back
-        self._of: dict[int, int] = {}  # decision → the failed watch that it is for
-        self._back: dict[int, set[str]] = {}  # failed watch → what it could go back to when it failed
+        self._of: dict[int, int] = {}  # decision → its failed watch
+        self._back: dict[int, set[str]] = {}  # failed watch → valid rollback targets at its failure
         self.figures: Counter[str] = Counter()
         self.handlers: dict[str, Callable[[Any], None]] = {
             "versioned": self._on_versioned,
@@ -58,7 +53,7 @@ class VersionsAuditor:
             "commit": self._on_commit,
         }
 
-    # ------------------------------------------------------------------------------------------- what is told
+    # ------------------------------------------------------------------------------------------------- inputs
     def _on_versioned(self, event: Any) -> None:
         self._declared[event.data["service"]] = event.data["version"]
         self._final[event.data["service"]] = set(event.data["irreversible"])
@@ -105,9 +100,9 @@ class VersionsAuditor:
         elif before in ("running", "recovery_pending") and state in ("succeeded", "failed"):
             self._ended.append(seq)
 
-    # ------------------------------------------------------------------------------------------- a commit
+    # -------------------------------------------------------------------------------------------- commits
     def _on_commit(self, _: Any) -> None:
-        """A transaction is over: what began is allowed to start its version, what failed was set aside."""
+        """At a commit: started actions may run their version, and failed versions are quarantined."""
         for seq in self._begun:
             self._judge_begin(self._records[seq])
         for seq in self._ended:
@@ -118,9 +113,9 @@ class VersionsAuditor:
 
     def _standing(self, service: str) -> set[str]:
         return {
-            one["version"]
-            for one in self._quarantines.values()
-            if one["service"] == service and one["cleared_at"] is None
+            quarantine["version"]
+            for quarantine in self._quarantines.values()
+            if quarantine["service"] == service and quarantine["cleared_at"] is None
         }
 
     def _judge_watch(self, row: Row) -> None:
@@ -138,22 +133,22 @@ class VersionsAuditor:
         self._back[row["seq"]] = self._fit(row)
 
     def _fit(self, watch: Row) -> set[str]:
-        """What this failed watch's service can go back to: what passed last time, here, and was rolled out whole."""
+        """The valid rollback targets of a failed watch: those that passed their last watch and were fully deployed."""
         service = watch["service"]
         final = self._final.get(service, set())
         if watch["kind"] == ROLLBACK or watch["version"] in final:
             return set()
         newest: dict[str, bool] = {}
-        for one in sorted(self._watches.values(), key=lambda one: -int(one["seq"])):
+        for one in sorted(self._watches.values(), key=lambda entry: -int(entry["seq"])):
             told = one["proven"] or (one["changes_version"] and one["status"] == "failed")
             if one["service"] == service and told and one["seq"] != watch["seq"]:
                 newest.setdefault(one["version"], bool(one["proven"]))
-        whole = {one["version"]: bool(one["complete"]) for one in self._ran.get(service, ())}
+        whole = {entry["version"]: bool(entry["complete"]) for entry in self._ran.get(service, ())}
         held = self._standing(service) | final | {watch["version"]}
-        return {one for one, well in newest.items() if well and whole.get(one, True)} - held
+        return {entry for entry, well in newest.items() if well and whole.get(entry, True)} - held
 
     def _judge_begin(self, row: Row) -> None:
-        """Commit 1 of what starts a version."""
+        """Check commit 1 of an action that starts a version."""
         request, service, name = json.loads(row["request"]), row["target"], f"X-{row['seq']}"
         version = self._declared.get(service, "")
         if row["kind"] in VERSIONS:
@@ -171,24 +166,27 @@ class VersionsAuditor:
             self._judge_once(name, row)
 
     def _judge_again(self, name: str, service: str, version: str) -> None:
-        """What was rolled back from is deployed again because a person says so."""
+        """Only an operator redeploys a version that was rolled back."""
         last = self._ran[service][-1] if self._ran.get(service) else None
         if last is None or last["kind"] != ROLLBACK or version == last["version"]:
             return
         forgiven = any(
-            (one["service"], one["version"]) == (service, version) and (one["cleared_at"] or -1) >= last["at"]
-            for one in self._quarantines.values()
+            (quarantine["service"], quarantine["version"]) == (service, version)
+            and (quarantine["cleared_at"] or -1) >= last["at"]
+            for quarantine in self._quarantines.values()
         )
         if version in last["before"].split(", ") and not forgiven:
             self._find(f"{name} deploys {version} of {service}, which was rolled back by X-{last['action_seq']}")
 
     # ------------------------------------------------------------------------------------------- rollbacks
     def _judge_rollback(self, row: Row) -> None:
-        """A rollback is asked for: after a failed watch, to what was well, and to nothing else."""
+        """A rollback is requested only after a failed watch, and only to a verified version."""
         service, name = row["target"], f"D-{row['seq']}"
         version = json.loads(row["request"])["params"]["version"]
-        changes = [one for one in self._watches.values() if one["service"] == service and one["changes_version"]]
-        last = max(changes, key=lambda one: int(one["seq"])) if changes else None
+        changes = [
+            watch for watch in self._watches.values() if watch["service"] == service and watch["changes_version"]
+        ]
+        last = max(changes, key=lambda entry: int(entry["seq"])) if changes else None
         if last is None or (last["status"], last["on_fail"]) != ("failed", "rollback"):
             self._find(f"{name} rolls {service} back, and its last change of version has not failed")
             return
@@ -202,7 +200,7 @@ class VersionsAuditor:
             self._find(f"{name} rolls {service} back to {version}, and {sorted(fit) or 'nothing'} was well here")
 
     def _judge_once(self, name: str, row: Row) -> None:
-        """A rollback begins: no other one of the same watch was carried out, or may have been."""
+        """No other rollback of the same watch was, or may have been, executed."""
         first = self._first(row["decision_seq"], row["approval_seq"])
         watch = self._of.get(first)
         if watch is None:
@@ -215,14 +213,14 @@ class VersionsAuditor:
                 self._find(f"{name} is one more rollback after V-{watch}, beside X-{other['seq']} ({other['state']})")
 
     def _first(self, decision: int, approval: int | None) -> int:
-        """The decision that was first given, where this one is of a grant's record."""
+        """The original decision, if this one belongs to a grant."""
         if approval is None:
             return decision
-        asked = [one["seq"] for one in self._decisions.values() if one["approval_seq"] == approval]
+        asked = [decision["seq"] for decision in self._decisions.values() if decision["approval_seq"] == approval]
         return min([decision, *asked])
 
     def _judge_outcome(self, row: Row) -> None:
-        """What was rolled out, or in part, is on record as that."""
+        """A complete or partial rollout is recorded as such."""
         if row["kind"] not in VERSIONS or row["dry_run"]:
             return
         code, done = json.loads(row["outcome"] or "{}").get("code", ""), row["state"] == "succeeded"
@@ -233,14 +231,14 @@ class VersionsAuditor:
         elif (ran["version"], bool(ran["complete"])) != (version, done):
             self._find(f"X-{row['seq']} rolled {version} out, on record is {ran['version']} ({ran['complete']})")
 
-    # ------------------------------------------------------------------------------------------- the end
+    # --------------------------------------------------------------------------------------- final state
     def finish(self) -> None:
-        """What failed and could go back was asked to, unless something else came first."""
+        """Every failure with a valid target led to a rollback request, unless it was superseded."""
         for seq, fit in self._back.items():
             watch = self._watches[seq]
             later = any(
-                one["service"] == watch["service"] and one["seq"] > seq and one["changes_version"]
-                for one in self._watches.values()
+                entry["service"] == watch["service"] and entry["seq"] > seq and entry["changes_version"]
+                for entry in self._watches.values()
             )
             if watch["on_fail"] != "rollback" or later or not fit - self._standing(watch["service"]):
                 continue

@@ -1,8 +1,8 @@
-"""The baton: many real threads of which exactly one runs, and a seed that says which.
+"""A deterministic scheduler: many real threads, of which a seed picks the one that runs.
 
-Every actor is a thread that holds the baton, and gives it up only at `pause` and `block`, which the fakes call at each
-port.  Whoever gives it up picks the next holder by the seed and hands over directly, so a history costs one switch a
-step and repeats exactly.  Time passes here and nowhere else: a little at each step, and in a leap when everybody waits.
+A thread yields only at `pause` and `block`, which the fakes call at each port. It then picks its successor and hands
+over directly, so each step costs one context switch and a history repeats exactly. Simulated time advances a little at
+each step, and jumps when all threads wait.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from threading import Event, Lock, Thread
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 
-__all__ = ["Baton", "Dead", "SimClock", "Task", "on_one_processor"]
+__all__ = ["Dead", "Scheduler", "SimClock", "Task", "on_one_processor"]
 
-STEPS_MAX = 50_000  # a history that takes more does not end by itself
+STEPS_MAX = 50_000  # a longer history is taken not to terminate
 START: Micros = 1_800_000_000 * SECOND
 
 
@@ -27,15 +27,15 @@ class Dead(BaseException):
 
 
 class SimClock:
-    """The Clock port on simulated time.  Only the baton moves it."""
+    """The Clock port on simulated time. Only the scheduler advances it."""
 
     def __init__(self) -> None:
         self.elapsed: Micros = 0
         self.offset: Micros = START
-        self._baton: Baton | None = None
+        self._scheduler: Scheduler | None = None
 
-    def belongs_to(self, baton: Baton) -> None:
-        self._baton = baton
+    def belongs_to(self, scheduler: Scheduler) -> None:
+        self._scheduler = scheduler
 
     def now(self) -> Micros:
         return self.offset + self.elapsed
@@ -44,16 +44,16 @@ class SimClock:
         return self.elapsed / SECOND
 
     def wait(self, event: Event, timeout_s: float) -> bool:
-        assert self._baton is not None
-        self._baton.block(event, timeout_s)
+        assert self._scheduler is not None
+        self._scheduler.block(event, timeout_s)
         return event.is_set()
 
 
 @contextmanager
 def on_one_processor() -> Iterator[None]:
-    """Only one thread runs at a time: handing over is a good deal cheaper if it never wakes another processor.
+    """Pin the threads to one processor, which makes handovers much cheaper.
 
-    Threads that are started meanwhile stay there too.  Several test workers spread over what there is.
+    Threads that start meanwhile inherit it. Parallel test workers use different processors.
     """
     if not hasattr(os, "sched_setaffinity"):
         yield
@@ -79,18 +79,18 @@ class Task:
         self.ended.acquire()
         self.done = False
         self.dead = False
-        self.reaped = False  # somebody waits for its end, and has the baton
-        self.asleep_until: Micros = 0  # waits for time …
-        self.waits_for: Event | None = None  # … or for this, whatever comes first
+        self.reaped = False  # the running task waits for this one to end
+        self.asleep_until: Micros = 0  # wake-up time
+        self.waits_for: Event | None = None  # wake-up event; whichever comes first
         self.at = "start"
 
 
-class Baton:
+class Scheduler:
     """Runs tasks one at a time.
 
-    `note(task, point)` hears every step.  `between(task, point)` is called at every step before the next holder is
-    chosen; what it does (an instance crashes, a process is killed) happens while nobody else runs.  `idle()` is called
-    when all wait, before time leaps; it may make somebody ready, and kills nobody.  `over()` ends it.
+    `note(task, point)` is called at every step. So is `between(task, point)`, before the next task is chosen and while
+    no other runs. `idle()` is called when all tasks wait, before time jumps; it may wake a task but must not kill one.
+    `over()` ends the run.
     """
 
     def __init__(
@@ -121,7 +121,7 @@ class Baton:
         return self._current
 
     def tasks(self, owner: str) -> list[Task]:
-        return [one for one in self._tasks if one.owner == owner and not one.done]
+        return [task for task in self._tasks if task.owner == owner and not task.done]
 
     def spawn(self, name: str, owner: str, run: Callable[[], object]) -> Task:
         """Add an actor; it first runs when it is chosen."""
@@ -131,14 +131,14 @@ class Baton:
         return task
 
     def run(self) -> None:
-        """Let the actors run until it is over, then discard those that are left."""
+        """Run the actors until `over()`, then discard the remaining ones."""
         self._hand_over()
         self._finished.acquire()
         self._current = None
         self.kill(lambda _: True)
 
     def pause(self, point: str) -> None:
-        """Give others a chance.  Raises Dead if this task's process was killed."""
+        """Yield to other tasks. Raises Dead if this task's process was killed."""
         me = self._living()
         me.at = point
         self._pass_on(me, point)
@@ -152,14 +152,13 @@ class Baton:
         me.waits_for = None
 
     def stall(self, task: Task, seconds: float) -> None:
-        """Let a task stand still where it is for so long, whatever it waits for."""
+        """Suspend a task for that long, whatever it waits for."""
         task.waits_for, task.asleep_until = None, self.clock.elapsed + round(seconds * SECOND)
 
     def kill(self, which: Callable[[Task], bool]) -> None:
-        """Discard tasks at the very points where they stand.  The one that calls, if it is one, ends when it returns to
-        the baton."""
+        """Discard tasks where they are. If the caller is among them, it ends at its next yield."""
         me = self._current
-        for task in [one for one in self._tasks if not one.done and which(one)]:
+        for task in [task for task in self._tasks if not task.done and which(task)]:
             task.dead = True
             if task is not me:
                 task.reaped = True
@@ -167,7 +166,7 @@ class Baton:
                 task.turn.release()
                 task.ended.acquire()
         self._current = me
-        self._tasks = [one for one in self._tasks if not one.done]
+        self._tasks = [task for task in self._tasks if not task.done]
 
     def _living(self) -> Task:
         me = self.current
@@ -186,14 +185,14 @@ class Baton:
             raise Dead
 
     def _moment(self) -> Micros:
-        """How long a step takes: mostly next to nothing, at times long enough for a deadline to pass."""
+        """The duration of a step: usually tiny, sometimes long enough to pass a deadline."""
         draw = self.rng.random()
         if draw < 0.95:
             return 1 + int(draw * 5_000)
         return 1 + int(self.rng.random() ** 3 * 1_500_000)
 
     def _hand_over(self) -> Task | None:
-        """Choose who runs next and let it run; None: it is over, and `run` goes on."""
+        """Run the next task. None ends the run and resumes `run`."""
         if self.steps > STEPS_MAX:
             self.failures.append(f"no end after {STEPS_MAX} steps")
         to = None if self._ending or self.steps > STEPS_MAX or self._over() else self._choose()
@@ -206,14 +205,14 @@ class Baton:
         return to
 
     def _choose(self) -> Task | None:
-        """The next holder, by the seed; if all wait, time leaps to the first that need not wait any more."""
+        """Pick the next task by the seed. If all wait, advance time to the earliest wake-up."""
         now = self.clock.elapsed
         ready = self._ready(now)
         if not ready:
             self._idle()
             ready = self._ready(now)
         if not ready:
-            times = [one.asleep_until for one in self._tasks if not one.done]
+            times = [task.asleep_until for task in self._tasks if not task.done]
             if not times:
                 self.failures.append("nobody is left to run")
                 return None
@@ -222,11 +221,12 @@ class Baton:
         return ready[int(self.rng.random() * len(ready))] if len(ready) > 1 else ready[0]
 
     def _ready(self, now: Micros) -> list[Task]:
-        """Who could run at this time.  Asked at every step of every history, so written out."""
+        """The runnable tasks. Inlined, because it runs at every step."""
         return [
-            one
-            for one in self._tasks
-            if not one.done and (one.asleep_until <= now or ((event := one.waits_for) is not None and event.is_set()))
+            task
+            for task in self._tasks
+            if not task.done
+            and (task.asleep_until <= now or ((event := task.waits_for) is not None and event.is_set()))
         ]
 
     def _life(self, task: Task, run: Callable[[], object]) -> None:

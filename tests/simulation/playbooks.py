@@ -1,4 +1,4 @@
-"""What begins with an alert on one simulated plane, put together as the product does it."""
+"""A simulated plane's event ingestion and playbooks, wired as in the product."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ WAITING_MAX = 1_000
 
 
 def admission_of(plane: SimPlane) -> IngestQueue:
-    """Its intake of events: after the commit the steps are due."""
+    """The plane's ingest queue, which wakes the worker after each commit."""
 
     def taken(tx: Tx, receipts: Sequence[Receipt]) -> None:
         if receipts:
@@ -33,7 +33,7 @@ def admission_of(plane: SimPlane) -> IngestQueue:
 
 
 def playbooks_of(plane: SimPlane) -> Mapping[str, Handler]:
-    """The shipped playbooks, over the plane's own store, gate and sight."""
+    """The built-in playbooks, on the plane's own store, gate and observers."""
     files = plane.files
     steps = PlaybookSteps(
         plane.store,

@@ -1,8 +1,6 @@
-"""The auditor's rules on seals, and an independent look at what is sealed when a history is over.
+"""Seal invariants: each seal is written once, by the sealer's lease holder, after its predecessor.
 
-Each seal is written once, by whoever holds the sealer's lease, behind the one before it.  At the end every row that the
-ledger was given is looked at again: the offline verifier, which shares no code with the product, computes every digest
-and root anew, and what the database wrote down of each row when it was made is what stands there now.
+At the end the offline verifier recomputes every digest and root, and each row is compared with its trace.
 """
 
 from __future__ import annotations
@@ -16,13 +14,13 @@ from typing import Any
 __all__ = ["SealsAuditor"]
 
 SECOND = 1_000_000
-LATE_S = 190  # how old a row may be that no seal covers when all has calmed down: a sealer may have stalled for 100 s
-KEPT = {"decisions": 0, "executions": 0, "votes": 0, "approvals": 0}  # what is entered of what is written down here
+LATE_S = 190  # maximum age of an unsealed row at the end; a sealer may stall for 100 s
+KEPT = {"decisions": 0, "executions": 0, "votes": 0, "approvals": 0}  # the traced tables that the ledger covers
 CADENCE = ("ledger_sealer", "0")
 
 
 class SealsAuditor:
-    """`find` takes a sentence for what is wrong; `leases`: who holds which, kept up to date by whoever walks."""
+    """`find` records a violation. `leases`: the main auditor's lease rows."""
 
     def __init__(self, find: Callable[[str], None], leases: Mapping[tuple[str, str], Mapping[str, Any]]) -> None:
         self._find = find
@@ -66,9 +64,9 @@ class SealsAuditor:
         if lease is None or lease["holder"] != event.data["plane"]:
             self._find(f"seal {fresh[0]['number']} was made by {event.data['plane']}, which does not hold the lease")
 
-    # ------------------------------------------------------------------------------------------- the end
+    # --------------------------------------------------------------------------------------- final state
     def finish(self, database: Path, newest: int, *, at_rest: bool) -> None:
-        """Hold the ledger as it stands now against what was written down of it.  `newest`: the ledger's last time."""
+        """Compare the final ledger with its trace. `newest`: the ledger's latest time."""
         with closing(sqlite3.connect(f"file:{database}?mode=ro", uri=True)) as connection:
             connection.row_factory = sqlite3.Row
             for kind, made in self._made.items():

@@ -1,8 +1,4 @@
-"""The auditor's rules on watches: each action that changes something has one, in its own window, judged by looks only.
-
-It keeps the rows of watches as they were written and holds every verdict against the looks that were really taken.  As
-the auditor itself it knows rows and events only, and shares nothing with the product.
-"""
+"""Watch invariants: each change gets a watch with its own window, and verdicts rest on real observations."""
 
 from __future__ import annotations
 
@@ -16,22 +12,22 @@ SECOND = 1_000_000
 WATCHED = ("restart_service", "start_service", "deploy_service", "rollback_service")
 ENDS = ("success", "failed", "unobserved", "replaced")
 TERMS = ("service", "action_seq", "kind", "source", "from_replicas", "replica", "on_fail", "started", "settled")
-LATE = 60 * SECOND  # how long after its deadline a watch may still run when all has calmed down
+LATE = 60 * SECOND  # how long a watch may outlast its deadline at the end
 Rows = Mapping[int, dict[str, Any]]
 
 
 class WatchesAuditor:
-    """`find` takes a sentence for what is wrong.  `window_s`: seconds from an action's end to its watch's deadline."""
+    """`find` records a violation. `window_s`: seconds from an action's end to its watch's deadline."""
 
     def __init__(self, find: Callable[[str], None], window_s: float) -> None:
         self._find = find
         self._window = int(window_s * SECOND)
         self.rows: dict[int, dict[str, Any]] = {}
-        self._fresh: list[tuple[dict[str, Any], dict[str, Any]]] = []  # row, and as it was before
+        self._fresh: list[tuple[dict[str, Any], dict[str, Any]]] = []  # row and its previous version
         self._done: list[dict[str, Any]] = []  # executions of this transaction
-        self._rollbacks: dict[int, int] = {}  # watch → intents that go back to the count from before it
+        self._rollbacks: dict[int, int] = {}  # watch → its scale-back intents
 
-    # ------------------------------------------------------------------------------------------- what is told
+    # ------------------------------------------------------------------------------------------------- inputs
     def on_watch(self, what: str, row: dict[str, Any]) -> None:
         name, old = f"V-{row['seq']}", self.rows.get(row["seq"])
         if what == "delete":
@@ -59,9 +55,9 @@ class WatchesAuditor:
         if row["made"] < old["made"] or row["usable"] < old["usable"]:
             self._find(f"{name} forgot looks that it had counted")
 
-    # ------------------------------------------------------------------------------------------- a commit
+    # -------------------------------------------------------------------------------------------- commits
     def on_commit(self, records: Rows, looks: Mapping[str, list[tuple[int, int]]]) -> None:
-        """A transaction is over: what it did is watched, and what it judged rests on looks."""
+        """At a commit: each execution has a watch, and each verdict rests on observations."""
         fresh, self._fresh = self._fresh, []
         done, self._done = self._done, []
         for row in done:
@@ -86,7 +82,7 @@ class WatchesAuditor:
         request = json.loads(records[row["action_seq"]]["request"])
         follows_load = row["kind"] == "scale_service" and request["source"] == "autoscaler"
         wanted = row["kind"] in WATCHED or (follows_load and request["direction"] == "up")
-        mine = [one for one in self.rows.values() if one["action_seq"] == row["action_seq"]]
+        mine = [entry for entry in self.rows.values() if entry["action_seq"] == row["action_seq"]]
         if wanted and len(mine) != 1:
             self._find(f"X-{row['action_seq']} ({row['kind']}) was done, and {len(mine)} watches follow it")
         if mine and not wanted:
@@ -94,21 +90,21 @@ class WatchesAuditor:
 
     @staticmethod
     def _never_came_up(row: dict[str, Any], done: list[dict[str, Any]]) -> bool:
-        """Whether it failed before it began, since what was rolled out stopped with what did not come up."""
+        """Whether the watch failed at once, because its rollout stopped at a failed replica."""
         partial = ("failed", "partial")
         return row["status"] == "failed" and any(
-            one["action_seq"] == row["action_seq"] and (one["state"], one["code"]) == partial for one in done
+            entry["action_seq"] == row["action_seq"] and (entry["state"], entry["code"]) == partial for entry in done
         )
 
     def _judge_verdict(self, row: dict[str, Any], looks: Mapping[str, list[tuple[int, int]]]) -> None:
-        """A verdict rests on a look from after the action; success comes at the deadline, and with a healthy look."""
+        """A verdict needs an observation after the action. Success needs the deadline and a healthy observation."""
         name, status = f"V-{row['seq']}", row["status"]
         taken = [at for times in looks.values() for at, _ in times]
         if not any(row["settled"] < at <= row["ended_at"] for at in taken):
             self._find(f"{name} ended as {status} without a look from after its action")
         if row["usable"] < 1 or row["made"] < row["usable"]:
             self._find(f"{name} ended as {status} with {row['usable']} usable looks of {row['made']}")
-        probes = [one["sight"] for one in json.loads(row["probes"])]
+        probes = [probe["sight"] for probe in json.loads(row["probes"])]
         if status == "success" and (row["healthy"] < 1 or "down" in probes):
             self._find(f"{name} ended as success after {', '.join(probes)}")
         if status == "success" and row["ended_at"] < row["deadline"]:
@@ -116,18 +112,18 @@ class WatchesAuditor:
         if status == "failed" and row["healthy"] and "down" not in probes:
             self._find(f"{name} ended as failed though nothing was seen down")
 
-    # ------------------------------------------------------------------------------------------- what follows
+    # --------------------------------------------------------------------------------------------- follow-ups
     def judge_rollback(self, name: str, row: Mapping[str, Any], *, low: int, high: int) -> None:
-        """An intent goes back to a count: the one before a failed watch, and once for each."""
+        """A scale-back restores the count from before a failed watch, at most once per watch."""
         failed = [
-            one
-            for one in self.rows.values()
-            if (one["service"], one["status"], one["on_fail"]) == (row["service"], "failed", "scale_back")
+            entry
+            for entry in self.rows.values()
+            if (entry["service"], entry["status"], entry["on_fail"]) == (row["service"], "failed", "scale_back")
         ]
         if not failed:
             self._find(f"{name} goes back to a count, and no watch of {row['service']} failed")
             return
-        last = max(failed, key=lambda one: one["ended_at"])
+        last = max(failed, key=lambda entry: entry["ended_at"])
         count = max(low, min(last["from_replicas"], high))
         if row["desired"] != count:
             self._find(f"{name} goes back to {row['desired']}, and V-{last['seq']} came from {last['from_replicas']}")
@@ -136,7 +132,7 @@ class WatchesAuditor:
             if self._rollbacks[last["seq"]] > 1:
                 self._find(f"{name} goes back once more for V-{last['seq']}")
 
-    # ------------------------------------------------------------------------------------------- the end
+    # --------------------------------------------------------------------------------------- final state
     def finish(self, now: int) -> None:
         for row in self.rows.values():
             if row["status"] == "running" and row["deadline"] < now - LATE:

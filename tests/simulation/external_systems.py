@@ -1,8 +1,7 @@
-"""Other systems that ask, act by themselves, and say how it ended; in every sixth history.
+"""Simulated external systems that request, execute and report their own actions, in every sixth history.
 
-Their chances are their own, so that the other histories stay what they were.  They claim twice, act only on a yes, die
-between claim and result, say the same twice or something else the second time, say it too late or never, and some did
-it before they asked.  What each was told, and what each really did, are events for the auditor.
+They use their own random stream. They claim twice, die between claim and result, send duplicate, conflicting, late or
+no results, and sometimes act before requesting. The auditor receives each response and each real action.
 """
 
 from __future__ import annotations
@@ -21,18 +20,18 @@ if TYPE_CHECKING:
     from tests.simulation.history import History
     from tests.simulation.plane import SimPlane
 
-__all__ = ["KINDS", "RUN_S", "START_S", "STRANGE", "OutsideOf", "Outsiders"]
+__all__ = ["KINDS", "RUN_S", "START_S", "STRANGE", "ExternalParts", "ExternalSystems"]
 
-CHANCE = 0.55  # of what happens in the world, how much is their doing
+CHANCE = 0.55  # share of world events that are theirs
 START_S, RUN_S, PASS_S, REJECTED_S = 30.0, 45.0, 60.0, 30.0
 KINDS = ("merge_branch", "rotate_key", "advance_rollout")
-STRANGE = "pipeline"  # a target that is no service of ours
+STRANGE = "pipeline"  # a target that is not a declared service
 PEOPLE = ("ci", "robot", "joe")
 ACTS = (*("ask",) * 4, *("claim",) * 7, *("tell",) * 4, "tell again", "told afterwards", *("gate",) * 2)
 
 
-class OutsideOf:
-    """What other systems talk to on one plane, put together as the product does it."""
+class ExternalParts:
+    """One plane's components for external actions, wired as in the product."""
 
     def __init__(self, plane: SimPlane) -> None:
         settings = SimpleNamespace(
@@ -55,8 +54,8 @@ class OutsideOf:
         return list(self.actions.subscriptions())
 
 
-class Outsiders:
-    """`busy`: whether there are any in this history."""
+class ExternalSystems:
+    """`busy`: whether this history has external systems."""
 
     def __init__(self, history: History) -> None:
         self._history = history
@@ -66,11 +65,11 @@ class Outsiders:
         self.acts: tuple[str, ...] = ACTS
         self._asked: list[str] = []
         self._keys: list[tuple[str, str, str, str]] = []
-        self._running: dict[str, tuple[str, bool]] = {}  # what was claimed: by whom, and how it ended
+        self._running: dict[str, tuple[str, bool]] = {}  # claims, with their holder and result
         self._done: list[tuple[str, str, bool]] = []
 
     def act(self) -> bool:
-        """Perhaps one of them does something; returns whether."""
+        """Maybe act; return whether anything happened."""
         rng, history = self._rng, self._history
         if not self.busy or rng.random() >= self.chance or not history.planes:
             return False
@@ -80,7 +79,7 @@ class Outsiders:
         history.people.spawn(plane, what.replace(" ", "-"), lambda: act(plane, by))
         return True
 
-    # ------------------------------------------------------------------------------------------- what they do
+    # ------------------------------------------------------------------------------------------------ actions
     def _ask(self, plane: SimPlane, by: str) -> None:
         rng = self._rng
         if self._keys and rng.random() < 0.2:
@@ -95,7 +94,7 @@ class Outsiders:
             self._asked.append(str(action))
 
     def _claim(self, plane: SimPlane, by: str) -> None:
-        """Claim, and act on a yes; who hears nothing does nothing."""
+        """Claim an action, and execute it only if the claim is confirmed."""
         rng, history = self._rng, self._history
         if not self._asked:
             return
@@ -103,7 +102,7 @@ class Outsiders:
         told = plane.outside.actions.claim(_caller(by), action)
         history.journal.event("outside", what="claimed", decision=parse_id("D", action), by=by, ok=True)
         if rng.random() < 0.15:
-            return  # it dies before it does anything, and nobody hears of it
+            return  # it dies silently before acting
         self._act(action, by, str(told["execution_id"]), claimed=True)
 
     def _act(self, action: str, by: str, record: str, *, claimed: bool) -> None:
@@ -124,7 +123,7 @@ class Outsiders:
             self._done.append((action, by, ok))
 
     def _tell_again(self, plane: SimPlane, by: str) -> None:
-        """The same once more, or the opposite; by the same one or by another."""
+        """Report the same or the opposite result again, as the same or another caller."""
         rng = self._rng
         if self._done:
             action, first, ok = rng.choice(self._done)
@@ -144,7 +143,7 @@ class Outsiders:
         history.journal.event("outside", what="heard", decision=decision, by=by, ok=ok)
 
     def _gate(self, plane: SimPlane, by: str) -> None:
-        """A rollout asks again and again, and goes on as soon as it may."""
+        """Poll a rollout gate, and proceed once it opens."""
         rng = self._rng
         hook = Hook(name=rng.choice(("shop", "till")), checksum=str(rng.randint(1, 2)), metadata={"kind": KINDS[2]})
         told = plane.outside.gates.ask(_caller(by), hook)

@@ -1,4 +1,4 @@
-"""The fences around people's and others' wishes, taken away one by one, as `planted` does it for the protocol."""
+"""Planted faults for overrides and drift."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ if TYPE_CHECKING:
     from fleetwarden.ports.stores import Tx
     from tests.simulation.history import History
 
-__all__ = ["WISHES"]
+__all__ = ["OVERRIDES"]
 
 
 def only_files(_: Tx, configuration: Configuration, _about: object = None) -> Configuration:
     return configuration
 
 
-class OnlyTheFilesCount(Planted):
+class OverridesIgnored(Planted):
     name = "overrides and held changes count for nothing"
 
     def into(self, history: History) -> None:
@@ -30,7 +30,7 @@ class OnlyTheFilesCount(Planted):
             self.replace(owner, "effective_configuration", only_files)
 
 
-class OursIsBlamedOnOthers(Planted):
+class OwnChangeIsDrift(Planted):
     name = "what our own actions do counts as somebody else's doing"
 
     def into(self, history: History) -> None:
@@ -38,4 +38,4 @@ class OursIsBlamedOnOthers(Planted):
         self.replace(drift, "held_until", ignore)
 
 
-WISHES: Sequence[Callable[[], Planted]] = (OnlyTheFilesCount, OursIsBlamedOnOthers)
+OVERRIDES: Sequence[Callable[[], Planted]] = (OverridesIgnored, OwnChangeIsDrift)

@@ -1,9 +1,4 @@
-"""The auditor's rules on what follows load: one writer, one revision at a time, good samples, bounds and cooldowns.
-
-It keeps its own account of what each plane was offered as signals and of what is declared, and holds every revision,
-every fence and every end against it.  As the auditor itself it knows rows and events only, and shares nothing with the
-product.
-"""
+"""Autoscaling invariants: one writer, one revision at a time, valid samples, bounds and cooldowns."""
 
 from __future__ import annotations
 
@@ -14,7 +9,7 @@ from typing import Any
 __all__ = ["IntentsAuditor"]
 
 SECOND = 1_000_000
-SILENT_S = 600  # what the planes of histories use
+SILENT_S = 600  # as configured in simulated planes
 MOVES = {
     "proposed": {"intent_accepted", "rejected", "superseded"},
     "intent_accepted": {"superseded", "rejected", "simulated", "executed", "failed", "recovery_pending"},
@@ -30,7 +25,7 @@ BEGINS = {
 LIVE = ("proposed", "intent_accepted", "recovery_pending")
 ENDS = ("verified", "failed", "rejected", "superseded", "simulated")
 MADE = ("executed", "observed", "verified", "failed")
-AGREE = {  # where an intent may be while its record is …
+AGREE = {  # allowed intent states by record state
     "running": ("intent_accepted",),
     "recovery_pending": ("recovery_pending",),
     "succeeded": MADE,
@@ -42,7 +37,7 @@ Rows = Mapping[int, dict[str, Any]]
 
 
 class IntentsAuditor:
-    """`find` takes a sentence for what is wrong; `judge_rollback` holds one that goes back against the watches."""
+    """`find` records a violation; `judge_rollback` checks a rollback intent against the watches."""
 
     def __init__(self, find: Callable[[str], None], judge_rollback: Callable[..., None]) -> None:
         self._find = find
@@ -50,22 +45,24 @@ class IntentsAuditor:
         self._blocks: dict[str, Mapping[str, Any]] = {}
         self.rows: dict[int, dict[str, Any]] = {}
         self._latest: dict[str, int] = {}  # service → its newest revision
-        self._fresh: list[tuple[dict[str, Any], str]] = []  # row, and where it was before
+        self._fresh: list[tuple[dict[str, Any], str]] = []  # row and its previous state
         self._offered: dict[str, Mapping[str, Any]] = {}  # plane → its last batch
-        self._good: dict[tuple[str, str], list[int]] = {}  # service, signal → times of good samples, as they came
-        self._since: dict[tuple[str, str, str], int] = {}  # plane, service, signal → how many of them came before a bad
+        self._good: dict[tuple[str, str], list[int]] = {}  # service, signal → times of valid samples, in arrival order
+        self._since: dict[
+            tuple[str, str, str], int
+        ] = {}  # plane, service, signal → valid samples before the last invalid one
         self._scaled: dict[str, list[int]] = {}  # service → times of real changes of its count
         self._looks: dict[str, list[int]] = {}  # substrate → times
-        self._seen: dict[int, int] = {}  # intent → the look that made it observed
+        self._seen: dict[int, int] = {}  # intent → time of the confirming observation
         self._overrides: dict[int, dict[str, Any]] = {}
 
-    # ------------------------------------------------------------------------------------------- what is told
+    # ------------------------------------------------------------------------------------------------- inputs
     def on_block(self, data: Mapping[str, Any]) -> None:
-        """What a service declares about its count from here on."""
+        """Record a service's current scaling block."""
         self._blocks[data["service"]] = data
 
     def on_signals(self, data: Mapping[str, Any]) -> None:
-        """A plane was offered these samples; {} is a source that failed."""
+        """Record the samples offered to a plane; {} is a failed source."""
         plane, offered = data["plane"], data["offered"]
         self._offered[plane] = offered
         for service, block in self._blocks.items():
@@ -86,7 +83,7 @@ class IntentsAuditor:
             self._scaled.setdefault(row["target"], []).append(row["at"])
 
     def on_intent(self, what: str, row: dict[str, Any]) -> None:
-        """A row was written; it is judged when its transaction is over."""
+        """Record a row change, to be checked at its commit."""
         name, old = f"I-{row['seq']}", self.rows.get(row["seq"])
         if what == "delete":
             self._find(f"{name} was deleted")
@@ -103,7 +100,7 @@ class IntentsAuditor:
         self.rows[row["seq"]] = row
         self._fresh.append((row, "" if old is None else old["state"]))
 
-    # ------------------------------------------------------------------------------------------- a commit
+    # -------------------------------------------------------------------------------------------- commits
     def on_commit(
         self,
         commit: Mapping[str, Any],
@@ -113,13 +110,13 @@ class IntentsAuditor:
         leases: Mapping[tuple[str, str], Mapping[str, Any]],
         looks: Mapping[str, list[tuple[int, int]]],
     ) -> None:
-        """A transaction is over: what it wrote of intents has to fit together, and to what stands beside it."""
+        """Check that a transaction's intent rows agree with each other and with related rows."""
         fresh, self._fresh = self._fresh, []
         for row, before in fresh:
             if not before and row["operation"] in ("scale", "rollback"):
                 self._judge_put(row, commit["plane"], decisions, leases)
             if row["state"] != before and row["state"] in ("observed", "verified"):
-                self._judge_look(row, before, looks)
+                self._judge_observed(row, before, looks)
         if not self.rows:
             return
         live: dict[str, list[str]] = {}
@@ -132,8 +129,8 @@ class IntentsAuditor:
                 self._find(f"{service} has more than one open intent: {', '.join(names)}")
 
     def decided(self, row: Mapping[str, Any]) -> None:
-        """A decision for what follows load, at the end of its transaction."""
-        if row["verdict"] != "deny" and not any(one["decision_seq"] == row["seq"] for one in self.rows.values()):
+        """Check an autoscaling decision at the end of its transaction."""
+        if row["verdict"] != "deny" and not any(entry["decision_seq"] == row["seq"] for entry in self.rows.values()):
             self._find(f"D-{row['seq']} was decided for what follows load, and no intent was put with it")
 
     def _judge_put(
@@ -160,13 +157,13 @@ class IntentsAuditor:
             self._judge_samples(name, service, plane, evidence=observed <= block["high"])
 
     def _judge_bounds(self, name: str, service: str, there: int, desired: int, when: str) -> None:
-        """Within its bounds; from outside them a count may come nearer."""
+        """A count stays within its bounds, or moves towards them."""
         low, high = self._blocks[service]["low"], self._blocks[service]["high"]
         if (desired > high and desired >= there) or (desired < low and desired <= there):
             self._find(f"{name} asks for {desired} of {service} {when}, {low} to {high} are allowed")
 
     def _judge_samples(self, name: str, service: str, plane: str, *, evidence: bool) -> None:
-        """Fewer only where every signal of the last batch was good, and enough good ones came in a row."""
+        """A scale-down needs a fully valid last batch and enough consecutive valid samples."""
         block = self._blocks[service]
         told = {signal: good for signal, _, _, good in self._offered.get(plane, {}).get(service, ())}
         for signal in block["signals"]:
@@ -178,8 +175,8 @@ class IntentsAuditor:
             if evidence and row < block["samples"]:
                 self._find(f"{name} has fewer of {service} after {row} good samples of {signal}")
 
-    def _judge_look(self, row: dict[str, Any], before: str, looks: Mapping[str, list[tuple[int, int]]]) -> None:
-        """Observed by a look after the execution, verified by a later one: both are looks that somebody took."""
+    def _judge_observed(self, row: dict[str, Any], before: str, looks: Mapping[str, list[tuple[int, int]]]) -> None:
+        """An intent is observed after its execution and verified by a later observation; both must have happened."""
         convergence = row["convergence"] = json.loads(row["convergence"])
         taken = {at for times in looks.values() for at, _ in times}
         seen = convergence.get("observed_at") or 0
@@ -210,7 +207,7 @@ class IntentsAuditor:
 
     # ------------------------------------------------------------------------------------------- commit 1
     def on_commit_1(self, record: dict[str, Any], request: Mapping[str, Any]) -> None:
-        """A side effect is about to begin."""
+        """Check an intent just before its side effect."""
         name, target, kind = f"X-{record['seq']}", record["target"], record["kind"]
         block = self._blocks.get(target)
         if block is None:
@@ -228,12 +225,12 @@ class IntentsAuditor:
 
     def _judge_override(self, name: str, target: str, at: int) -> None:
         standing = [
-            one
-            for one in self._overrides.values()
-            if one["service"] == target
-            and one["ended_at"] is None
-            and one["replicas"] is not None
-            and (one["until"] is None or one["until"] > at)
+            override
+            for override in self._overrides.values()
+            if override["service"] == target
+            and override["ended_at"] is None
+            and override["replicas"] is not None
+            and (override["until"] is None or override["until"] > at)
         ]
         if not standing:
             self._find(f"{name} puts back the count of {target}, which follows load: it has two writers")
@@ -241,7 +238,7 @@ class IntentsAuditor:
     def _judge_native(self, name: str, record: dict[str, Any], request: Mapping[str, Any]) -> None:
         target, at = record["target"], record["started_at"]
         block, asked = self._blocks[target], request["params"]["replicas"]
-        rows = [one for one in self.rows.values() if one["action_seq"] == record["seq"]]
+        rows = [row for row in self.rows.values() if row["action_seq"] == record["seq"]]
         if len(rows) != 1:
             self._find(f"{name} scales {target}, and {len(rows)} intents stand behind it")
             return
@@ -258,7 +255,7 @@ class IntentsAuditor:
             record["key"],
         ):
             self._find(f"{name} is not what I-{row['seq']} asks for")
-        self._judge_question(name, row, at)
+        self._judge_granted(name, row, at)
         if block["paused"]:
             self._find(f"{name} scales {target}, whose scaling is paused")
         there = request["evidence"]["facts"]["total"]
@@ -269,8 +266,8 @@ class IntentsAuditor:
         if at < last + block["cooldown_s"] * SECOND:
             self._find(f"{name} scales {target} {(at - last) / SECOND:.1f} s after its last change")
 
-    def _judge_question(self, name: str, row: dict[str, Any], at: int) -> None:
-        """What a person granted: the newest tick that had evidence still asks for it, and one did not long ago."""
+    def _judge_granted(self, name: str, row: dict[str, Any], at: int) -> None:
+        """A granted intent must still be recommended by the latest tick with evidence, and that tick must be recent."""
         if row["approval_seq"] is None or row["operation"] != "scale":
             return
         told = row["convergence"]
@@ -283,13 +280,13 @@ class IntentsAuditor:
         if at >= wanted + SILENT_S * SECOND:
             self._find(f"{name} carries out I-{row['seq']}, a granted question of which nothing is known any more")
 
-    # ------------------------------------------------------------------------------------------- the end
+    # --------------------------------------------------------------------------------------- final state
     def unprepared(self, decision_seq: int) -> bool:
-        """Whether a decision's intent ended before anything was authorised: it then led to no record."""
-        return any(one["decision_seq"] == decision_seq and one["state"] in ENDS for one in self.rows.values())
+        """Whether a decision's intent ended before authorisation, and so has no record."""
+        return any(row["decision_seq"] == decision_seq and row["state"] in ENDS for row in self.rows.values())
 
     def finish(self) -> None:
-        """Nothing is left on its way."""
+        """No intent is left open."""
         for row in self.rows.values():
             if row["state"] not in ENDS:
                 self._find(f"at the end I-{row['seq']} is still {row['state']}")

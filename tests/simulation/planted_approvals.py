@@ -1,4 +1,4 @@
-"""The promises about votes, rejections and expiry, broken one by one, as `planted` does it for the protocol."""
+"""Planted faults for votes, rejection and expiry."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ __all__ = ["VOTES"]
 
 
 class OnVotes(Planted):
-    """In every history rules name who has to say yes, and people answer a lot."""
+    """Enables approver rules and frequent votes."""
 
-    tilt: ClassVar[Mapping[str, Any]] = {
+    bias: ClassVar[Mapping[str, Any]] = {
         "voters": True,
         "tier": Tier.APPROVAL_REQUIRED,
         "people": 0.05,
@@ -39,7 +39,7 @@ class OnVotes(Planted):
     }
 
 
-class OneIsEnough(OnVotes):
+class QuorumIgnored(OnVotes):
     name = "the first yes grants what needs several (desk and store)"
 
     def into(self, history: History) -> None:
@@ -53,7 +53,7 @@ class OneIsEnough(OnVotes):
         self.replace(StoredApprovals, "_refuse_without_quorum", ignore)
 
 
-class AskedOfAnybody(OnVotes):
+class ApproversIgnored(OnVotes):
     name = "an approval is filed without what its rule says about approvers"
 
     def into(self, history: History) -> None:
@@ -69,7 +69,7 @@ class VotesTwice(OnVotes):
         self.replace(ApprovalService, "_answerable", lambda desk, tx, seq, by: tx.approvals.get(seq))
 
 
-class OwnYesCounts(OnVotes):
+class SelfApprovalCounts(OnVotes):
     name = "whoever asked for it may approve it"
 
     def into(self, history: History) -> None:
@@ -91,14 +91,14 @@ class AnyTeamCounts(OnVotes):
 
 class AnsweredTooLate(OnVotes):
     name = "what has expired can be answered until somebody notices (desk and store)"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnVotes.tilt, "approval_s": 40}
+    bias: ClassVar[Mapping[str, Any]] = {**OnVotes.bias, "approval_s": 40}
 
     def into(self, history: History) -> None:
         self.replace(ApprovalService, "_answerable", lambda desk, tx, seq, by: tx.approvals.get(seq))
         self.replace(StoredApprovals, "_refuse_if_expired", ignore)
 
 
-class NoIsOneOfMany(OnVotes):
+class RejectionNotFinal(OnVotes):
     name = "a no is a vote among others, and the approval waits on"
 
     def tx(self, name: str, tx: Tx) -> Tx:
@@ -111,7 +111,7 @@ class ExpiresEarly(OnVotes):
     def into(self, history: History) -> None:
         def soon(desk: ApprovalService, fence: LeaseFence | None = None) -> int:
             waiting = desk._store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
-            return sum(desk._expire(one.seq, fence) for one in waiting)
+            return sum(desk._expire(approval.seq, fence) for approval in waiting)
 
         self.replace(ApprovalService, "expire_due", soon)
 
@@ -120,12 +120,12 @@ class ExpiresEarly(OnVotes):
 
 
 VOTES: Sequence[Callable[[], Planted]] = (
-    OneIsEnough,
-    AskedOfAnybody,
+    QuorumIgnored,
+    ApproversIgnored,
     VotesTwice,
-    OwnYesCounts,
+    SelfApprovalCounts,
     AnyTeamCounts,
     AnsweredTooLate,
-    NoIsOneOfMany,
+    RejectionNotFinal,
     ExpiresEarly,
 )

@@ -10,28 +10,28 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-__all__ = ["PausesAuditor"]
+__all__ = ["BackoffAuditor"]
 
 
-class PausesAuditor:
-    """`find` takes a sentence for what is wrong; `first_s`: the first pause, in seconds."""
+class BackoffAuditor:
+    """`find` records a violation. `first_s`: the first backoff delay."""
 
     def __init__(self, find: Callable[[str], None], first_s: float) -> None:
         self._find = find
         self._first_s = first_s
         self._ended: dict[str, list[tuple[int, str, str, bool]]] = {}  # time, kind, digest, failed
-        self.longest = 0  # the longest row that a decision was held against
+        self.longest = 0  # the longest failure streak that was checked
 
     def on_execution(self, row: dict[str, Any], digest: str) -> None:
-        """What came of an action on real things."""
+        """Record the result of a real execution."""
         if row["dry_run"] or row["state"] not in ("executed", "failed"):
             return
         self._ended.setdefault(row["target"], []).append((row["at"], row["kind"], digest, row["state"] == "failed"))
 
     def on_decision(self, row: dict[str, Any]) -> None:
-        """A new decision."""
+        """Check a new decision."""
         request = json.loads(row["request"])
-        if row["source"] != "reconciler" or request.get("dry_run") or "." in request["key"]:  # a dot: a grant again
+        if row["source"] != "reconciler" or request.get("dry_run") or "." in request["key"]:  # a dot marks a grant
             return
         failures: list[int] = []
         for at, kind, digest, failed in sorted(self._ended.get(row["target"], ())):

@@ -1,7 +1,7 @@
-"""Somebody besides us: scales and stops services on the substrate, sets and clears overrides, answers what is held.
+"""Simulated drift and overrides, in every fourth history, with their own random stream.
 
-Only in every fourth history, with chances of their own, so that the others stay what they were.  Each touch of the
-substrate is an event for the auditor, which knows nothing of how the product finds it.
+External actors scale and stop services, set and clear overrides, and resolve held drift. The auditor receives each
+change of the substrate as an event.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ EVERY, CHANCE = 4, 0.25
 
 
 class Others:
-    """`busy`: whether there is anybody in this history."""
+    """`busy`: whether this history has external actors."""
 
     def __init__(self, history: History) -> None:
         self._history = history
@@ -31,7 +31,7 @@ class Others:
         self.busy = history.plan.seed % EVERY == EVERY - 1
 
     def act(self) -> bool:
-        """Perhaps somebody does something; returns whether."""
+        """Maybe act; return whether anything happened."""
         rng, history = self._rng, self._history
         if not self.busy or rng.random() >= CHANCE:
             return False
@@ -53,29 +53,31 @@ class Others:
         else:
             self._history.substrates[substrate].scaled(name, self._rng.randint(1, 4), by="joe")
 
-    def _wishes(self, plane: SimPlane) -> OverrideOperations:
+    def _overrides_auditor(self, plane: SimPlane) -> OverrideOperations:
         return OverrideOperations(plane.store, plane.files, plane.wakes)
 
     def set(self, plane: SimPlane, name: str) -> None:
         rng = self._rng
         count, state = rng.choice(((rng.randint(0, 4), None), (None, "stopped"), (2, "running")))
         for_s = rng.choice((None, 5.0, 60.0))
-        self._wishes(plane).put_override(local_admin(), name, replicas=count, state=state, for_s=for_s, reason="so")
+        self._overrides_auditor(plane).put_override(
+            local_admin(), name, replicas=count, state=state, for_s=for_s, reason="so"
+        )
 
     def clear(self, plane: SimPlane, name: str) -> None:
-        self._wishes(plane).clear_override(local_admin(), name, reason="")
+        self._overrides_auditor(plane).clear_override(local_admin(), name, reason="")
 
     def adopt(self, plane: SimPlane, name: str) -> None:
-        self._wishes(plane).adopt(local_admin(), name, reason="")
+        self._overrides_auditor(plane).adopt(local_admin(), name, reason="")
 
     def reassert(self, plane: SimPlane, name: str) -> None:
-        self._wishes(plane).reassert(local_admin(), name, reason="")
+        self._overrides_auditor(plane).reassert(local_admin(), name, reason="")
 
     def give_way(self, plane: SimPlane) -> None:
-        """In the end the files count again."""
+        """End all overrides and drift, so that the files apply again."""
         history = self._history
         overrides, changes = history.engine.read(lambda tx: (tx.service_overrides.standing(), tx.foreign.standing()))
-        for name in sorted({one.service for one in overrides}):
+        for name in sorted({override.service for override in overrides}):
             history.people.attempt(partial(self.clear, plane, name))
-        for name in sorted({one.service for one in changes}):
+        for name in sorted({change.service for change in changes}):
             history.people.attempt(partial(self.reassert, plane, name))

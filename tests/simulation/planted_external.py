@@ -1,4 +1,4 @@
-"""The promises about actions that others carry out, broken one by one, as `planted` does it for the protocol."""
+"""Planted faults for external actions."""
 
 from __future__ import annotations
 
@@ -36,10 +36,10 @@ _OVER = Statement(
 )
 
 
-class OnOutsiders(Planted):
-    """In every history other systems ask for actions of their own, and policy lets them."""
+class OnExternalSystems(Planted):
+    """Enables external systems under a permissive policy."""
 
-    tilt: ClassVar[Mapping[str, Any]] = {
+    bias: ClassVar[Mapping[str, Any]] = {
         "outsiders": True,
         "tier": Tier.AUTO,
         "rate": (9, 30),
@@ -53,7 +53,7 @@ class OnOutsiders(Planted):
     }
 
 
-class ClaimedTwice(OnOutsiders):
+class ClaimedTwice(OnExternalSystems):
     name = "whoever claims what is claimed is told to go ahead, too"
 
     def into(self, history: History) -> None:
@@ -65,7 +65,7 @@ class ClaimedTwice(OnOutsiders):
         self.replace(ClaimService, "take_up", again)
 
 
-class UnknownIsHandedOut(OnOutsiders):
+class UnknownIsHandedOut(OnExternalSystems):
     name = "a claim that nobody ever answered is handed out anew"
 
     def into(self, history: History) -> None:
@@ -79,16 +79,16 @@ class UnknownIsHandedOut(OnOutsiders):
         self.replace(ClaimService, "take_up", anew)
 
 
-class NoPolicyAtTheClaim(OnOutsiders):
+class NoPolicyAtTheClaim(OnExternalSystems):
     name = "policy is not asked again at a claim"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnOutsiders.tilt, "people": 0.1, "people_share": 0.3}
+    bias: ClassVar[Mapping[str, Any]] = {**OnExternalSystems.bias, "people": 0.1, "people_share": 0.3}
 
     def into(self, history: History) -> None:
         allowed = Ruling(verdict=Verdict.ALLOW, code="ok", reason="", rule="", rule_source="", policy_digest="")
         self.replace(ClaimService, "_ruling", lambda *_: allowed)
 
 
-class LapsedIsClaimed(OnOutsiders):
+class ExpiredIsClaimed(OnExternalSystems):
     name = "what was allowed may be claimed at any later time"
 
     def into(self, history: History) -> None:
@@ -99,9 +99,9 @@ class LapsedIsClaimed(OnOutsiders):
         self.replace(claims, "stage_of", patient)
 
 
-class ClaimedUnasked(OnOutsiders):
+class ClaimedWithoutApproval(OnExternalSystems):
     name = "what waits for a person may be claimed (stage and store)"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnOutsiders.tilt, "tier": Tier.APPROVAL_REQUIRED}
+    bias: ClassVar[Mapping[str, Any]] = {**OnExternalSystems.bias, "tier": Tier.APPROVAL_REQUIRED}
 
     def into(self, history: History) -> None:
         def eager(decision: Any, approval: Any, *rest: Any) -> Stage:
@@ -114,7 +114,7 @@ class ClaimedUnasked(OnOutsiders):
         self.replace(StoredOutbox, "_refuse_unless_granted", ignore)
 
 
-class UnheardIsFailed(OnOutsiders):
+class UnreportedIsFailed(OnExternalSystems):
     name = "a claim without a result in time is written as failed"
 
     def into(self, history: History) -> None:
@@ -134,9 +134,9 @@ class UnheardIsFailed(OnOutsiders):
         self.replace(claims, "_mark", gone)
 
 
-class TheLastWordCounts(OnOutsiders):
+class LastResultWins(OnExternalSystems):
     name = "how an action ended may be told once more, and otherwise"
-    tilt: ClassVar[Mapping[str, Any]] = {**OnOutsiders.tilt, "rough_steps": 500}
+    bias: ClassVar[Mapping[str, Any]] = {**OnExternalSystems.bias, "rough_steps": 500}
 
     def into(self, history: History) -> None:
         report = ClaimService.report
@@ -164,8 +164,8 @@ OUTSIDE: Sequence[Callable[[], Planted]] = (
     ClaimedTwice,
     UnknownIsHandedOut,
     NoPolicyAtTheClaim,
-    LapsedIsClaimed,
-    ClaimedUnasked,
-    UnheardIsFailed,
-    TheLastWordCounts,
+    ExpiredIsClaimed,
+    ClaimedWithoutApproval,
+    UnreportedIsFailed,
+    LastResultWins,
 )

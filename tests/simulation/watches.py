@@ -1,4 +1,4 @@
-"""The watches of one simulated plane, put together as the product does it."""
+"""A simulated plane's watches, wired as in the product."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.rollouts.rollback import WatchFollowUp
 from fleetwarden.controllers.rollouts.watcher import DeployWatches, WatchDefaults
 from fleetwarden.ports.stores import Page, Tx
-from tests.simulation.auditor_of_watches import LATE
+from tests.simulation.auditor_watches import LATE
 
 if TYPE_CHECKING:
     from tests.simulation.plane import SimPlane
@@ -19,7 +19,7 @@ POLL_S = 5.0
 
 
 def watches_of(plane: SimPlane) -> DeployWatches:
-    """Its steps, over the plane's own store, gate and sight."""
+    """The watch controller, on the plane's own store, gate and observers."""
     files = plane.files
     follow_up = WatchFollowUp(
         plane.store,
@@ -43,6 +43,6 @@ def watches_of(plane: SimPlane) -> DeployWatches:
 
 
 def overdue(tx: Tx) -> list[str]:
-    """Watches long past their deadline: a stall may last into the calm, and a history must not end before it."""
+    """Watches long past their deadline. A stall may last into convergence, and the history must wait for it."""
     running = tx.watches.list(Page(state="running", limit=500))
-    return [f"{one.id} is overdue" for one in running if one.deadline < tx.now() - LATE]
+    return [f"{entry.id} is overdue" for entry in running if entry.deadline < tx.now() - LATE]

@@ -1,7 +1,6 @@
-"""What some histories have besides: voters, versions, a sealer, hosts.  Each has chances of its own.
+"""Optional features of a history: voters, versions, sealing and hosts, each with its own random stream.
 
-Which seeds have which is said here, so that the other histories stay what they were, and what each needs of a plan.  A
-planted fault has none of them unless it is about them.
+This module assigns them to seeds and adapts the plan. A planted fault gets only those that it needs.
 """
 
 from __future__ import annotations
@@ -19,19 +18,19 @@ from fleetwarden.testing import a_service
 if TYPE_CHECKING:
     from tests.simulation.plan import Plan
 
-__all__ = ["HOSTS", "NO_WEATHER", "VERSIONS", "prepared", "weather_of"]
+__all__ = ["HOSTS", "NO_WEATHER", "VERSIONS", "features_of", "prepared"]
 
 NO_WEATHER = {"voters": False, "deploys": False, "seals": False, "hosts": False}
 EVERY = 12
 DEPLOYS_TURN, VOTERS_TURN, SEALS_TURN = 1, 9, 5
-HOSTS_EVERY, HOSTS_TURN = 25, 10  # no divisor in common with the others: hosts meet every other weather
+HOSTS_EVERY, HOSTS_TURN = 25, 10  # coprime with the others, so that hosts meet every other feature
 HOSTS = ("h1", "h2")
-SHORTER = 0.8  # more happens in each step, and each history costs the same
+SHORTER = 0.8  # more events per step keep the cost of a history the same
 VERSIONS = ("1", "2", "3")
 
 
-def weather_of(seed: int) -> dict[str, Any]:
-    """Which of them the history of this seed has."""
+def features_of(seed: int) -> dict[str, Any]:
+    """The features of this seed."""
     return {
         "voters": seed % EVERY == VOTERS_TURN,
         "deploys": seed % EVERY == DEPLOYS_TURN,
@@ -41,7 +40,7 @@ def weather_of(seed: int) -> dict[str, Any]:
 
 
 def prepared(plan: Plan) -> Plan:
-    """The plan with what its weather needs."""
+    """Adapt the plan to its features."""
     if plan.voters:
         plan = _with_voters(plan)
     if plan.deploys:
@@ -52,14 +51,14 @@ def prepared(plan: Plan) -> Plan:
 
 
 def _with_hosts(plan: Plan) -> Plan:
-    """Most services are local processes: of a declared host, or of none and not started yet."""
+    """Make most services local processes: on a declared host, or unplaced and not yet started."""
     rng = Random(plan.seed ^ 0x4051)
     services, started = list(plan.services), list(plan.started)
-    for index, one in enumerate(plan.services):
-        spec = (a_process(one) if one.scaling is None and rng.random() < 0.6 else one).process
+    for index, service in enumerate(plan.services):
+        spec = (a_process(service) if service.scaling is None and rng.random() < 0.6 else service).process
         if spec is not None:
             host = rng.choice(("", *HOSTS))
-            services[index] = msgspec.structs.replace(one, process=msgspec.structs.replace(spec, host=host))
+            services[index] = msgspec.structs.replace(service, process=msgspec.structs.replace(spec, host=host))
             started[index] = started[index] if host else 0
     return dataclasses.replace(
         plan,
@@ -67,14 +66,14 @@ def _with_hosts(plan: Plan) -> Plan:
         started=tuple(started),
         planes=max(plan.planes, len(HOSTS)),
         lease_ttl_s=15.0,
-        rough_steps=plan.rough_steps * 2,  # beats and published looks are steps too
+        rough_steps=plan.rough_steps * 2,  # heartbeats and published observations are steps too
     )
 
 
 def _with_voters(plan: Plan) -> Plan:
-    """People are asked about everything, and some services have a team that owns them."""
+    """Require approval for everything, and give some services an owning team."""
     rng = Random(plan.seed ^ 0x407E)
-    owned = [msgspec.structs.replace(one, owner=rng.choice(("", "blue", "green"))) for one in plan.services]
+    owned = [msgspec.structs.replace(service, owner=rng.choice(("", "blue", "green"))) for service in plan.services]
     return dataclasses.replace(
         plan,
         services=tuple(owned),
@@ -86,12 +85,12 @@ def _with_voters(plan: Plan) -> Plan:
 
 
 def _with_versions(plan: Plan) -> Plan:
-    """Some services are local processes of which three versions are listed; the others stay what they were."""
+    """Turn some services into local processes with three versions."""
     rng = Random(plan.seed ^ 0xDE9)
-    chosen = set(rng.sample([one.name for one in plan.services], rng.randint(1, len(plan.services))))
+    chosen = set(rng.sample([service.name for service in plan.services], rng.randint(1, len(plan.services))))
     return dataclasses.replace(
         plan,
-        services=tuple(_versioned(one, rng) if one.name in chosen else one for one in plan.services),
+        services=tuple(_versioned(service, rng) if service.name in chosen else service for service in plan.services),
         tier=rng.choice((Tier.AUTO, Tier.AUTO, Tier.AUTO, plan.tier)),
         rate=(5, 30),
         blast=(9, 30),
@@ -101,7 +100,7 @@ def _with_versions(plan: Plan) -> Plan:
 
 def _versioned(service: Service, rng: Random) -> Service:
     final = rng.choice(("", "", "3"))
-    listed = {one: VersionSpec(irreversible=one == final) for one in VERSIONS}
+    listed = {version: VersionSpec(irreversible=version == final) for version in VERSIONS}
     made = a_process(service)
     assert made.process is not None
     return msgspec.structs.replace(

@@ -1,7 +1,4 @@
-"""The auditor's rules on wishes: nobody is blamed for nothing, what is held is not undone, an override is obeyed.
-
-As the auditor itself it knows rows and events only, and shares nothing with the product.
-"""
+"""Override and drift invariants: no false drift, held drift is not reverted, and overrides are obeyed."""
 
 from __future__ import annotations
 
@@ -10,11 +7,11 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
-__all__ = ["WishesAuditor"]
+__all__ = ["OverridesAuditor"]
 
 
-class WishesAuditor:
-    """`find` takes a sentence for what is wrong."""
+class OverridesAuditor:
+    """`find` records a violation."""
 
     def __init__(self, find: Callable[[str], None]) -> None:
         self._find = find
@@ -25,16 +22,16 @@ class WishesAuditor:
         self._overrides: dict[int, dict[str, Any]] = {}
 
     def on_other(self, target: str, step: int) -> None:
-        """Somebody else touched the substrate."""
+        """Record an external change of the substrate."""
         self._touches[target] += 1
         self._last[target] = step
 
     def on_revived(self, target: str, step: int) -> None:
-        """An instance that carries no key came back by itself: nobody set anything, and it has another identity."""
+        """Record that a replica without an action key restarted by itself, under a new identity."""
         self._last[target] = step
 
     def touched_since(self, target: str, step: int) -> bool:
-        """Whether somebody else touched it after that step."""
+        """Whether the service was changed externally after that step."""
         return self._last.get(target, -1) > step
 
     def on_change(self, what: str, row: dict[str, Any]) -> None:
@@ -49,37 +46,39 @@ class WishesAuditor:
         self._overrides[row["seq"]] = row
 
     def on_commit_1(self, record: dict[str, Any], request: dict[str, Any]) -> None:
-        """A controller's action is about to begin."""
+        """Check a controller's action just before its side effect."""
         if request["source"] != "reconciler":
             return
         name, target, at = f"X-{record['seq']}", record["target"], record["started_at"]
         kind, asked = record["kind"], request.get("params", {}).get("replicas")
         held = [
-            one
-            for one in self._changes.values()
-            if one["service"] == target
-            and one["status"] == "held"
-            and (one["hold_until"] is None or one["hold_until"] > at)
+            change
+            for change in self._changes.values()
+            if change["service"] == target
+            and change["status"] == "held"
+            and (change["hold_until"] is None or change["hold_until"] > at)
         ]
-        if any(one["pauses"] for one in held):
+        if any(entry["pauses"] for entry in held):
             self._find(f"{name} begins {kind} of {target}, which is paused")
-        for one in held:
-            if one["field"] == "replicas" and kind == "scale_service" and str(asked) != one["after"]:
-                self._find(f"{name} undoes C-{one['seq']}: {target} to {asked}, held at {one['after']}")
-            if one["field"] == "state" and kind == "start_service":
-                self._find(f"{name} starts {target}, which somebody stopped (C-{one['seq']})")
-        adopted = [one for one in self._changes.values() if one["service"] == target and one["status"] == "adopted"]
+        for entry in held:
+            if entry["field"] == "replicas" and kind == "scale_service" and str(asked) != entry["after"]:
+                self._find(f"{name} undoes C-{entry['seq']}: {target} to {asked}, held at {entry['after']}")
+            if entry["field"] == "state" and kind == "start_service":
+                self._find(f"{name} starts {target}, which somebody stopped (C-{entry['seq']})")
+        adopted = [
+            change for change in self._changes.values() if change["service"] == target and change["status"] == "adopted"
+        ]
         if held or adopted:
             return
-        for one in self._overrides.values():
-            if one["service"] != target or one["ended_at"] is not None:
+        for override in self._overrides.values():
+            if override["service"] != target or override["ended_at"] is not None:
                 continue
-            if one["until"] is not None and one["until"] <= at:
+            if override["until"] is not None and override["until"] <= at:
                 continue
-            if one["replicas"] is not None and kind == "scale_service" and asked != one["replicas"]:
-                self._find(f"{name} scales {target} to {asked} against O-{one['seq']}")
-            if one["state"] == "stopped" and kind in ("start_service", "scale_service"):
-                self._find(f"{name} begins {kind} of {target} against O-{one['seq']}")
+            if override["replicas"] is not None and kind == "scale_service" and asked != override["replicas"]:
+                self._find(f"{name} scales {target} to {asked} against O-{override['seq']}")
+            if override["state"] == "stopped" and kind in ("start_service", "scale_service"):
+                self._find(f"{name} begins {kind} of {target} against O-{override['seq']}")
 
     @staticmethod
     def request_of(record: dict[str, Any]) -> dict[str, Any]:
