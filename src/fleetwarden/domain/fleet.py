@@ -97,7 +97,7 @@ class Capabilities(Record):
     replica_restart: bool = False  # a restart can name any replica id; otherwise only a numeric one
     self_healing_s: float = 0.0  # it replaces failed replicas itself: repairs wait this long after `observed.since`
     async_rollout: bool = False  # a deploy succeeds once accepted, and `observed.version` is the version that is set
-    progress_deadline_s: float = 0.0  # a watch outlasts a rollout or a start whose newest replica is this young
+    progress_deadline_s: float = 0.0  # a watch outlasts a rollout that has started a replica this recently
     external_scaling: bool = False  # another autoscaler, such as HPA or KEDA, can own the count
     replicas_max: int = 100_000
 
@@ -154,7 +154,7 @@ class ProcessSpec(Record):
 
     # Every field is part of the identity digest: adding one voids all pending approvals on upgrade.
     substrate: ClassVar[str] = "process"
-    capabilities: ClassVar[Capabilities] = Capabilities(sole_writer=True, progress_deadline_s=3_600, replicas_max=1_000)
+    capabilities: ClassVar[Capabilities] = Capabilities(sole_writer=True, replicas_max=1_000)
 
     def identity(self, version: str, observed: ObservedService | None) -> Mapping[str, JsonValue]:  # noqa: ARG002
         return {"host": self.host, "spec": digest([self, version])}
@@ -272,6 +272,12 @@ class Service(Record):
     def count_as_found(self) -> bool:
         """Whether no file, override or autoscaler sets its replica count."""
         return self.replicas_unmanaged and self.count_wish is None and self.scaling is None
+
+    @property
+    def start_grace_s(self) -> float:
+        """The time for a new replica to pass its declared health check; 0 if there is none."""
+        health = HealthCheck() if self.process is None else self.process.health
+        return 0.0 if health.kind is HealthKind.ALIVE else health.start_grace_s
 
     @property
     def wanted(self) -> int:
