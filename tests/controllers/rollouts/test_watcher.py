@@ -707,6 +707,27 @@ def test_a_rollback_is_blamed_only_for_errors_after_the_average_has_recovered(wo
 
 
 @pytest.mark.req("DWH-9")
+def test_a_window_that_passes_during_the_next_deploy_does_not_quarantine_its_version(world):
+    world.verified("1.0")
+    world.declare("1.1")
+    world.pass_by()
+    world.bench.watch()
+    world.bench.clock.advance(301)
+    substrate, actuate = world.bench.substrate, world.bench.substrate.actuate
+
+    def replace_one_first(call):
+        substrate.sicken("app", min(substrate.instances("app")))
+        assert world.bench.watch() == 1
+        return actuate(call)
+
+    substrate.actuate = replace_one_first
+    world.declare("1.2")
+    world.pass_by(1)
+    assert (world.watches()[1].version, world.watches()[1].status) == ("1.1", WatchStatus.UNOBSERVED)
+    assert (world.quarantines(), world.versions()) == ([], {"1.2"})
+
+
+@pytest.mark.req("DWH-9")
 def test_replicas_that_the_next_deploy_stops_do_not_quarantine_their_version(world):
     world.verified("1.0")
     world.declare("1.1")

@@ -285,7 +285,7 @@ class _Batch:
             adopted = _of_version(adopted, service, probe.version)
         values = self._values.get(watch.service, {})
         probe, judged = checked(adopted, probe, checks, values, self._baselines.of(adopted))
-        if probe.sight is Sight.DOWN and self._being_replaced(watch.service):
+        if self._caused_by_next_action(adopted, probe):
             probe = Probe(at=now, sight=Sight.AWAY, detail="the next action is stopping its replicas")
         last = adopted.probes[-1] if adopted.probes else None
         new = last is None or not _same(last, probe) or judged != adopted.judged
@@ -308,9 +308,12 @@ class _Batch:
         self._later(item, after)
         return None
 
-    def _being_replaced(self, service: str) -> bool:
-        record = self._tx.outbox.open_of(service)
-        if record is None or record.request.dry_run:
+    def _caused_by_next_action(self, watch: DeployWatch, probe: Probe) -> bool:
+        """Whether a probe that could fail the watch was made while a later action takes its replicas down."""
+        down = probe.sight is Sight.DOWN
+        never_healthy = probe.sight in (Sight.DEGRADED, Sight.EARLY) and not watch.healthy
+        record = self._tx.outbox.open_of(watch.service) if down or never_healthy else None
+        if record is None or record.request.dry_run or (never_healthy and record.request.kind == Kind.SCALE):
             return False
         repair = record.request.kind == Kind.RESTART and not record.request.is_manual
         return record.state is OutboxState.RUNNING and not repair
