@@ -29,9 +29,10 @@ def install(kube):
     kube.create(replicas=1)
     kube.apply("Namespace", kube.name, metadata={"labels": {"pod-security.kubernetes.io/warn": "restricted"}})
 
-    def run(*options, maximum=5):
+    def run(*options, maximum=5, service=""):
         values = (ROOT / "examples/06-kubernetes/values.yaml").read_text().replace("shop", kube.name)
         values = values.replace("max: 5,", f"max: {maximum},").replace("cooldown_s: 30", "cooldown_s: 0")
+        values = values.replace("    services:\n", f"    services:\n      {service}\n")
         options = ("-f", "-", "--set", "image.repository=localhost/fleetwarden", *options, "--wait", "--timeout=4m")
         done = kube.helm("upgrade", "--install", "fw", CHART, *options, input=values, check=False)
         assert done.returncode == 0, done.stderr + kube.kubectl("describe", "pods") + kube.kubectl("logs", "deploy/fw")
@@ -69,6 +70,17 @@ def test_the_example_scales_a_deployment(install, volume, kube):
         "logs", "deploy/fw"
     )
     assert "context: in-cluster" in cli(kube, "discover", "kubernetes", "--namespace", kube.name)
+
+
+@pytest.mark.deep
+@pytest.mark.req("ACT-7")
+def test_the_plane_does_not_restart_itself(install, volume, kube):
+    entry = {"name": "me", "kubernetes": kube.block("fw", cluster="in-cluster", context="in-cluster")}
+    install(service=f"- {json.dumps(entry)}")
+    until(lambda: json.loads(cli(kube, "status", "me", "--json"))["ready"])
+    propose = "fleetwarden", "action", "propose", "restart", "me", "--reason", "test"
+    assert "is this plane" in kube.kubectl("exec", "deploy/fw", "--", *propose, check=False).stderr
+    assert kube.generation("fw") == 1
 
 
 @pytest.mark.deep

@@ -87,6 +87,16 @@ def test_a_conflict_without_a_spec_change_is_planned_again_a_bounded_number_of_t
     assert ([status for status, _ in proxy.writes], kube.image()) == ([409] * 11 + [200], V2)
 
 
+def test_an_annotation_raises_the_generation_so_the_write_is_refused_and_can_be_requested_again(bench, kube):
+    kube.create(replicas=0)
+    call = bench.call(Kind.SCALE, bench.declare(), replicas=1)
+    kube.patch({"metadata": {"annotations": {"team": "shop"}}})
+    refused(bench, call, "stale_version")
+    again = bench.call(Kind.SCALE, bench.declare(), replicas=1)
+    assert again.request.identity == call.request.identity, "an approval stays valid"
+    assert bench.actuator.actuate(again).ok
+
+
 @pytest.mark.req("K8S-9")
 def test_a_declared_resource_version_binds_only_the_next_write(bench, kube):
     kube.create(replicas=0)
