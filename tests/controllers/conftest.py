@@ -1,4 +1,4 @@
-"""The whole action protocol, by hand, over both databases: real gate, executor and store, a fake substrate."""
+"""The action protocol stepped by hand on both databases: real gate, executor and store, and a fake substrate."""
 
 from __future__ import annotations
 
@@ -170,7 +170,7 @@ class Bench:
         return self.store.read(lambda tx: tx.executions.list(Page(limit=500)))
 
     def notices(self) -> list[str]:
-        return [one.summary for one in self.store.read(lambda tx: tx.journal.list(Page(limit=500)))]
+        return [entry.summary for entry in self.store.read(lambda tx: tx.journal.list(Page(limit=500)))]
 
     def calls(self) -> int:
         return sum(1 for effect in self.substrate.log if effect.what == "called")

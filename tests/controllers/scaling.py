@@ -45,7 +45,7 @@ class Scaling:
         self.restart()
 
     def restart(self) -> None:
-        """Another life of the autoscaler over the same store."""
+        """Restart the autoscaler on the same store."""
         bench = self.bench
         self.autoscaler = Autoscaler(
             bench.store,
@@ -68,7 +68,7 @@ class Scaling:
     def tick(self, seconds: float = 15.0) -> AutoscaleEvaluation:
         """One tick, and time goes on."""
         self.bench.clock.advance(seconds)
-        self.bench.look()  # health rests on a look
+        self.bench.look()  # health needs an observation
         return self.autoscaler.run(self.bench.fence(CADENCE))
 
     def code(self, name: str = "web") -> str:
@@ -88,7 +88,7 @@ class Scaling:
 
     def states(self) -> list[str]:
         """Oldest first."""
-        return [one.state.value for one in reversed(self.intents())]
+        return [intent.state.value for intent in reversed(self.intents())]
 
     def count(self, name: str = "web") -> int:
         return len(self.bench.substrate.instances(name))

@@ -68,7 +68,7 @@ def test_a_dry_run_is_asked_about_once_and_again_only_when_something_has_changed
     bench.look()
     bench.desk.grant(bench.approvals()[0].seq, by="ada", reason="show me")
     bench.settle_down(6)
-    assert [one.state for one in bench.records()] == [OutboxState.SIMULATED]
+    assert [record.state for record in bench.records()] == [OutboxState.SIMULATED]
     assert len(bench.approvals()) == 1
     bench.substrate.revive("web", 1)
     bench.look()
@@ -85,7 +85,7 @@ def test_a_budget_denies_and_an_unchanged_denial_is_written_once(bench: Bench) -
     bench.settle_down()
     bench.substrate.crash("web", 1)
     bench.settle_down()
-    assert [one.verdict for one in bench.decisions()] == [Verdict.DENY, Verdict.ALLOW]
+    assert [decision.verdict for decision in bench.decisions()] == [Verdict.DENY, Verdict.ALLOW]
     assert bench.decisions()[0].code == "rate"
     assert bench.calls() == 1
 
@@ -113,11 +113,11 @@ def test_a_tier_that_acts_and_tells_tells_once_of_what_is_begun_and_never_of_wha
     assert bench.decisions()[0].verdict is Verdict.ALLOW_NOTIFY
     frozen = bench.store.transact("freeze", lambda tx: tx.freezes.add(owner="ada", reason="lunch"))
     bench.act()
-    assert not [one for one in bench.notices() if "goes ahead" in one]
+    assert not [notice for notice in bench.notices() if "goes ahead" in notice]
     bench.store.transact("thaw", lambda tx: tx.freezes.lift(frozen.seq, by="ada"))
     bench.settle_down()
     assert bench.calls() == 1
-    [told] = [one for one in bench.notices() if "goes ahead" in one]
+    [told] = [notice for notice in bench.notices() if "goes ahead" in notice]
     assert told.startswith("restart_service web")
 
 
@@ -200,7 +200,10 @@ def test_an_unknown_outcome_is_never_repeated_and_is_settled_by_evidence(bench: 
     bench.settle_down()
     [record] = bench.records()
     assert (record.state, record.settled_by) == (OutboxState.SUCCEEDED, "evidence")
-    assert [one.state for one in bench.executions()] == [ExecutionState.EXECUTED, ExecutionState.RECOVERY_PENDING]
+    assert [execution.state for execution in bench.executions()] == [
+        ExecutionState.EXECUTED,
+        ExecutionState.RECOVERY_PENDING,
+    ]
     assert bench.calls() == 1
 
 
@@ -360,7 +363,7 @@ def test_up_but_declared_stopped_is_stopped_and_started_again_later(bench: Bench
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2)))
     bench.settle_down()
     assert bench.substrate.instances("web") == {0: True, 1: True}
-    assert [one.request.kind for one in bench.records()] == ["start_service", "stop_service"]
+    assert [record.request.kind for record in bench.records()] == ["start_service", "stop_service"]
 
 
 @pytest.mark.req("REC-14")

@@ -1,4 +1,4 @@
-"""Who has to say yes, on both databases: owning teams, quorums, one person one vote, ends that are told."""
+"""Approvers, on both databases: owning teams, quorums, one vote per person, and notifications."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def a_rule(teams: tuple[str, ...] | None, count: int = 1, *, target: str = "web"
 
 
 def ask(bench: Bench, *rules: Rule, owner: str = "platform") -> int:
-    """`web`, owned by a team, is asked about; returns the approval."""
+    """Request approval for `web`, which a team owns, and return the approval."""
     fleet = a_fleet(a_service("web", replicas=2, owner=owner))
     bench.files.declare(fleet=fleet, policy=a_policy(ASK, *rules))
     bench.substrate.crash("web", 1)
@@ -137,10 +137,10 @@ def test_of_votes_at_the_same_moment_exactly_the_needed_ones_grant(bench: Bench,
         return run
 
     threads = [threading.Thread(target=voice(by)) for by in ("ada", "ada", "bob", "bob", "cyd", "dan", "eve")]
-    for one in threads:
-        one.start()
-    for one in threads:
-        one.join(60)
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join(60)
     assert len(voices) == 7
     assert voices.count(VoteResult.GRANTED) == 1
     assert voices.count(VoteResult.NOTED) == 2
@@ -181,7 +181,7 @@ def test_people_are_told_once_before_an_approval_expires_and_it_ends_as_expired(
     assert ends.run() == 0
     bench.clock.advance(2)
     assert (ends.run(), ends.run()) == (1, 0)
-    assert [one for one in bench.notices() if "0 of 2 required approvers have granted it" in one]
+    assert [notice for notice in bench.notices() if "0 of 2 required approvers have granted it" in notice]
     bench.clock.advance(3_600)
     assert (ends.run(), ends.run()) == (1, 0)
     assert bench.approvals()[0].status is ApprovalState.EXPIRED
@@ -199,7 +199,7 @@ def test_a_freeze_that_ends_by_itself_says_so_once(bench: Bench) -> None:
     threading.Event().wait(0.01)  # on a server real time passes
     ends = expiry(bench)
     assert (ends.run(), ends.run()) == (1, 0)
-    assert [one for one in bench.notices() if one.startswith("the freeze of group web by ada expired")]
+    assert [notice for notice in bench.notices() if notice.startswith("the freeze of group web by ada expired")]
 
 
 @pytest.mark.req("POL-12")

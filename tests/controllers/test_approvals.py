@@ -1,4 +1,4 @@
-"""A person in the loop: one question, one exact request, one answer, and everything asked again before it is done."""
+"""Approvals: each covers one exact request, and everything is rechecked before it is executed."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ASK = Tier.APPROVAL_REQUIRED
 
 @pytest.fixture
 def asked(bench: Bench) -> Bench:
-    """`web#1` is dead and a person is asked."""
+    """`web#1` is dead, and its restart is pending approval."""
     bench.policy(a_policy(ASK))
     bench.substrate.crash("web", 1)
     bench.look()
@@ -76,7 +76,7 @@ def test_a_rejected_request_never_runs_and_is_asked_about_anew(asked: Bench) -> 
         grant(asked)
     asked.settle_down()
     assert asked.calls() == 0
-    assert [one.status for one in asked.approvals()] == [ApprovalState.PENDING, ApprovalState.REJECTED]
+    assert [approval.status for approval in asked.approvals()] == [ApprovalState.PENDING, ApprovalState.REJECTED]
 
 
 @pytest.mark.req("POL-7")
@@ -234,7 +234,7 @@ def test_what_asks_for_a_person_only_now_is_asked_about_again(bench: Bench) -> N
     bench.substrate.crash("web", 1)
     bench.substrate.crash("api", 0)
     bench.look()
-    by_target = {one.request.target: one.seq for one in bench.approvals()}
+    by_target = {approval.request.target: approval.seq for approval in bench.approvals()}
     rule = {"kind": "*", "target": "web", "tier": "auto"}
     bench.store.transact("rule", lambda tx: tx.overrides.put("web", rule, active=True, by="ada"))
     bench.settle_down()

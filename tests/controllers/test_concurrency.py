@@ -1,4 +1,4 @@
-"""What must hold when several things happen at the same moment, and what may hang without harm."""
+"""Invariants under concurrent passes, and calls that may hang without harm."""
 
 from __future__ import annotations
 
@@ -52,14 +52,14 @@ def test_grants_carried_out_side_by_side_each_run_once_without_a_second_approval
         bench.substrate.boot(name, 1)
         bench.substrate.crash(name, 0)
     bench.look()
-    for one in bench.approvals():
-        bench.desk.grant(one.seq, by="ada", reason="go")
+    for approval in bench.approvals():
+        bench.desk.grant(approval.seq, by="ada", reason="go")
     bench.look()
     bench.worker.run()
     fence = bench.fence(EXECUTOR)
     bench.store = Meeting(bench.store)
     bench.build()
-    threads = [threading.Thread(target=bench.executor.execute, args=(one, fence)) for one in bench.records()]
+    threads = [threading.Thread(target=bench.executor.execute, args=(record, fence)) for record in bench.records()]
     for thread in threads:
         thread.start()
     for thread in threads:
@@ -99,7 +99,7 @@ def test_whoever_frees_the_last_place_wakes_the_executor_for_those_that_found_no
     assert bench.executor.run_prepared(fence) == 1
     for job in begun:
         job()
-    assert {one.state for one in bench.records()} == {OutboxState.SUCCEEDED}
+    assert {record.state for record in bench.records()} == {OutboxState.SUCCEEDED}
     assert bench.calls() == 9
 
 
@@ -118,8 +118,8 @@ def test_eight_callers_that_all_drive_the_executor_call_every_record_once(bench:
     while wake.is_set():  # as the loop does: a pass takes at most eight, and what it left has woken it
         wake.clear()
         bench.executor.run_prepared(fence)
-    assert {one.state for one in bench.records()} == {OutboxState.SUCCEEDED}
-    assert sorted(one.target for one in bench.substrate.log if one.what == "called") == names
+    assert {record.state for record in bench.records()} == {OutboxState.SUCCEEDED}
+    assert sorted(effect.target for effect in bench.substrate.log if effect.what == "called") == names
 
 
 @pytest.mark.req("POL-12", "PRO-1")

@@ -1,4 +1,4 @@
-"""What one action reads does not grow with the fleet, and what it leaves unread changes no answer."""
+"""The rows that one action reads do not grow with the fleet, and skipping the others changes no decision."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def test_a_pass_takes_no_admission_lock_for_intents_that_are_authorised_already(
     assert len(bench.look().prepared) == 3
     monkeypatch.setattr(Session, "lock_admission", lambda *_, **__: pytest.fail("it was taken"))
     bench.look()
-    assert {one.code for one in bench.reconciler.standings().values()} == {"intent_waits"}
+    assert {status.code for status in bench.reconciler.standings().values()} == {"intent_waits"}
 
 
 @pytest.mark.req("PRO-1", "POL-3")
@@ -98,7 +98,7 @@ def test_one_action_sees_the_overrides_of_its_service_and_of_what_that_depends_o
 
     def stopped(tx, about):
         services = effective_configuration(tx, bench.files.current(), about).fleet.services
-        return {name for name, one in services.items() if one.desired is DesiredState.STOPPED}
+        return {name for name, service in services.items() if service.desired is DesiredState.STOPPED}
 
     def run(tx):
         for name in ("web", "db", "other"):
@@ -159,7 +159,9 @@ def test_the_budget_of_a_pass_holds_over_several_lists_of_intents(bench: Bench, 
     accepted(bench, 8)
     bench.build(actions_max=5)
     assert len(bench.look().prepared) == 5
-    assert sorted(one.code for one in bench.reconciler.standings().values()) == ["deferred"] * 3 + ["prepared"] * 5
+    assert (
+        sorted(status.code for status in bench.reconciler.standings().values()) == ["deferred"] * 3 + ["prepared"] * 5
+    )
 
 
 @pytest.mark.req("PRO-5")
@@ -186,6 +188,6 @@ def test_a_long_report_is_kept_whole_in_several_rows(bench: Bench, monkeypatch, 
     monkeypatch.setattr(reports, "LISTED_MAX", 3)
     accepted(bench, 8)
     bench.look()
-    rows = [one.body for one in bench.store.read(lambda tx: tx.reports.list(Page(kind=kind, limit=3)))]
-    assert [(one["part"], one["parts"], len(one[listed])) for one in rows] == [(3, 3, 2), (2, 3, 3), (1, 3, 3)]
-    assert len({str(entry) for one in rows for entry in one[listed]}) == 8
+    rows = [report.body for report in bench.store.read(lambda tx: tx.reports.list(Page(kind=kind, limit=3)))]
+    assert [(row["part"], row["parts"], len(row[listed])) for row in rows] == [(3, 3, 2), (2, 3, 3), (1, 3, 3)]
+    assert len({str(entry) for row in rows for entry in row[listed]}) == 8

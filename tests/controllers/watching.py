@@ -1,4 +1,4 @@
-"""The bench with watches: a service with versions that a test starts, deploys, breaks and looks at."""
+"""A bench with watches, and a versioned service that a test starts, deploys and breaks."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Watched:
         return self.bench.watch()
 
     def run_out(self) -> None:
-        """To the end of the window, look by look."""
+        """Run to the end of the window, probe by probe."""
         for _ in range(21):
             self.poll()
 
@@ -72,7 +72,7 @@ class Watched:
         return self.bench.reconciler.standings()["app"].code
 
     def rollbacks(self) -> int:
-        return sum(one.request.kind == Kind.ROLLBACK for one in self.bench.decisions())
+        return sum(decision.request.kind == Kind.ROLLBACK for decision in self.bench.decisions())
 
     def versions(self) -> set[str]:
         return set(self.bench.substrate.versions("app").values())

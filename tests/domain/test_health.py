@@ -32,7 +32,7 @@ def test_statuses_roll_up(statuses: list[HealthStatus], rolled: HealthStatus) ->
 @pytest.mark.req("HLT-3")
 @given(st.lists(st.sampled_from(list(HealthStatus)), min_size=1, max_size=6))
 def test_only_all_healthy_is_healthy(statuses: list[HealthStatus]) -> None:
-    assert (roll_up(statuses) is H) == all(one is H for one in statuses)
+    assert (roll_up(statuses) is H) == all(status is H for status in statuses)
 
 
 @pytest.mark.req("HLT-1")
@@ -67,5 +67,5 @@ def test_diagnostics_are_bounded_and_the_schema_is_named() -> None:
     loud = dependency("store", H, authority=True, diagnostics=tuple("x" * 500 for _ in range(9)))
     evidence = assess([loud], 100)
     assert evidence.schema_version == "fleet.health.v1"
-    assert [len(one) for one in evidence.dependencies["store"].diagnostics] == [192] * 4
+    assert [len(diagnostic) for diagnostic in evidence.dependencies["store"].diagnostics] == [192] * 4
     assert evidence.dependencies["store"].freshness_seconds == 0.0

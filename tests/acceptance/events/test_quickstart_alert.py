@@ -95,7 +95,7 @@ def test_a_broken_health_endpoint_is_reported_restarted_watched_and_its_end_clos
     assert before.ends(signal.SIGINT) == 0  # the services stay
     pids = world.pids("web")
     assert len(pids) == 2
-    world.up(FLEET_RECONCILER="false")  # nothing is repaired that nobody reports
+    world.up(FLEET_RECONCILER="false")  # only alerts cause repairs
 
     def of(state: str) -> list[dict[str, Any]]:
         found: list[dict[str, Any]] = world.ask(f"/events?state={state}&target=web")["items"]
@@ -109,11 +109,11 @@ def test_a_broken_health_endpoint_is_reported_restarted_watched_and_its_end_clos
     [fired], [over] = of("firing"), of("resolved")
     assert (fired["source"], fired["severity"], fired["service"]) == ("alertmanager", "critical", "web")
     log = fired["remediation_log"]
-    assert [one["kind"] for one in log if one.get("step") is not None] == ["confirm", "decide", "act", "watch"]
-    assert all(one["ok"] for one in log if one.get("step") is not None)
+    assert [effect["kind"] for effect in log if effect.get("step") is not None] == ["confirm", "decide", "act", "watch"]
+    assert all(effect["ok"] for effect in log if effect.get("step") is not None)
     assert (fired["open"], fired["ended_by"]) == (False, over["id"])
     assert len(set(world.pids("web")) & set(pids)) == 1  # the broken one was restarted, the other was left alone
-    [done] = [one for one in world.ask("/executions")["items"] if one["kind"] == "restart_service"]
+    [done] = [entry for entry in world.ask("/executions")["items"] if entry["kind"] == "restart_service"]
     assert (done["target"], done["ok"]) == ("web", True)
     assert "watch" in world.run("events", "show", fired["id"]).out
     assert world.run("down", "--services").code == 0

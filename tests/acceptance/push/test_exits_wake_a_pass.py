@@ -1,4 +1,4 @@
-"""A real process is killed under a plane that runs on threads: it comes back long before the next whole pass."""
+"""A killed process is repaired by a targeted pass, long before the next full pass."""
 
 from __future__ import annotations
 
@@ -61,8 +61,8 @@ def plane(tmp_path: Path) -> Iterator[Plane]:
         yield made
     finally:
         made.stop()
-        for one in made._substrates.observers[0].observe(_services(made), 0).values():
-            for instance in one.instances:
+        for observed in made._substrates.observers[0].observe(_services(made), 0).values():
+            for instance in observed.instances:
                 if instance.pid is not None:
                     os.kill(instance.pid, signal.SIGKILL)
 
@@ -73,12 +73,12 @@ def _services(plane: Plane) -> list[Service]:
 
 def alive(plane: Plane) -> dict[str, int]:
     look = plane.sightings.look(_services(plane))
-    return {name: sum(one.pid is not None for one in seen.instances) for name, seen in look.seen.items()}
+    return {name: sum(replica.pid is not None for replica in seen.instances) for name, seen in look.seen.items()}
 
 
 def pids(plane: Plane, name: str) -> dict[str, int | None]:
     look = plane.sightings.look(_services(plane))
-    return {one.id: one.pid for one in look.seen[name].instances}
+    return {replica.id: replica.pid for replica in look.seen[name].instances}
 
 
 def at_rest(plane: Plane) -> bool:

@@ -66,7 +66,8 @@ class Tap:
         with urllib.request.urlopen(f"http://127.0.0.1:{self.port}/api/v1/query", query, PATIENCE_S) as answer:
             body: bytes = answer.read()
         parts = {
-            one["metric"]["fleetwarden_part"]: float(one["value"][1]) for one in json.loads(body)["data"]["result"]
+            entry["metric"]["fleetwarden_part"]: float(entry["value"][1])
+            for entry in json.loads(body)["data"]["result"]
         }
         if self.kills_in_the_drain and self.samples[-1][1] < TARGET:  # one low sample is counted, two are to come
             self.kills_in_the_drain = False
@@ -98,7 +99,7 @@ def whole_chain(world: World, intent: dict[str, Any]) -> dict[str, Any]:
     assert (chain["outbox"]["state"], chain["outcome"]["status"]) == ("succeeded", "converged")
     assert chain["observations"]["observed_at"] < chain["observations"]["verified_at"]
     assert (chain["watch"] is not None) == (intent["desired"] > intent["observed"])
-    assert all(one["fence"] == intent["fence"] for one in chain["contract"].values())
+    assert all(entry["fence"] == intent["fence"] for entry in chain["contract"].values())
     [done] = chain["executions"]
     return dict(done)
 
@@ -114,7 +115,7 @@ def test_a_burst_raises_the_scraped_worker_at_once_and_the_drain_lowers_it_thoug
     tap = Tap(world)
 
     def states() -> list[str]:
-        return [one["state"] for one in world.ask("/intents")["items"]]
+        return [entry["state"] for entry in world.ask("/intents")["items"]]
 
     with (
         running("prometheus", config, f"--storage.tsdb.path={world.folder / 'tsdb'}", tap.port),
@@ -138,14 +139,17 @@ def test_a_burst_raises_the_scraped_worker_at_once_and_the_drain_lowers_it_thoug
         eventually(lambda: states() == ["verified", "verified"])
         told = world.run("explain", "worker").out
     down, up = world.ask("/intents")["items"]
-    assert [(one["observed"], one["desired"]) for one in (up, down)] == [(1, 4), (4, 1)]
+    assert [(entry["observed"], entry["desired"]) for entry in (up, down)] == [(1, 4), (4, 1)]
     assert (min(tap.workers), max(tap.workers), len(world.pids("worker"))) == (1, 4, 1)
     high = [at for at, value in tap.samples if value > TARGET]
     assert seconds(up["signal"]["window_end"]) == pytest.approx(high[0], abs=0.001)
     assert len({at for at, _ in tap.samples if high[-1] < at <= seconds(down["signal"]["window_end"]) + 0.001}) >= 3
     raised, lowered = whole_chain(world, up), whole_chain(world, down)
     assert seconds(down["at"]) - seconds(raised["finished_at"]) >= COOLDOWN_S
-    assert [one["id"] for one in world.ask("/executions?kind=scale_service")["items"]] == [lowered["id"], raised["id"]]
+    assert [entry["id"] for entry in world.ask("/executions?kind=scale_service")["items"]] == [
+        lowered["id"],
+        raised["id"],
+    ]
     for part in ("jobs_waiting", down["id"], down["decision_id"], down["action_id"], "policy.yml:"):
         assert part in told
 

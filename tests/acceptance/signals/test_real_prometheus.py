@@ -1,4 +1,4 @@
-"""Signals from a real Prometheus: values and true ages, what is no data, and a fleet that follows the load."""
+"""Signals from a real Prometheus: values, sample ages, missing data and autoscaling."""
 
 from __future__ import annotations
 
@@ -201,11 +201,11 @@ def test_a_fleet_of_processes_follows_the_load_up_and_down(tmp_path: Path, serve
         assert (item["controller_mode"], item["intent"]["desired"]) == ("native", 3)
         lineage = plane.lineages.lineage(me, item["intent"]["id"])
         assert lineage["outcome"]["status"] == "converged"
-        assert [one["state"] for one in lineage["executions"]] == ["executed"]
+        assert [entry["state"] for entry in lineage["executions"]] == ["executed"]
         assert lineage["contract"]["execution"]["fence"] == lineage["contract"]["intent"]["fence"]
         exporter.values = {("jobs", "worker"): 1}
         eventually(lambda: ready() == 1, "it did not shrink")
-        steps = [one["desired"] for one in plane.lists.page(me, "intents", _newest(50))["items"]]
+        steps = [entry["desired"] for entry in plane.lists.page(me, "intents", _newest(50))["items"]]
         assert steps == [1, 2, 3]  # never outside its bounds, one step down at a time
     finally:
         plane.reconciler.paused = True
@@ -217,14 +217,14 @@ def test_the_shipped_signals_need_nothing_but_the_address(tmp_path: Path, server
     settings = {"FLEET_DATA_DIR": str(tmp_path), "SCALING_PROMETHEUS_URL": server, "FLEET_WORKER_SERVICE": "worker"}
     (tmp_path / "fleet.yml").write_text("version: 1\nservices: []\n")
     plane = Plane(load_settings(tmp_path, settings))
-    pairs = [Pair(service=name, signal=one) for name in ("worker", "shop") for one in ("cpu", "queue_depth")]
+    pairs = [Pair(service=name, signal=entry) for name in ("worker", "shop") for entry in ("cpu", "queue_depth")]
     found: dict[tuple[str, str], Sample] = {}
 
     def answered() -> bool:
         exporter.values = {("process_cpu_seconds_total", "shop"): time.monotonic(), ("fleetwarden_queue_depth", ""): 10}
-        for pair, one in plane.autoscaling.sources.provider.signal_values(pairs, 0).items():
-            if isinstance(one, Sample) and one.value > 0:
-                found[pair.service, pair.signal] = one
+        for pair, reading in plane.autoscaling.sources.provider.signal_values(pairs, 0).items():
+            if isinstance(reading, Sample) and reading.value > 0:
+                found[pair.service, pair.signal] = reading
         return len(found) >= 2
 
     try:
@@ -232,7 +232,7 @@ def test_the_shipped_signals_need_nothing_but_the_address(tmp_path: Path, server
         eventually(answered)
     finally:
         plane.stop()
-    assert {key: one.unit for key, one in found.items()} == {
+    assert {key: entry.unit for key, entry in found.items()} == {
         ("shop", "cpu"): "percent",
         ("worker", "queue_depth"): "items",
     }
@@ -244,7 +244,7 @@ def _newest(limit: int = 1) -> Page:
 
 
 def _end(plane: Plane) -> None:
-    pids = [one["pid"] for one in plane.fleet.service(local_admin(), "worker")["instances"] if one["pid"]]
+    pids = [entry["pid"] for entry in plane.fleet.service(local_admin(), "worker")["instances"] if entry["pid"]]
     plane.stop()
     for pid in pids:
         os.kill(pid, signal.SIGKILL)

@@ -76,9 +76,9 @@ def deadly(engine: type[Any], at: str) -> None:
 
 
 if __name__ == "__main__":
-    for one in ENGINES:
+    for entry in ENGINES:
         if delay := float(os.environ.get("SLOW_COMMIT_S", "0")):
-            slow(one, delay)
+            slow(entry, delay)
         if place := os.environ.get("KILL_AT", ""):
-            deadly(one, place)
+            deadly(entry, place)
     main()

@@ -1,7 +1,6 @@
-"""Who sends alerts in a storm, and who is paged: several connections at once, and a small HTTP receiver.
+"""Concurrent alert senders, and an HTTP receiver for pages.
 
-A sender keeps sending a body until it is answered 202, as Alertmanager does.  It notes what it sent and what was
-acknowledged, which is all that it knows; what became of it is read from the database by somebody else.
+Like Alertmanager, a sender retries a body until it gets a 202. It records only what it sent and what was acknowledged.
 """
 
 from __future__ import annotations
@@ -37,14 +36,16 @@ class Senders:
         self._threads = [threading.Thread(target=self._run, daemon=True) for _ in range(CONNECTIONS)]
 
     def start(self) -> None:
-        for one in self._threads:
-            one.start()
+        for thread in self._threads:
+            thread.start()
 
     def join(self) -> None:
         until = time.monotonic() + PATIENCE_S
-        for one in self._threads:
-            one.join(max(0.0, until - time.monotonic()))
-            assert not one.is_alive(), f"{len(self.answers)} of {len(self._bodies)} bodies were taken: {self.statuses}"
+        for thread in self._threads:
+            thread.join(max(0.0, until - time.monotonic()))
+            assert not thread.is_alive(), (
+                f"{len(self.answers)} of {len(self._bodies)} bodies were taken: {self.statuses}"
+            )
 
     @property
     def acknowledged(self) -> int:

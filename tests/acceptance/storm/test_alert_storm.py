@@ -1,4 +1,4 @@
-"""A storm of alerts over a fleet of which half is sick, a slow database, and a plane that is killed twice in it."""
+"""An alert storm with half the fleet down, a slow database, and a plane that is killed twice."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ SECOND = 1_000_000
 
 
 def storm_of(count: int) -> list[list[Alert]]:
-    """Doubled and shuffled: alerts of the sick services, of well ones, and of what is not ours."""
+    """Duplicated and shuffled alerts about unhealthy, healthy and unknown services."""
     chance = random.Random(7)
     about = [*SICK, *SERVICES, *(f"elsewhere-{number}" for number in range(60))]
     one_each = [alert(number, about[number % len(about)], instance=f"i{number}") for number in range(count)]
@@ -43,7 +43,7 @@ def storm_of(count: int) -> list[list[Alert]]:
 def widest(stormy: Stormy) -> int:
     """The most distinct targets that restarts were authorised for within any window, by the ledger alone."""
     rows = stormy.rows("SELECT at, target FROM decisions WHERE kind = 'restart_service' AND verdict LIKE 'allow%'")
-    uses = sorted((int(one["at"]), str(one["target"])) for one in rows)
+    uses = sorted((int(row["at"]), str(row["target"])) for row in rows)
     times = [at for at, _ in uses]
     most = 0
     for end, (at, _) in enumerate(uses):
@@ -73,7 +73,7 @@ def test_nothing_acknowledged_is_lost_the_limits_hold_and_one_page_goes_out(stor
             "routes: [{severity: [critical], to: [oncall]}]\n",
         )
         stormy.up(SLOW_COMMIT_S="0.05")
-        eventually(lambda: all(stormy.world.pids(one) for one in SERVICES))
+        eventually(lambda: all(stormy.world.pids(name) for name in SERVICES))
         eventually(lambda: stormy.world.ask("/status")["services_by_status"]["up"] == len(SERVICES))
 
         bodies = storm_of(ALERTS)
@@ -87,30 +87,30 @@ def test_nothing_acknowledged_is_lost_the_limits_hold_and_one_page_goes_out(stor
         kept = stormy.events()
         sent: Counter[str] = Counter()
         for number, body in enumerate(bodies):
-            for one in body:
-                sent[one["fingerprint"]] += senders.sent[number]
+            for sent_alert in body:
+                sent[sent_alert["fingerprint"]] += senders.sent[number]
         assert len(kept) == ALERTS
-        for fingerprint, one in kept.items():
-            assert 2 <= 1 + one["repeats"] <= sent[fingerprint]
-        never_repeated = [one for one, times in sent.items() if times == 2]
+        for fingerprint, stored in kept.items():
+            assert 2 <= 1 + stored["repeats"] <= sent[fingerprint]
+        never_repeated = [entry for entry, times in sent.items() if times == 2]
         assert never_repeated
-        assert all(kept[one]["repeats"] == 1 for one in never_repeated)
+        assert all(kept[fingerprint]["repeats"] == 1 for fingerprint in never_repeated)
         [steps] = stormy.rows("SELECT count(*) AS n FROM work_items WHERE kind = 'fleet_event_triage'")
         assert steps["n"] == ALERTS
 
         assert json.loads(storms(stormy))["open"]
         eventually(lambda: pages)
-        restarted = {one["target"] for one in stormy.rows("SELECT target FROM outbox WHERE kind = 'restart_service'")}
+        restarted = {row["target"] for row in stormy.rows("SELECT target FROM outbox WHERE kind = 'restart_service'")}
         assert len(restarted) <= WIDEST
         assert stormy.world.run("storm", "clear", "--reason", "the switch is replaced").code == 0
-        eventually(lambda: all(stormy.world.pids(one) for one in SERVICES))
+        eventually(lambda: all(stormy.world.pids(name) for name in SERVICES))
     assert widest(stormy) == WIDEST
-    told = {one["message"] for one in pages}  # one that was in flight when the plane died may come again, as it was
+    told = {page["message"] for page in pages}  # one that was in flight when the plane died may come again, as it was
     assert len(told) == 1
     assert "storm:" in told.pop()
 
 
 def storms(stormy: Stormy) -> str:
-    """What stands of open breakers."""
+    """The stored state of the circuit breakers."""
     found = stormy.rows("SELECT value FROM facts WHERE name = 'storms'")
     return str(found[0]["value"]) if found else '{"open": {}}'

@@ -1,4 +1,4 @@
-"""kill -9 at each point of the commit that keeps events: after a 202 they are there, before it whole bodies only."""
+"""SIGKILL at each point of event ingestion: acknowledged bodies are stored, and others completely or not at all."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ def killed(stormy: Stormy, place: str, bodies: list[list[Alert]]) -> None:
     assert stormy.world.planes[-1].process.wait(30) == -9
     kept = stormy.events()
     for number, body in enumerate(bodies):
-        there = [one["fingerprint"] in kept for one in body]
+        there = [sent_alert["fingerprint"] in kept for sent_alert in body]
         assert all(there) if number in senders.answers else len(set(there)) == 1
     assert senders.acknowledged < len(bodies)
-    if place.startswith("after"):  # committed, and nobody was told: it will be sent again
+    if place.startswith("after"):  # committed but not acknowledged, so it will be sent again
         assert len(kept) - there_before > ALERTS * senders.acknowledged
 
 
@@ -41,7 +41,7 @@ def test_what_was_answered_is_there_and_what_was_not_is_there_whole_or_not_at_al
         mine = [[alert(first + body * ALERTS + at, "nobody") for at in range(ALERTS)] for body in range(BODIES)]
         killed(stormy, place, mine)
         bodies += mine
-    before = {fingerprint: one["seq"] for fingerprint, one in stormy.events().items()}
+    before = {fingerprint: event["seq"] for fingerprint, event in stormy.events().items()}
     assert before
 
     stormy.up()
@@ -54,6 +54,6 @@ def test_what_was_answered_is_there_and_what_was_not_is_there_whole_or_not_at_al
         assert (told["accepted"], told["duplicates"]) == ((0, ALERTS) if known else (ALERTS, 0))
     now = stormy.events()
     assert len(now) == len(bodies) * ALERTS
-    assert {one: now[one]["seq"] for one in before} == before
+    assert {entry: now[entry]["seq"] for entry in before} == before
     [steps] = stormy.rows("SELECT count(*) AS n FROM work_items WHERE kind = 'fleet_event_triage'")
     assert steps["n"] == len(now)  # one step for each, whatever was killed

@@ -43,7 +43,7 @@ class Stormy:
 
     def declare(self, names: Sequence[str]) -> None:
         """Services that sleep."""
-        services = [{"name": one, "process": {"command": ["sleep", "1000"], "stop_grace_s": 1}} for one in names]
+        services = [{"name": name, "process": {"command": ["sleep", "1000"], "stop_grace_s": 1}} for name in names]
         self.write("fleet.yml", json.dumps({"version": 1, "services": services}))
 
     def up(self, *, until: str = "Console ", **env: str) -> Running:
@@ -68,12 +68,12 @@ class Stormy:
                     os.kill(pid, signal.SIGKILL)
 
     def rows(self, sql: str) -> list[dict[str, Any]]:
-        """What stands in the ledger, by a plain driver."""
+        """Query the database with a plain driver."""
         return self.database.rows(sql)
 
     def events(self) -> dict[str, dict[str, Any]]:
-        """What was kept, by fingerprint.  No fingerprint twice."""
+        """The stored events by fingerprint, which must be unique."""
         found = self.rows("SELECT seq, body, repeats, service, repeat_of FROM events")
-        by = {json.loads(one["body"])["fingerprint"]: one for one in found}
+        by = {json.loads(entry["body"])["fingerprint"]: entry for entry in found}
         assert len(by) == len(found)
         return by

@@ -1,4 +1,4 @@
-"""What each kind of sender says, in one shape; and what is refused."""
+"""Each sender's format is normalised to events, or refused."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_each_alert_counts_for_itself_and_the_group_for_nothing() -> None:
     over = alert(status="resolved", endsAt="2027-03-01T10:05:00Z", fingerprint="ff")
     told = group(alert(), over, alert(endsAt="2027-03-01T10:04:00Z", fingerprint="ee"), status="resolved")
     first, second, third = normalise(encoded({**told, "commonLabels": {"service": "other", "severity": "info"}}))
-    assert [one.phase for one in (first, second, third)] == ["firing", "resolved", "firing"]
+    assert [entry.phase for entry in (first, second, third)] == ["firing", "resolved", "firing"]
     assert second.severity == "info"
     assert rfc3339(second.ends_at) == "2027-03-01T10:05:00.000000Z"
     assert third.ends_at is None  # when it would end by itself is no end
@@ -335,7 +335,7 @@ SHAPES: tuple[Any, ...] = (group(alert(), alert(status="resolved")), unified(ale
 
 
 def checked(body: bytes) -> None:
-    """Whatever it is, it is read into events that can be kept, or refused with an error of ours."""
+    """Any body yields storable events, or one of our own errors."""
     try:
         events = normalise(body)
     except FleetError:

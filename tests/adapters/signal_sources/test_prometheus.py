@@ -1,4 +1,4 @@
-"""What is made of a Prometheus's answer: bad parts of it are no data, and one bad part spoils no other."""
+"""Parsing of Prometheus responses: an invalid part is no data, and does not affect the others."""
 
 from __future__ import annotations
 
@@ -190,7 +190,7 @@ def test_a_secret_that_cannot_be_sent_is_not_told(tmp_path: Path, secret: str) -
 
 @pytest.mark.req("SGP-3")
 def test_sources_that_hang_share_the_time_of_one_batch(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Asked one after another, the second question would begin only when the first had been given up."""
+    """If they were queried in sequence, the second query would start only after the first had timed out."""
     monkeypatch.setattr(adapter, "QUERY_S", 2.0)
     one = definition()
     with ExitStack() as opened, answering([value("a", "1"), at("a", str(NOW))]) as url:
@@ -233,7 +233,7 @@ def test_a_source_that_hangs_on_many_questions_keeps_no_other_one_waiting(monkey
         [_, (answers, why)] = read_all([(hung, many), (well, {Pair(service="a", signal="jobs"): definition()})])
         hung.close()
         well.close()
-    assert [isinstance(one, Sample) for one in answers.values()] == [True], why
+    assert [isinstance(answer, Sample) for answer in answers.values()] == [True], why
 
 
 @pytest.mark.req("SGP-3")
@@ -245,7 +245,7 @@ def test_sources_share_what_a_process_may_ask(among: int, slots: int, queries: i
         url = f"http://127.0.0.1:{silent.getsockname()[1]}"
         source = PrometheusSource(SourceSpec(name=f"of{among}", url=url), Path(), among=among)
         begun = source.begin({Pair(service=f"s{n}", signal="jobs"): definition(name=f"jobs{n}") for n in range(80)})
-        threads = [one for one in threading.enumerate() if one.name.startswith(f"signals-of{among}-")]
+        threads = [entry for entry in threading.enumerate() if entry.name.startswith(f"signals-of{among}-")]
         assert (len(threads), len(begun.futures), len(begun.answers)) == (slots, queries, 80 - queries)
         source.close()
 
@@ -253,13 +253,13 @@ def test_sources_share_what_a_process_may_ask(among: int, slots: int, queries: i
 @pytest.mark.req("SGP-3")
 def test_threads_of_a_source_that_is_closed_end() -> None:
     asked = QueryWorkers("closing")
-    assert [one.result() for one in asked.ask([lambda: 1, lambda: 2])] == [1, 2]
-    threads = [one for one in threading.enumerate() if one.name.startswith("signals-closing-")]
+    assert [entry.result() for entry in asked.ask([lambda: 1, lambda: 2])] == [1, 2]
+    threads = [entry for entry in threading.enumerate() if entry.name.startswith("signals-closing-")]
     assert len(threads) == SLOTS
     asked.close()
-    for one in threads:
-        one.join(30)
-    assert not any(one.is_alive() for one in threads)
+    for thread in threads:
+        thread.join(30)
+    assert not any(thread.is_alive() for thread in threads)
 
 
 @pytest.mark.req("SGP-3")

@@ -126,7 +126,7 @@ def test_a_trusted_one_is_read_pair_by_pair_and_drives_a_tick(tmp_path: Path) ->
     try:
         plane.tick("fleet_reconciler")
         report: Any = plane.tick("fleet_autoscaler")
-        assert [(one.service, one.desired) for one in report.verdicts] == [("web", 4)]
+        assert [(verdict.service, verdict.desired) for verdict in report.verdicts] == [("web", 4)]
         assert gauge.asked == ["web"]
     finally:
         plane.stop()
@@ -137,7 +137,7 @@ def test_one_pair_that_breaks_spoils_no_other_and_all_of_them_are_a_failed_sourc
     gauge = Gauge(broken=("b",))
     provider = SequentialProvider(gauge, lambda: gauge.clock)
     found = provider.signal_values(pairs("a", "b", "c"), NOW)
-    assert [fault(found[one]) for one in pairs("a", "b", "c")] == [None, signals.SampleFault.SOURCE_FAILED, None]
+    assert [fault(found[pair]) for pair in pairs("a", "b", "c")] == [None, signals.SampleFault.SOURCE_FAILED, None]
     gauge.broken = ("a", "b", "c")
     with pytest.raises(Retryable, match="its own fault"):
         provider.signal_values(pairs("a", "b", "c"), NOW)
@@ -151,12 +151,12 @@ def test_a_slow_one_ends_with_its_batch_and_those_that_were_left_come_first_next
     asked = pairs("a", "b", "c", "d", "e")
     found = provider.signal_values(asked, NOW)
     unasked = signals.SampleFault.NOT_ASKED
-    assert [fault(found[one]) for one in asked] == [None, None, unasked, unasked, unasked]
+    assert [fault(found[entry]) for entry in asked] == [None, None, unasked, unasked, unasked]
     for _ in range(2):
         assert set(provider.signal_values(asked, NOW)) == set(asked)
     assert gauge.asked == ["a", "b", "c", "d", "e", "a"]
     gauge.takes = 0.0
-    assert [fault(one) for one in provider.signal_values(asked, NOW).values()] == [None] * 5
+    assert [fault(reading) for reading in provider.signal_values(asked, NOW).values()] == [None] * 5
     assert gauge.asked[6:] == ["b", "c", "d", "e", "a"]
 
 
@@ -169,7 +169,7 @@ class Garbage(Gauge):
 def test_what_is_no_reading_is_no_data() -> None:
     gauge = Garbage()
     found = SequentialProvider(gauge, lambda: gauge.clock).signal_values(pairs("a", "b"), NOW)
-    assert [fault(one) for one in found.values()] == [signals.SampleFault.SOURCE_FAILED, None]
+    assert [fault(entry) for entry in found.values()] == [signals.SampleFault.SOURCE_FAILED, None]
 
 
 @pytest.mark.req("SGP-6")

@@ -1,4 +1,4 @@
-"""A real TLS server on the loopback: who is trusted, who is let in, and secrets that change meanwhile."""
+"""A real TLS server on loopback: server trust, client authentication and rotated secrets."""
 
 from __future__ import annotations
 

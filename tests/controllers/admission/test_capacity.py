@@ -1,4 +1,4 @@
-"""The scaling contract holds whoever asks: a person's count is held to quota, pool and window as load following is."""
+"""The scaling contract applies to manual requests as it does to autoscaling: quota, pool and window."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def test_of_two_that_fit_one_by_one_the_second_is_refused_right_before_its_call(
     first, second = ask(full, "web", 4, total=2), ask(full, "api", 6, total=5)
     assert (first.answer, second.answer) == (AdmissionResult.PREPARED, AdmissionResult.PREPARED)
     full.act()
-    states = {one.request.target: one.state for one in full.records()}
+    states = {record.request.target: record.state for record in full.records()}
     assert sorted(states.values()) == [OutboxState.ABANDONED, OutboxState.SUCCEEDED]
     taken = len(full.substrate.instances("web")) + len(full.substrate.instances("api"))
     assert taken <= 9

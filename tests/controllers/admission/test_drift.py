@@ -1,4 +1,4 @@
-"""What somebody else sets on the substrate: found, told once, held, put back only when that is right."""
+"""Drift is detected, notified once, held, and reverted only when that is safe."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ HOLD_S = 1800
 
 @pytest.fixture
 def wishes(bench):
-    bench.look()  # the first look: what stands there is ours from now on
+    bench.look()  # the first observation sets the baseline
     return OverrideOperations(bench.store, bench.files, bench.wakes)
 
 
@@ -30,16 +30,16 @@ def entries(bench, topic):
 
 
 def pass_time(bench, seconds):
-    """Lets that much of the hold pass: on a server's own clock by dating the hold back."""
+    """Let that much of the hold pass. On PostgreSQL, backdate the hold."""
     if bench.store.health().dialect == "sqlite":
         bench.clock.advance(seconds)
         return
 
     def run(tx):
-        for one in tx.foreign.standing():
+        for change in tx.foreign.standing():
             tx._session._ask(
                 b"UPDATE foreign_changes SET hold_until = hold_until - %d WHERE seq = %d"
-                % (seconds * 1_000_000, one.seq)
+                % (seconds * 1_000_000, change.seq)
             )
 
     bench.store.transact("backdate", run)
@@ -93,7 +93,7 @@ def test_a_held_count_is_repaired_like_any_other(bench):
     bench.substrate.crash("web", 2)
     bench.settle_down(3)
     assert bench.substrate.instances("web") == {0: True, 1: True, 2: True}
-    assert [one.request.kind for one in bench.records()] == ["restart_service"]
+    assert [record.request.kind for record in bench.records()] == ["restart_service"]
 
 
 @pytest.mark.req("REC-9")
@@ -129,7 +129,7 @@ def test_an_adopted_count_is_what_is_asked_for_from_then_on(bench, wishes):
     bench.substrate.scaled("web", 4)
     bench.look()
     answer = wishes.adopt(local_admin(), "web", reason="right so")
-    assert [one["state"] for one in answer["changes"]] == ["adopted"]
+    assert [entry["state"] for entry in answer["changes"]] == ["adopted"]
     pass_time(bench, 10 * HOLD_S)
     bench.settle_down(2)
     assert len(bench.substrate.instances("web")) == 4
@@ -152,7 +152,7 @@ def test_a_second_change_within_the_hold_pauses_the_service_and_pages(bench, wis
     second, first = changes(bench)
     assert second.pauses
     assert (first.status, second.status) == (ForeignState.REPLACED, ForeignState.HELD)
-    assert [one.severity for one in entries(bench, "notice")] == ["critical", "warning"]
+    assert [entry.severity for entry in entries(bench, "notice")] == ["critical", "warning"]
     assert bench.reconciler.standings()["web"].code == "foreign_paused"
     pass_time(bench, 100 * HOLD_S)  # a pause has no end of its own
     bench.settle_down(2)
@@ -196,7 +196,7 @@ def test_a_count_that_was_changed_right_after_our_own_action_is_found(bench):
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=4)))
     bench.look()
     bench.act()
-    bench.substrate.scaled("web", 2)  # back to what it was before, and no look in between
+    bench.substrate.scaled("web", 2)  # reverted without an observation in between
     bench.settle_down(3)
     [one] = changes(bench)
     assert (one.before, one.after) == ("4", "2")
@@ -224,7 +224,7 @@ def test_a_stop_that_somebody_else_takes_back_is_not_held_any_more(bench):
     bench.substrate.scaled("web", 2)
     bench.settle_down(3)
     assert bench.substrate.instances("web") == {0: True, 1: True}
-    assert [one.status for one in changes(bench)] == [ForeignState.REPLACED]
+    assert [change.status for change in changes(bench)] == [ForeignState.REPLACED]
     assert bench.decisions() == []
 
 
@@ -261,4 +261,4 @@ def test_a_change_between_the_decision_and_its_fence_is_not_undone_either(bench)
     assert "an external client changed web" in record.note
     bench.settle_down(2)
     assert len(bench.substrate.instances("web")) == 6
-    assert [(one.before, one.after) for one in changes(bench)] == [("2", "6")]
+    assert [(change.before, change.after) for change in changes(bench)] == [("2", "6")]

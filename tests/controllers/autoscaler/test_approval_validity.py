@@ -1,4 +1,4 @@
-"""A question to a person does not outlive what it rests on: it is withdrawn, cannot be granted, and never floods."""
+"""A pending scale approval whose evidence is gone is withdrawn, cannot be granted, and is not requested repeatedly."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ ASKING = a_policy(Tier.APPROVAL_REQUIRED)
 
 @pytest.fixture
 def timed(sqlite: Database) -> Bench:
-    """Where the store goes by the clock that a test moves."""
+    """SQLite only, where the test controls the clock."""
     made = Bench(sqlite.open(), sqlite.clock)
     made.substrate.boot("web", 4)
     return made
 
 
 def asked(bench: Bench, **over: Any) -> Scaling:
-    """Four replicas, and a person is asked for one."""
+    """Four replicas, and a pending approval to scale to one."""
     world = Scaling(bench, scaled(scale_down_stabilization_samples=1, **over), policy=ASKING)
     world.load(3)
     world.round()
@@ -44,12 +44,12 @@ def asked(bench: Bench, **over: Any) -> Scaling:
 
 def withdrawals(bench: Bench) -> list[str]:
     rows = bench.store.read(lambda tx: tx.journal.list(Page(kind="approval", limit=100)))
-    return [one.summary for one in rows if "withdrew" in one.summary]
+    return [row.summary for row in rows if "withdrew" in row.summary]
 
 
 def statuses(bench: Bench) -> list[ApprovalState]:
-    """Of the autoscaler's questions, oldest first; what the reconciler asks for meanwhile is its own."""
-    return [one.status for one in reversed(bench.approvals()) if one.request.source == Source.AUTOSCALER]
+    """The states of the autoscaler's approvals, oldest first."""
+    return [approval.status for approval in reversed(bench.approvals()) if approval.request.source == Source.AUTOSCALER]
 
 
 @pytest.mark.req("AUT-2", "AUT-23", "PRO-11", "POL-7")
@@ -128,7 +128,7 @@ def test_what_was_granted_is_not_carried_out_once_its_evidence_is_gone(timed: Be
     timed.look()
     world.load(40)
     world.tick(30)
-    timed.store.transact("thaw", lambda tx: [tx.freezes.lift(one.seq, "ann") for one in tx.freezes.active()])
+    timed.store.transact("thaw", lambda tx: [tx.freezes.lift(entry.seq, "ann") for entry in tx.freezes.active()])
     timed.settle_down()
     assert (world.count(), timed.calls()) == (4, 0)
     for _ in range(4):
@@ -165,7 +165,7 @@ def test_a_signal_that_swings_without_cooldown_replaces_a_question_once_per_floo
     for number in range(40):  # 20 minutes
         world.load(3 if number % 2 else 55)
         world.round(30)
-    made = [one.created_at for one in reversed(timed.approvals())]
+    made = [approval.created_at for approval in reversed(timed.approvals())]
     assert 3 <= len(made) <= 6
     gaps = [later - earlier for earlier, later in pairwise(made[1:])]
     assert min(gaps) >= 300_000_000
@@ -194,7 +194,7 @@ def test_a_yes_takes_no_more_away_than_load_allows_by_now(timed: Bench) -> None:
 @pytest.mark.req("AUT-23", "AUT-2")
 def test_one_that_waits_for_its_window_is_not_let_go_on_a_want_that_is_gone(timed: Bench) -> None:
     minute = timed.clock.now() // (60 * SECOND) + 2
-    opens, ends = (f"{one // 60 % 24:02d}:{one % 60:02d}" for one in (minute, minute + 120))
+    opens, ends = (f"{entry // 60 % 24:02d}:{entry % 60:02d}" for entry in (minute, minute + 120))
     unit = f"{{maintenance: {{window: {{hours: '{opens}-{ends}', zone: UTC}}, outside: queue}}}}"
     block = "{min: 1, max: 9, signal: q, target: 10, scale_up_step: 9, cooldown_s: 0}"
     text = f"version: 1\nservices: [{{name: web, replicas: 4, scaling: {block}, unit: {unit}}}]"

@@ -1,4 +1,4 @@
-"""What a scaling decision rests on can be read back: the exact query, of which moment, and what came of it."""
+"""A scaling decision's evidence can be read back: its query, time and result."""
 
 from __future__ import annotations
 
@@ -84,13 +84,13 @@ def test_what_is_not_decided_keeps_no_text(bench: Bench) -> None:
     world.declared["q"] = WAITING
     world.load(15)  # fits
     world.tick()
-    assert bench.store.read(lambda tx: [one for one in tx.texts.after("", 99) if one.kind == "query"]) == []
+    assert bench.store.read(lambda tx: [entry for entry in tx.texts.after("", 99) if entry.kind == "query"]) == []
     world.load(45)
     world.tick()
-    assert len(bench.store.read(lambda tx: [one for one in tx.texts.after("", 99) if one.kind == "query"])) == 1
+    assert len(bench.store.read(lambda tx: [entry for entry in tx.texts.after("", 99) if entry.kind == "query"])) == 1
     world.declared["q"] = msgspec.structs.replace(WAITING, query="jobs_waiting")
     world.tick()  # denied as before: nothing is written
-    assert len(bench.store.read(lambda tx: [one for one in tx.texts.after("", 99) if one.kind == "query"])) == 1
+    assert len(bench.store.read(lambda tx: [entry for entry in tx.texts.after("", 99) if entry.kind == "query"])) == 1
     assert "evidence" in told(bench)
 
 
@@ -102,9 +102,9 @@ def test_services_with_the_same_definitions_share_one_text(bench: Bench) -> None
     for name in ("web", "api"):
         world.load(45, name)
     world.tick()
-    found = [one.request.evidence.facts["scaling"]["evidence"] for one in bench.decisions()]
+    found = [decision.request.evidence.facts["scaling"]["evidence"] for decision in bench.decisions()]
     assert len(found) == 2
-    assert len({one["text_digest"] for one in found}) == len({one["query_digest"] for one in found}) == 1
+    assert len({entry["text_digest"] for entry in found}) == len({entry["query_digest"] for entry in found}) == 1
 
 
 NOW = 1_800_000_000 * SECOND

@@ -1,4 +1,4 @@
-"""The chain behind one intent, read back: what it led to, null where it has led to nothing, and nothing of others."""
+"""An intent's lineage has its own records only, and null for those that do not exist yet."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_what_nothing_came_of_yet_is_null_and_a_refusal_is_told(bench: Bench) ->
     assert told["approval"]["status"] == "pending"
     assert (told["outbox"], told["outcome"], told["watch"]) == (None, None, None)
     assert told["executions"] == []
-    assert ["waits for approval" in one["summary"] for one in told["notifications"]] == [True]
+    assert ["waits for approval" in entry["summary"] for entry in told["notifications"]] == [True]
     assert (told["contract"]["execution"], told["contract"]["outcome"]) == (None, None)
     assert told["contract"]["decision"]["verdict"] == "queue_approval"
 
@@ -68,11 +68,11 @@ def test_the_chain_of_what_was_carried_out_is_whole_however_long_the_history(ben
     told = lineage(bench, row.id)
     assert told["decision"]["id"] == row.intent.decision_id
     assert told["outbox"]["decision_id"] == row.intent.decision_id
-    assert [one["state"] for one in told["executions"]] == ["executed"]
+    assert [entry["state"] for entry in told["executions"]] == ["executed"]
     assert told["intent"]["state"] in (IntentState.OBSERVED.value, IntentState.VERIFIED.value)
     assert told["outcome"]["status"] in ("pending", "converged")
     assert told["watch"]["kind"] == "deploy_watch"
-    assert "first" in [one["summary"] for one in told["notifications"]]
+    assert "first" in [entry["summary"] for entry in told["notifications"]]
     assert told["contract"]["execution"]["phase"] == "succeeded"
 
 
@@ -106,8 +106,8 @@ def test_what_a_newer_count_overtook_is_no_failure(bench: Bench) -> None:
     assert told["intent"]["overtaken_by"] == newer.id
     assert (told["outcome"]["status"], told["outcome"]["by"]) == ("overtaken", newer.id)
     assert told["contract"]["outcome"]["status"] == "pending"
-    assert "error" not in {one["severity"] for one in told["notifications"]}
+    assert "error" not in {entry["severity"] for entry in told["notifications"]}
     assert lineage(bench, newer.id)["intent"]["overtaken_by"] is None
     now = datetime.now(UTC)
-    shown = [LAYOUTS["intents"].row(lineage(bench, one.id)["intent"], now)[3] for one in (older, newer)]
+    shown = [LAYOUTS["intents"].row(lineage(bench, entry.id)["intent"], now)[3] for entry in (older, newer)]
     assert shown == ["done, overtaken", "seen once"]

@@ -1,4 +1,4 @@
-"""Replicas that were asked for and are not there: no more are asked for; people are told once, after ten minutes."""
+"""Missing replicas block further scale-ups, and are notified once after ten minutes."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ __all__ = ["sqlite"]  # the fixture
 
 @pytest.fixture
 def timed(sqlite: Database) -> Bench:
-    """Where the store goes by the clock that a test moves."""
+    """SQLite only, where the test controls the clock."""
     made = Bench(sqlite.open(), sqlite.clock)
     made.substrate.boot("web", 3)
     return made
 
 
 def pages(bench: Bench) -> list[str]:
-    return [one for one in bench.notices() if "requested replicas are ready" in one]
+    return [notice for notice in bench.notices() if "requested replicas are ready" in notice]
 
 
 def minutes(world: Scaling, number: float, *, load: float = 60) -> None:
-    """A tick a minute; nobody carries out what the passes would repair."""
+    """One tick a minute, without executing repairs."""
     for _ in range(round(number)):
         world.load(load)
         world.tick(60)
@@ -81,7 +81,7 @@ def test_replicas_that_came_and_go_again_are_a_time_of_their_own(timed: Bench) -
     sick(timed)
     minutes(world, 8)
     assert pages(timed) == []
-    timed.substrate.blurred.add("web")  # a look that shows nothing ends nothing
+    timed.substrate.blurred.add("web")  # a missing observation ends nothing
     minutes(world, 1)
     timed.substrate.blurred.clear()
     minutes(world, 3)
@@ -103,7 +103,7 @@ def test_what_lasts_a_moment_writes_nothing(timed: Bench) -> None:
     assert watched.written.count("missing_replicas") == 0
     sick(timed)
     minutes(world, 14)
-    assert watched.written.count("missing_replicas") == 2  # that it lasts, and that it was told
+    assert watched.written.count("missing_replicas") == 2  # its start, and its notification
 
 
 @pytest.mark.req("ASC-18", "AUT-9")
@@ -118,7 +118,7 @@ def test_an_executed_change_that_never_holds_is_told_by_its_own_watch_alone(time
         world.load(60)
         world.tick(30)
     assert world.intents()[-1].state is IntentState.FAILED
-    assert sum("did not reach that count" in one for one in timed.notices()) == 1
+    assert sum("did not reach that count" in notice for notice in timed.notices()) == 1
     assert pages(timed) == []
 
 
@@ -133,7 +133,7 @@ def test_what_is_not_ours_to_bring_about_is_not_told(timed: Bench, mode: Mode) -
 
 @pytest.mark.req("ASC-18", "ASC-11")
 def test_one_that_stays_due_keeps_nobody_else_from_being_told_of(timed: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Of `a` its own watch will tell, so it is looked at in every tick; there is room for one in each."""
+    """`a` is left to its watch and so stays due, while each tick has room for one service."""
     monkeypatch.setattr(missing_replicas, "AT_ONCE", 1)
     monkeypatch.setattr(missing_replicas, "TOLD_AFTER", 120_000_000)
     timed.substrate.boot("a", 2)
@@ -141,10 +141,10 @@ def test_one_that_stays_due_keeps_nobody_else_from_being_told_of(timed: Bench, m
     world.load(45, "a")
     world.load(30)
     world.round()
-    assert [(one.intent.service, one.state) for one in world.intents()] == [("a", IntentState.EXECUTED)]
+    assert [(intent.intent.service, intent.state) for intent in world.intents()] == [("a", IntentState.EXECUTED)]
     assert timed.substrate.sicken("a", 2)
     sick(timed)
     for _ in range(7):
         world.load(60, "a")
         minutes(world, 1)
-    assert [one.split(":")[0] for one in pages(timed)] == ["web"]
+    assert [page.split(":")[0] for page in pages(timed)] == ["web"]

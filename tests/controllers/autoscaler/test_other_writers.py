@@ -1,4 +1,4 @@
-"""A count that follows load, beside all else that happens to its service: other writers, deploys, stops and starts."""
+"""Autoscaling alongside other writers, deploys, stops and starts."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_what_the_owner_of_a_count_does_to_it_pauses_nothing_and_pages_nobody(ti
     timed.clock.advance(1)
     timed.substrate.scaled("web", 6, by="hpa")  # between the decision and the call
     timed.act()
-    assert [(one.request.kind, one.state) for one in timed.records()] == [(Kind.RESTART, "succeeded")]
+    assert [(record.request.kind, record.state) for record in timed.records()] == [(Kind.RESTART, "succeeded")]
 
 
 @pytest.mark.req("REC-3", "AUT-11", "AUT-18")
@@ -86,7 +86,7 @@ def test_a_count_that_an_override_changes_before_it_was_verified_pages_nobody(ti
         timed.act()
     theirs, ours = world.intents()
     assert (world.count(), ours.convergence.overtaken_by) == (3, theirs.seq)
-    assert not [one for one in timed.notices() if "did not reach that count" in one]
+    assert not [notice for notice in timed.notices() if "did not reach that count" in notice]
 
 
 @pytest.mark.req("ASC-5", "ASC-8")

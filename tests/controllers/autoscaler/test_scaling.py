@@ -1,4 +1,4 @@
-"""Load becomes replicas through intents, on both databases: one writer, one side effect, a reason for every refusal."""
+"""Autoscaling through intents, on both databases: one writer, one side effect, and a reason for every refusal."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ __all__ = ["sqlite"]  # the fixture
 
 @pytest.fixture
 def timed(sqlite: Database) -> Bench:
-    """Where the store goes by the clock that a test moves."""
+    """SQLite only, where the test controls the clock."""
     made = Bench(sqlite.open(), sqlite.clock)
     made.substrate.boot("web", 2)
     return made
@@ -58,7 +58,7 @@ def test_load_becomes_replicas_and_is_watched_until_it_holds(bench: Bench) -> No
     world = Scaling(bench)
     world.load(45)
     report = world.tick()
-    assert [one.answer for one in report.verdicts] == ["accepted"]
+    assert [verdict.answer for verdict in report.verdicts] == ["accepted"]
     assert (world.count(), world.states()) == (2, ["intent_accepted"])  # a tick alone changes nothing
     bench.look()
     bench.act()
@@ -129,7 +129,7 @@ def test_the_cooldown_is_the_ledgers_and_survives_a_restart_to_its_very_end(time
 
 @pytest.mark.req("PRO-4", "AUT-13")
 def test_the_cooldown_is_asked_again_right_before_the_call(timed: Bench) -> None:
-    """It was over when the count was wanted; by the pause that is declared when it is to be set, it is not."""
+    """The cooldown was over at the decision, but is lengthened before the call."""
     world = Scaling(timed, scaled(cooldown_s=0))
     world.load(30)
     world.round()
@@ -188,7 +188,7 @@ def test_a_person_is_asked_once_and_the_grant_carries_the_intent_out(bench: Benc
     bench.desk.grant(approval.seq, by="ann", reason="fine")
     bench.settle_down(3)
     assert (world.count(), world.states()[0] in ("executed", "observed", "verified")) == (5, True)
-    assert [one.status for one in bench.approvals()] == [ApprovalState.CLOSED]
+    assert [approval.status for approval in bench.approvals()] == [ApprovalState.CLOSED]
     assert bench.calls() == 1
 
 
@@ -213,7 +213,7 @@ def test_an_approval_that_expires_ends_its_intent(timed: Bench) -> None:
     timed.clock.advance(31)
     timed.look()
     assert world.states() == ["rejected"]
-    assert [one.status for one in timed.approvals()] == [ApprovalState.EXPIRED]
+    assert [approval.status for approval in timed.approvals()] == [ApprovalState.EXPIRED]
 
 
 @pytest.mark.req("AUT-22", "POL-12")
@@ -227,7 +227,10 @@ def test_while_a_person_is_asked_another_count_waits_and_the_other_way_does_not(
     world.load(3)
     world.round()
     assert world.states() == ["superseded", "proposed"]
-    assert [one.status for one in reversed(bench.approvals())] == [ApprovalState.SUPERSEDED, ApprovalState.PENDING]
+    assert [approval.status for approval in reversed(bench.approvals())] == [
+        ApprovalState.SUPERSEDED,
+        ApprovalState.PENDING,
+    ]
 
 
 @pytest.mark.req("AUT-23", "PRO-13")
@@ -239,7 +242,7 @@ def test_what_policy_forbids_by_now_is_rejected_and_its_grant_voided(bench: Benc
     world.declare(scaled(), policy=FORBIDDING)
     bench.settle_down()
     assert (world.count(), world.states()) == (2, ["rejected"])
-    assert [one.status for one in bench.approvals()] == [ApprovalState.VOIDED]
+    assert [approval.status for approval in bench.approvals()] == [ApprovalState.VOIDED]
 
 
 @pytest.mark.req("AUT-23", "PRO-1")
@@ -268,7 +271,7 @@ def test_an_intent_that_moved_right_before_the_call_is_not_carried_out(bench: Be
     bench.store.transact("late", lambda tx: tx.intents.move(row, state))
     bench.act()
     assert (bench.calls(), world.count()) == (0, 2)
-    assert [one.state for one in bench.records()] == [OutboxState.ABANDONED]
+    assert [record.state for record in bench.records()] == [OutboxState.ABANDONED]
 
 
 @pytest.mark.req("AUT-6", "AUT-20")
@@ -310,7 +313,7 @@ def test_what_is_never_seen_to_hold_fails_once_and_people_are_told(timed: Bench)
         timed.clock.advance(150)
         timed.look()
     assert world.states() == ["failed"]
-    assert sum("did not reach that count" in one for one in timed.notices()) == 1
+    assert sum("did not reach that count" in notice for notice in timed.notices()) == 1
 
 
 @pytest.mark.req("AUT-9")
@@ -328,7 +331,7 @@ def test_a_look_that_contradicts_makes_the_next_that_agrees_the_first(bench: Ben
     bench.act()  # the replica is restarted
     bench.clock.advance(30)
     bench.look()
-    assert world.states() == ["observed"]  # the first look that agrees again
+    assert world.states() == ["observed"]  # the first observation that matches again
     bench.clock.advance(1)
     bench.look()
     assert world.states() == ["verified"]
@@ -377,7 +380,7 @@ def test_what_is_to_be_stopped_is_not_evaluated(bench: Bench) -> None:
     told = world.autoscaler.standing("web")
     assert told is not None
     assert evaluation_view(told)["observe_only"] is False
-    row = bench.store.read(lambda tx: tx.autoscale_rows.all())["web"]  # what every other plane tells
+    row = bench.store.read(lambda tx: tx.autoscale_rows.all())["web"]  # as reported by any other plane
     assert (row.reason, "is pinned by" in row.words) == ("skip_override", True)
 
 
@@ -394,7 +397,7 @@ def test_where_another_controller_writes_the_count_it_is_only_evaluated(bench: B
     assert evaluation_view(told)["observe_only"] is True
     bench.substrate.crash("web", 0)
     bench.settle_down()
-    assert [one.request.kind for one in bench.records()] == ["restart_service"]
+    assert [record.request.kind for record in bench.records()] == ["restart_service"]
 
 
 @pytest.mark.req("AUT-18", "AUT-12")
@@ -410,10 +413,10 @@ def test_what_another_controller_writes_is_never_scaled_stopped_or_started(bench
         for kind, params in ((Kind.SCALE, {"replicas": 3}), (Kind.STOP, {}), (Kind.START, {"replicas": 1}))
     ]
     told = bench.gate.admit(asked, fence=None)
-    assert [(one.answer, one.decision.code) for one in told if one.decision] == [
+    assert [(entry.answer, entry.decision.code) for entry in told if entry.decision] == [
         (AdmissionResult.DENIED, "structure")
     ] * 3
-    assert all("external_hpa" in one.reason for one in told)
+    assert all("external_hpa" in entry.reason for entry in told)
     assert bench.records() == []
 
 
@@ -444,7 +447,7 @@ def test_a_persons_own_request_takes_the_place_of_the_question_and_of_its_intent
     )  # fmt: skip
     bench.gate.admit([wish], fence=None)
     assert world.states() == ["superseded"]
-    assert [one.status for one in bench.approvals() if one.request.source == Source.AUTOSCALER] == [
+    assert [approval.status for approval in bench.approvals() if approval.request.source == Source.AUTOSCALER] == [
         ApprovalState.SUPERSEDED
     ]
 
@@ -521,7 +524,7 @@ def test_a_source_that_measures_less_often_than_ticks_ask_still_lets_shrink(time
 
 @pytest.mark.req("ASC-3", "ASC-5")
 def test_an_average_from_before_a_change_says_nothing_of_the_count_after_it(timed: Bench) -> None:
-    """It was measured before, and is read for the first time afterwards: another count carried what it says."""
+    """It was measured under the old count, and is first read after the change."""
     world = Scaling(timed, scaled(cooldown_s=0))
     world.signals = FakeSignals(aggregation=Aggregation.PER_REPLICA)
     world.restart()
@@ -620,7 +623,10 @@ def test_a_quiet_tick_writes_nothing(bench: Bench) -> None:
 
 def _rows(bench: Bench) -> list[object]:
     def read(tx):
-        rows = {name: msgspec.structs.replace(one, at=0) for name, one in tx.autoscale_rows.all().items()}
+        rows = {
+            name: msgspec.structs.replace(autoscale_row, at=0)
+            for name, autoscale_row in tx.autoscale_rows.all().items()
+        }
         return [rows, len(tx.reports.list(_page())), len(tx.journal.list(_page())), len(tx.decisions.list(_page()))]
 
     return bench.store.read(read)
@@ -646,16 +652,16 @@ def test_a_source_that_fails_moves_nothing_says_so_and_restarts_go_on(bench: Ben
     assert (evidence.autoscaling_ready, evidence.convergence_ready) == (False, True)
     bench.substrate.crash("web", 0)
     bench.settle_down()
-    assert [one.request.kind for one in bench.records()] == ["restart_service"]
+    assert [record.request.kind for record in bench.records()] == ["restart_service"]
 
 
 @pytest.mark.req("ASC-17", "ASC-8")
 def test_nobody_starves_and_pending_approvals_cost_nothing(bench: Bench) -> None:
     services = [scaled(f"s{n}") for n in range(8)]
     world = Scaling(bench, *services, policy=ASKING)
-    for one in services:
-        bench.substrate.boot(one.name, 2)
-        world.load(45, one.name)
+    for service in services:
+        bench.substrate.boot(service.name, 2)
+        world.load(45, service.name)
     first = world.tick()
     assert (len(first.verdicts), first.deferred) == (5, 3)
     second = world.tick()
@@ -674,12 +680,12 @@ def test_those_who_are_refused_keep_nobody_from_being_served(
     monkeypatch.setattr(autoscaler_module, "CHUNKS_MAX", 2)
     services = [scaled(f"s{n}") for n in range(5)]
     world = Scaling(bench, *services, policy=policy)
-    for one in services:
-        bench.substrate.boot(one.name, 2)
-        world.load(45, one.name)
+    for service in services:
+        bench.substrate.boot(service.name, 2)
+        world.load(45, service.name)
     for _ in range(3):
         world.tick()
-    assert {one.request.target for one in bench.decisions()} == {one.name for one in services}
+    assert {decision.request.target for decision in bench.decisions()} == {service.name for service in services}
 
 
 @pytest.mark.req("POL-5", "POL-6", "AUT-4")
@@ -702,14 +708,18 @@ def test_a_list_is_decided_as_its_wishes_one_by_one(sqlite: Database, tmp_path: 
                 world.load(load, name)
             world.round(30)
         found: list[tuple[object, ...]] = [
-            (one.request.target, one.verdict, re.sub(rb"\.\d+Z", b"Z", canonical_json([one.reason, one.numbers])))
-            for one in reversed(bench.decisions())
-            if one.request.source == "autoscaler"
+            (
+                decision.request.target,
+                decision.verdict,
+                re.sub(rb"\.\d+Z", b"Z", canonical_json([decision.reason, decision.numbers])),
+            )
+            for decision in reversed(bench.decisions())
+            if decision.request.source == "autoscaler"
         ]
         store.close()
         return found
 
-    known = autoscaler_module.CHUNK  # wishes of one transaction
+    known = autoscaler_module.CHUNK  # proposals of one transaction
     try:
         together, alone = decided(tmp_path / "list.db", 64), decided(tmp_path / "one.db", 1)
     finally:
@@ -736,7 +746,7 @@ def test_a_change_counts_against_its_rate_whatever_became_of_its_intent(timed: B
         world.autoscaler.run(timed.fence(CADENCE))
         timed.look()
         timed.act()
-    assert "failed" in world.states()  # overtaken before two looks agreed
+    assert "failed" in world.states()  # superseded before it was verified
     assert (world.count(), world.code()) == (4, "rate_limit")
 
 
@@ -821,14 +831,14 @@ def test_an_answer_that_is_no_sample_spoils_its_own_service_only(timed: Bench, w
 
     def answer(pairs: Any, at: int) -> Any:
         found = dict(real(pairs, at))
-        [pair] = [one for one in pairs if one.service == "bad"]
+        [pair] = [pair for pair in pairs if pair.service == "bad"]
         found[pair] = msgspec.structs.replace(found[pair], **wrong) if isinstance(wrong, dict) else wrong
         return found
 
     world.signals.signal_values = answer  # type: ignore[method-assign]
     world.tick()
     assert (world.code("web"), world.code("bad")) == ("intent_accepted", "skip_metrics")
-    assert [one.intent.service for one in world.intents()] == ["web"]
+    assert [intent.intent.service for intent in world.intents()] == ["web"]
 
 
 @pytest.mark.req("HLT-2", "ASC-7")

@@ -1,4 +1,4 @@
-"""Where another controller writes the count, what would have been asked for is kept, and only where it changes."""
+"""Under an external autoscaler, recommendations are recorded, and only when they change."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ T = TypeVar("T")
 
 @pytest.fixture
 def timed(sqlite: Database) -> Bench:
-    """Where the store goes by the clock that a test moves."""
+    """SQLite only, where the test controls the clock."""
     made = Bench(sqlite.open(), sqlite.clock)
     made.substrate.boot("web", 2)
     return made
@@ -62,7 +62,7 @@ def runs(bench: Bench, name: str = "web") -> list[ShadowRun]:
 
 
 def verdicts(bench: Bench, name: str = "web") -> list[tuple[int, int, int, str]]:
-    return [(one.current, one.desired, one.raw, one.reason) for one in runs(bench, name)]
+    return [(run.current, run.desired, run.raw, run.reason) for run in runs(bench, name)]
 
 
 @pytest.mark.req("ASC-19", "AUT-18")
@@ -120,7 +120,7 @@ def test_another_life_goes_on_with_the_run_of_what_is_to_be_stopped(timed: Bench
     for _ in range(2):
         world.tick()
         world.restart()
-    assert [one.reason for one in runs(timed)] == ["skip_override"]
+    assert [run.reason for run in runs(timed)] == ["skip_override"]
 
 
 @pytest.mark.req("ASC-19")
@@ -158,8 +158,8 @@ def test_who_may_act_again_is_in_shadow_no_more(timed: Bench) -> None:
     world.load(20)
     world.load(20, "api")
     world.tick()
-    assert [one.until is None for one in runs(timed)] == [False]
-    assert [one.until is None for one in runs(timed, "api")] == [True]
+    assert [run.until is None for run in runs(timed)] == [False]
+    assert [run.until is None for run in runs(timed, "api")] == [True]
 
 
 @pytest.mark.req("ASC-19", "ASC-17")
@@ -202,7 +202,7 @@ def test_runs_are_kept_for_thirty_days(timed: Bench) -> None:
     assert prune(timed.store) == 0
     timed.clock.advance(SHADOW_KEPT / 1_000_000 + 1)
     assert prune(timed.store) == 2
-    assert [one.until for one in runs(timed)] == [None]
+    assert [run.until for run in runs(timed)] == [None]
     assert msgspec.structs.asdict(runs(timed)[0])["number"] == 3
 
 

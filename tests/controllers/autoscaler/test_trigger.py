@@ -1,4 +1,4 @@
-"""What wakes the autoscaler between its intervals, on both databases: work that moved, and samples that came in."""
+"""Queue changes and pushed samples wake the autoscaler between its intervals, on both databases."""
 
 from __future__ import annotations
 

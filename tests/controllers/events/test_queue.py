@@ -1,4 +1,4 @@
-"""Admission on both databases: whole bodies, told after the commit, sources in turn, a bounded queue."""
+"""Event ingestion on both databases: atomic bodies, acknowledgement after the commit, fairness and a bounded queue."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 
 class Noted:
-    """The store, with the number of events of each transaction noted; broken at will."""
+    """A store that records the number of events per transaction, and can be made to fail."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -43,11 +43,11 @@ class Gate:
         self.admission = IngestQueue(self.store, self.placed, self.noted, waiting_max=waiting_max)
 
     def placed(self, events: Sequence[FleetEvent]) -> list[FleetEvent]:
-        self.store.batches.append([one.fingerprint for one in events])
-        return [msgspec.structs.replace(one, service=one.subject) for one in events]
+        self.store.batches.append([event.fingerprint for event in events])
+        return [msgspec.structs.replace(event, service=event.subject) for event in events]
 
     def noted(self, tx: Tx, receipts: Sequence[Receipt]) -> None:
-        self.taken += [one.seq for one in receipts]
+        self.taken += [receipt.seq for receipt in receipts]
 
     def kept(self) -> int:
         return len(self.store.read(lambda tx: tx.events.list(Page(limit=500))))
@@ -61,11 +61,11 @@ def body(name: str, count: int = 1, **over: Any) -> list[FleetEvent]:
 def test_a_body_is_kept_with_its_services_when_it_is_answered(store: Store) -> None:
     gate = Gate(store)
     made = gate.admission.take("a", body("a", 3))
-    assert [one.event.service for one in made] == ["web"] * 3
+    assert [entry.event.service for entry in made] == ["web"] * 3
     assert gate.kept() == 3
     again = gate.admission.take("a", body("a", 3))
-    assert [one.seq for one in again] == [one.seq for one in made]
-    assert (gate.taken, gate.admission.duplicates) == ([one.seq for one in made], 3)
+    assert [entry.seq for entry in again] == [entry.seq for entry in made]
+    assert (gate.taken, gate.admission.duplicates) == ([entry.seq for entry in made], 3)
     assert gate.admission.accepted == {("alertmanager", "critical"): 3}
 
 
@@ -77,9 +77,9 @@ def test_bodies_that_wait_are_committed_together_and_sources_take_turns(store: S
     assert not leads  # the first one was told to
     assert gate.kept() == 0
     gate.admission.lead()
-    assert [len(one) for one in gate.store.batches] == [401]
+    assert [len(batch) for batch in gate.store.batches] == [401]
     assert gate.store.batches[0][200] == "quiet0"  # after one body of the other, not after all of them
-    assert all(len(one.done.result(0)) == 200 for one in tickets)
+    assert all(len(ticket.done.result(0)) == 200 for ticket in tickets)
     assert len(ticket.done.result(0)) == 1
     assert gate.admission.waiting == 0
 
@@ -111,9 +111,9 @@ def test_what_cannot_be_committed_is_told_to_everybody_who_waits_and_can_come_ag
     gate.store.broken = True
     tickets = [gate.admission.submit(name, body(name))[0] for name in ("a", "b")]
     gate.admission.lead()
-    for one in tickets:
+    for ticket in tickets:
         with pytest.raises(StoreUnavailable):
-            one.done.result(0)
+            ticket.done.result(0)
     gate.store.broken = False
     assert len(gate.admission.take("a", body("a"))) == 1
     assert gate.admission.refused == {"store_unavailable": 2}

@@ -1,4 +1,4 @@
-"""What notifications left out or lost is found by asking, and a source that does not answer changes nothing."""
+"""Polling recovers alerts that webhooks lost or truncated. An unreachable source changes nothing."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ __all__ = ["sqlite"]  # the fixture
 
 
 class Monitor:
-    """Answers as Alertmanager and Uptime Kuma do, and notes what it was asked with."""
+    """A fake Alertmanager and Uptime Kuma that records its requests."""
 
     def __init__(self) -> None:
         self.alerts: Any = []
@@ -71,10 +71,10 @@ class Asking:
         self.healing = EventResync(clock, store, sources, self.admission)
 
     def told(self, body: Any) -> None:
-        """What the source's own notification says."""
+        """Deliver a webhook of the source."""
         from msgspec.structs import replace
 
-        events: list[FleetEvent] = [replace(one, origin="main") for one in normalise(encoded(body))]
+        events: list[FleetEvent] = [replace(entry, origin="main") for entry in normalise(encoded(body))]
         self.admission.take("main", events)
 
     def ask(self) -> int:
@@ -114,15 +114,15 @@ def test_alerts_that_were_left_out_are_found_and_those_that_are_gone_end(
     asking.told(group(known, truncatedAlerts=2))
     monitor.alerts = [standing(known), standing(left_out), standing(silenced, "suppressed")]
     assert asking.ask() == 1
-    assert sorted(one.event.fingerprint for one in asking.kept()) == ["a", "b"]
+    assert sorted(stored.event.fingerprint for stored in asking.kept()) == ["a", "b"]
     assert asking.ask() == 0  # nothing new, but they are said to last
-    assert {one.repeats for one in asking.kept()} == {1, 2}
+    assert {stored.repeats for stored in asking.kept()} == {1, 2}
     monitor.alerts = [standing(left_out, "suppressed")]
     assert [asking.ask() for _ in range(6)] == [0, 0, 0, 0, 0, 1]  # a source that was restarted knows nothing at first
     [over] = asking.kept(state="resolved")
     assert over.event.fingerprint == "a"
-    assert [one.open for one in asking.kept(state="firing")] == [True, False]
-    asking.told(group({**known, "status": "resolved", "endsAt": known["startsAt"]}))  # the sender's own word comes late
+    assert [stored.open for stored in asking.kept(state="firing")] == [True, False]
+    asking.told(group({**known, "status": "resolved", "endsAt": known["startsAt"]}))  # the webhook arrives late
     assert len(asking.kept(state="resolved")) == 1
     assert monitor.asked[0] == ("/api/v2/alerts", "Basic OnMzY3JldA==")
 
@@ -133,7 +133,7 @@ def test_a_lost_heartbeat_of_uptime_kuma_is_found_both_ways(sqlite: Database, mo
     monitor.monitors = {"shop front": 1, "db": 0, "cache": 2}
     asking.told(heartbeat())
     assert asking.ask() == 2
-    assert [(one.event.subject, one.event.phase) for one in asking.kept()][:2] == [
+    assert [(stored.event.subject, stored.event.phase) for stored in asking.kept()][:2] == [
         ("db", "firing"),
         ("shop front", "resolved"),
     ]
@@ -152,7 +152,9 @@ def test_series_that_remain_of_changed_tags_and_monitors_of_one_name_are_told_ap
     monitor.series = [series("shop front", 0), series("shop front", 1, more='team="a",'), other]
     assert asking.ask() == 2  # the heartbeat's monitor is up again, and the other one of its name is down
     assert [asking.ask() for _ in range(3)] == [0, 0, 0]
-    assert [one.event.labels["url"] for one in asking.kept(state="firing") if one.open] == ["https://blog.test"]
+    assert [stored.event.labels["url"] for stored in asking.kept(state="firing") if stored.open] == [
+        "https://blog.test"
+    ]
 
 
 @pytest.mark.req("EVT-3")
@@ -167,7 +169,7 @@ def test_a_source_that_does_not_answer_changes_nothing(
     monitor.alerts, monitor.status = [], 500
     assert asking.ask() == 0
     assert asking.healing.failures["main"] == "main responded with status 500"
-    assert [one.open for one in asking.kept()] == [True]
+    assert [stored.open for stored in asking.kept()] == [True]
     monitor.status = 200
     assert asking.ask() == 0
     asking.clock.advance(300)

@@ -1,4 +1,4 @@
-"""Services that are down and whose repair is held up: told once, again after four hours, and when it is over."""
+"""A blocked repair is notified once, again after four hours, and when it ends."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ __all__ = ["sqlite"]  # the fixture
 
 
 class World:
-    """A bench whose passes are followed by a look at what stays held up."""
+    """A bench that checks for blocked repairs after each pass."""
 
     def __init__(self, database: Database, *, tier: Tier = Tier.APPROVAL_REQUIRED, services: int = 1) -> None:
         self.bench = Bench(database.open(), database.clock)
@@ -59,7 +59,7 @@ class World:
     def told(self) -> list[JournalEntry]:
         """Oldest first."""
         listed = self.bench.store.read(lambda tx: tx.journal.list(Page(kind="notice", limit=500)))
-        return [one for one in reversed(listed) if one.detail.get("incident") == INCIDENT]
+        return [entry for entry in reversed(listed) if entry.detail.get("incident") == INCIDENT]
 
 
 @pytest.mark.req("REC-12")
@@ -76,7 +76,7 @@ def test_it_is_told_once_with_the_reason_and_what_releases_it_and_again_after_fo
     world.minutes(230, step_s=600)
     assert len(world.told()) == 1
     world.minutes(20, step_s=600)
-    assert [one.detail["times"] for one in world.told()] == [1, 2]
+    assert [entry.detail["times"] for entry in world.told()] == [1, 2]
     assert world.told()[1].at - page.at >= AGAIN_AFTER
 
 
@@ -110,7 +110,7 @@ def test_a_restart_and_another_leader_neither_repeat_nor_forget_it(sqlite: Datab
     world.minutes(4)
     assert len(world.told()) == 1
     world.build()
-    world.blocked.run()  # before its first pass it knows nothing, and neither tells nor closes
+    world.blocked.run()  # before its first pass it neither notifies nor closes
     world.minutes(60)
     assert len(world.told()) == 1
     world.leads = False
@@ -150,7 +150,7 @@ def test_each_reason_has_its_command(sqlite: Database, what: str, command: str) 
             )
     if what == "frozen by a file":
         world.bench.files.freeze("/etc/fleet/FREEZE")
-    if what == "storm":  # no sick service is needed for it, so that every look leaves it open
+    if what == "storm":  # opened without unhealthy services, so that every pass leaves it open
         world.bench.reconciler._condition = Condition(store, limits=StormLimits(least=0, percent=0))
     if what == "rejected":
         world.bench.look()
@@ -172,7 +172,7 @@ def test_what_is_not_ours_to_repair_is_no_news_and_what_becomes_so_is_closed(sql
     world.minutes(7)
     world.bench.files.declare(fleet=a_fleet(a_service("other", replicas=0)))
     world.minutes(1)
-    assert [one.detail["closed"] for one in world.told()] == [False, True]
+    assert [entry.detail["closed"] for entry in world.told()] == [False, True]
 
 
 @pytest.mark.req("REC-12", "POL-15")
@@ -186,4 +186,4 @@ def test_a_storm_is_one_notice_and_so_is_its_end(sqlite: Database) -> None:
     for name in world.names:
         world.bench.substrate.boot(name, 2)
     world.minutes(2)
-    assert [one.detail["closed"] for one in world.told()] == [False, True]
+    assert [entry.detail["closed"] for entry in world.told()] == [False, True]

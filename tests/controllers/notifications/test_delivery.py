@@ -1,4 +1,4 @@
-"""From the journal to people: the real passes over both databases, with targets that take, refuse or hang."""
+"""Notification delivery on both databases, with targets that accept, refuse or hang."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ SECRET = "CANARY" + "7" * 10
 
 
 class Source:
-    """What is in force, set by a test."""
+    """A notify.yml that a test sets."""
 
     unreadable = False
 
     def __init__(self, *routes: Route) -> None:
-        names = {name for one in routes for name in one.to}
+        names = {name for route in routes for name in route.to}
         targets = {name: Target(name=name, url=f"json://user:{SECRET}@h/{name}") for name in names}
         self.document = NotifyDocument(targets=targets, routes=routes)
 
@@ -37,7 +37,7 @@ class Source:
 
 
 class Channel:
-    """Takes what it is given, unless told otherwise."""
+    """Accepts every message by default."""
 
     def __init__(self) -> None:
         self.got: list[tuple[str, Message]] = []
@@ -48,7 +48,7 @@ class Channel:
         self.got.append((target.name, message))
 
     def of(self, name: str) -> list[str]:
-        return [one.title for target, one in self.got if target == name]
+        return [entry.title for target, entry in self.got if target == name]
 
 
 class World:
@@ -61,9 +61,9 @@ class World:
 
     def tell(self, *summaries: str, severity: str = "error", subject: str = "web", **detail: str) -> None:
         def run(tx):
-            for one in summaries:
+            for summary in summaries:
                 tx.journal.write(
-                    topic="notice", actor="gate", subject=subject, severity=severity, summary=one, detail=detail
+                    topic="notice", actor="gate", subject=subject, severity=severity, summary=summary, detail=detail
                 )
 
         self.store.transact("tell", run)
@@ -73,7 +73,9 @@ class World:
         self.delivering.run()
 
     def states(self) -> list[str]:
-        return [one.state.value for one in self.store.read(lambda tx: tx.deliveries.list(Page(limit=500)))][::-1]
+        return [delivery.state.value for delivery in self.store.read(lambda tx: tx.deliveries.list(Page(limit=500)))][
+            ::-1
+        ]
 
 
 def fail(_: str) -> None:
@@ -97,7 +99,7 @@ def test_each_notice_reaches_every_target_of_every_route_that_matches(store: Sto
     assert len(world.channel.of("chat")) == 3
     assert set(world.states()) == {"delivered"}
     world.step()
-    assert len(world.channel.got) == 5  # nothing is told twice
+    assert len(world.channel.got) == 5  # nothing is sent twice
 
 
 @pytest.mark.req("PLB-5")
@@ -122,7 +124,7 @@ def test_a_target_that_fails_is_tried_later_and_holds_up_nobody_else(sqlite: Dat
     world.step()
     assert world.channel.of("good") == ["[critical] a: one", "[critical] b: two"]
     rows = world.store.read(lambda tx: tx.deliveries.open("bad"))
-    assert [(one.attempts, one.state) for one in rows] == [(1, "waiting"), (0, "waiting")]  # in order: two waits
+    assert [(row.attempts, row.state) for row in rows] == [(1, "waiting"), (0, "waiting")]  # in order: two waits
     assert (SECRET in rows[0].error, rows[0].error) == (False, "refused: token=***")
     world.channel.before = lambda _: None
     world.step()
@@ -159,7 +161,7 @@ def test_a_message_is_given_up_in_the_end_and_the_journal_says_so(sqlite: Databa
     assert "was abandoned: failed 20 times" in entry.summary
     assert SECRET not in entry.summary
     world.step()
-    assert world.states() == ["dead"]  # giving up is not told through what was given up
+    assert world.states() == ["dead"]  # the failure is not reported through the failed target
 
 
 @pytest.mark.req("PLB-5", "AUT-5")
@@ -216,7 +218,7 @@ def test_thousands_of_notices_are_a_bounded_number_of_messages(sqlite: Database)
         sqlite.clock.advance(WINDOW / SECOND + 1)
     assert len(world.channel.of("oncall")) == len(world.channel.of("chat")) == 42
     rows = world.store.read(lambda tx: tx.deliveries.list(Page(target="oncall", limit=500)))
-    assert sum(one.count for one in rows) == 2_000
+    assert sum(row.count for row in rows) == 2_000
 
 
 @pytest.mark.req("PLB-5")

@@ -1,4 +1,4 @@
-"""Evidence before action: what was seen is kept with the fence, clean and bounded, and never stops an action."""
+"""Evidence captured before an action is stored with the fence, redacted and bounded, and never blocks the action."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_a_stop_captures_every_replica_and_a_scale_or_a_dry_run_none(bench: Benc
     bench.settle_down()
     kept = captured(bench)
     assert kept is not None
-    assert [one["id"] for one in kept.body["instances"]] == ["0", "1", "2"]
+    assert [sent_alert["id"] for sent_alert in kept.body["instances"]] == ["0", "1", "2"]
 
 
 @pytest.mark.req("ACT-6")
@@ -86,7 +86,7 @@ def test_it_is_there_also_when_the_outcome_is_unknown(bench: Bench) -> None:
     kept = captured(bench)
     assert kept is not None
     bench.settle_down()
-    assert [one.evidence["captured"] for one in bench.executions()] == [kept.digest, kept.digest]
+    assert [execution.evidence["captured"] for execution in bench.executions()] == [kept.digest, kept.digest]
 
 
 @pytest.mark.req("ACT-6")

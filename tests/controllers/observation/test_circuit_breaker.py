@@ -1,4 +1,4 @@
-"""Storms and groups that must stay healthy, at the gate: on both databases, with the real reconciler and executor."""
+"""The circuit breaker and `min_healthy` at the gate, on both databases."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def crash(bench: Bench, *names: str) -> None:
 
 def decided(bench: Bench, code: str) -> set[tuple[str, str]]:
     found = bench.store.read(lambda tx: tx.decisions.list(Page()))
-    return {(one.request.kind, one.request.target) for one in found if one.code == code}
+    return {(entry.request.kind, entry.request.target) for entry in found if entry.code == code}
 
 
 def is_open(bench: Bench) -> bool:
@@ -44,7 +44,7 @@ def is_open(bench: Bench) -> bool:
 
 
 def pages(bench: Bench) -> list[str]:
-    return [one for one in bench.notices() if one.startswith("storm:")]
+    return [notice for notice in bench.notices() if notice.startswith("storm:")]
 
 
 @pytest.mark.req("POL-15")
@@ -108,7 +108,7 @@ def test_it_ends_by_itself_when_it_is_calm_and_the_repairs_go_on(bench: Bench) -
     bench.look()
     if bench.store.health().dialect == "sqlite":  # there the store goes by this clock
         assert not is_open(bench)
-        assert any("the storm is over" in one for one in bench.notices())
+        assert any("the storm is over" in notice for notice in bench.notices())
 
 
 @pytest.mark.req("POL-15")
@@ -121,7 +121,7 @@ def test_closed_by_a_person_the_same_services_are_repaired(bench: Bench) -> None
     bench.look()
     bench.act()
     assert bench.calls() == 3
-    assert any("ada closed the circuit breaker (the fleet): power is back" in one for one in bench.notices())
+    assert any("ada closed the circuit breaker (the fleet): power is back" in notice for notice in bench.notices())
     assert not is_open(bench)
 
 
@@ -161,7 +161,7 @@ def test_a_plane_that_lost_its_lease_opens_nothing(bench: Bench) -> None:
 # ------------------------------------------------------------------------------------------------ min_healthy
 def waits(bench: Bench) -> set[str]:
     found = bench.store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
-    return {one.request.target for one in found if "min_healthy" in one.waives}
+    return {entry.request.target for entry in found if "min_healthy" in entry.waives}
 
 
 def proposed(bench: Bench, kind: Kind, target: str, fleet: Fleet) -> str:

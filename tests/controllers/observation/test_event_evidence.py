@@ -1,4 +1,4 @@
-"""What events say of a service, and how little that is next to somebody who looks."""
+"""Service state derived from alerts, and the precedence of observers over it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ __all__ = ["sqlite"]  # the fixture
 
 @pytest.fixture
 def unseen(sqlite: Database) -> Bench:
-    """A fleet that nothing looks at; the store goes by the clock that a test moves."""
+    """A fleet without observers, on a manual clock."""
     made = Bench(sqlite.open(), sqlite.clock)
     made.substrate.boot("web", 2)
     made.sightings.observers = ()
@@ -122,7 +122,7 @@ def test_a_service_that_only_events_know_is_restarted_once_for_one_statement(uns
     down = firing(unseen)
     tell(unseen, down)
     unseen.settle_down()
-    assert [one.request.kind for one in unseen.records()] == [Kind.RESTART]
+    assert [record.request.kind for record in unseen.records()] == [Kind.RESTART]
     assert unseen.calls() == 1
     unseen.clock.advance(5)
     unseen.settle_down()

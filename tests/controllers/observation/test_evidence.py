@@ -1,4 +1,4 @@
-"""What counts as evidence, and what is left out of every rule."""
+"""Which observations count as evidence."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.controllers.conftest import Bench
 
 
 class Shifted:
-    """Answers dated so far from the question, and about a service that nobody asked about as well."""
+    """Shifts the time of its observations, and adds a service that was not requested."""
 
     def __init__(self, bench: Bench, shift: Micros, also: str = "") -> None:
         self._bench, self._shift, self._also = bench, shift, also
@@ -22,8 +22,8 @@ class Shifted:
 
     def observe(self, services: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
         seen = {
-            name: msgspec.structs.replace(one, observed_at=at + self._shift)
-            for name, one in self._bench.substrate.observe(services, at).items()
+            name: msgspec.structs.replace(observed, observed_at=at + self._shift)
+            for name, observed in self._bench.substrate.observe(services, at).items()
         }
         if self._also:
             seen[self._also] = msgspec.structs.replace(seen["web"], name=self._also)

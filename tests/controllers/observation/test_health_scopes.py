@@ -1,4 +1,4 @@
-"""Only healthy evidence lets a pass act, and each service rests on nothing but what it needs."""
+"""A pass acts only on healthy evidence, and each service depends only on the components that it needs."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_a_blind_observer_holds_its_own_services_only(two: Bench) -> None:
     processes.crash("proc", 0)
     two.substrate.crash("web", 0)
     report = two.look()
-    assert (report.status, [one.request.target for one in two.records()]) == ("partial", ["web"])
+    assert (report.status, [record.request.target for record in two.records()]) == ("partial", ["web"])
     assert report.evidence is not None
     assert report.evidence["status"] == "partial"
     standing = two.reconciler.standings()["proc"]
@@ -177,7 +177,7 @@ def test_a_slow_observer_holds_its_own_services_until_it_answers_in_time(timed: 
     timed.substrate.crash("web", 0)
     processes._at = lambda point: timed.clock.advance(SLOW_MIN_S + 1) if point == "observe" else None
     report = timed.look()
-    assert (report.status, [one.request.target for one in timed.records()]) == ("partial", ["web"])
+    assert (report.status, [record.request.target for record in timed.records()]) == ("partial", ["web"])
     told = timed.supervision.evidence()
     one = told.dependencies["observer:fake-process"]
     assert (told.status, one.status, one.error_class) == ("degraded", "degraded", "slow")

@@ -52,12 +52,12 @@ class Ward:
         self.worker = Worker(bench.store, handlers, holder="p1", lease_s=60.0)
 
     def told(self, service: str | None = "shop", **fields: Any) -> int:
-        """An event arrives; returns its number."""
+        """Deliver an event and return its number."""
         return self._put([self._event(service, fields)])[0]
 
     def told_at_once(self, *fingerprints: str) -> list[int]:
         """Alerts about `shop` arrive in one notification."""
-        return self._put([self._event("shop", {"fingerprint": one}) for one in fingerprints])
+        return self._put([self._event("shop", {"fingerprint": fingerprint}) for fingerprint in fingerprints])
 
     @staticmethod
     def _event(service: str | None, fields: Mapping[str, Any]) -> FleetEvent:
@@ -69,7 +69,7 @@ class Ward:
         return FleetEvent(**given)
 
     def _put(self, events: Sequence[FleetEvent]) -> list[int]:
-        return [one.seq for one in self.bench.store.transact("event", lambda tx: tx.events.put(events))]
+        return [entry.seq for entry in self.bench.store.transact("event", lambda tx: tx.events.put(events))]
 
     def step(self, rounds: int = 6) -> None:
         """Passes of worker and executor, as far as they go without time passing."""
@@ -88,16 +88,16 @@ class Ward:
         return self.bench.store.read(lambda tx: tx.events.get(seq))
 
     def came_to(self, seq: int) -> list[tuple[str, str]]:
-        """The steps of an event and what they came to."""
-        return [(str(one["kind"]), str(one["outcome"])) for one in self.event(seq).remediation_log]
+        """An event's steps and their results."""
+        return [(str(step["kind"]), str(step["outcome"])) for step in self.event(seq).remediation_log]
 
     def waits(self) -> list[tuple[str, str]]:
         found = self.bench.store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
-        return [(one.request.kind, one.request.target) for one in found]
+        return [(entry.request.kind, entry.request.target) for entry in found]
 
 
 class Blind:
-    """An observer that cannot see now."""
+    """An observer that fails."""
 
     name, substrates = "blind", frozenset({""})
 
@@ -107,9 +107,9 @@ class Blind:
 
 def _make_due(tx: Tx) -> None:
     """Steps that wait for the clock are due now: the store of a database server has a clock of its own."""
-    for one in tx.work.list(Page(limit=100)):
-        if one.state is WorkState.READY and one.not_before > tx.now():
-            draft = WorkDraft(kind=one.kind, key=one.key, payload=one.payload, not_before=0, target=one.target)
+    for item in tx.work.list(Page(limit=100)):
+        if item.state is WorkState.READY and item.not_before > tx.now():
+            draft = WorkDraft(kind=item.kind, key=item.key, payload=item.payload, not_before=0, target=item.target)
             tx.work.enqueue(draft)
 
 
@@ -180,7 +180,7 @@ def test_a_denial_is_escalated_unless_nobody_could_grant_it(ward: Ward) -> None:
     ward.step()
     assert ward.waits() == [(Kind.RESTART, "shop")]
     assert ward.event(other).remediation_status == "escalated"
-    assert any("db: " in one and "approval cannot be requested" in one for one in ward.bench.notices())
+    assert any("db: " in notice and "approval cannot be requested" in notice for notice in ward.bench.notices())
     assert ward.bench.calls() == 0
 
 
@@ -196,7 +196,7 @@ def test_a_restart_that_did_not_help_is_put_before_a_person(ward: Ward) -> None:
 
 @pytest.mark.req("PLB-1", "PLB-5")
 def test_what_is_put_before_a_person_is_what_the_service_needs_and_its_grant_is_carried_out(ward: Ward) -> None:
-    """One of two replicas is down: a restart of the whole service would be asked for in vain."""
+    """One of two replicas is down, so an approval to restart the whole service would be void."""
     ward.bench.files.declare(fleet=a_fleet(a_service("shop", replicas=2)), policy=a_policy(Tier.AUTO, rate=(0, 3600)))
     ward.bench.substrate.boot("shop", replicas=2)
     ward.bench.clock.advance(1)
@@ -211,7 +211,7 @@ def test_what_is_put_before_a_person_is_what_the_service_needs_and_its_grant_is_
     ward.bench.look()
     ward.step()
     assert ward.bench.calls() == 1
-    assert not any("was not executed" in one for one in ward.bench.notices())
+    assert not any("was not executed" in notice for notice in ward.bench.notices())
 
 
 @pytest.mark.req("PLB-1", "REC-2")
@@ -251,7 +251,7 @@ def test_a_freeze_is_waited_out_and_an_old_event_is_only_told(ward: Ward) -> Non
     if ward.bench.store.health().dialect == "sqlite":
         ward.step()
         assert ward.event(seq).remediation_status == "too_old"
-        assert any("too old to act on" in one for one in ward.bench.notices())
+        assert any("too old to act on" in notice for notice in ward.bench.notices())
     assert ward.bench.calls() == 0
 
 
@@ -265,7 +265,7 @@ def test_an_event_that_grew_too_old_while_its_service_recovered_is_told_to_nobod
     ward.bench.policy(dataclasses.replace(a_policy(), options=Options(event_max_age_s=-1)))
     ward.step()
     assert ward.event(seq).remediation_status == "recovered"
-    assert not any("too old" in one for one in ward.bench.notices())
+    assert not any("too old" in notice for notice in ward.bench.notices())
 
 
 @pytest.mark.req("RUN-2", "PLB-1")
@@ -276,7 +276,7 @@ def test_a_step_that_somebody_else_took_over_meanwhile_asks_for_nothing(
     seq = ward.told()
 
     def claim(holder: str) -> Sequence[WorkItem]:
-        return ward.bench.store.transact("claim", lambda tx: tx.work.claim(holder, [TRIAGE], 1, 1))  # lapses at once
+        return ward.bench.store.transact("claim", lambda tx: tx.work.claim(holder, [TRIAGE], 1, 1))  # expires at once
 
     look_at = ward.bench.sightings.look_at
 
@@ -365,7 +365,7 @@ def test_pressure_never_acts_people_are_told_and_asked_to_look_into_it(ward: War
         ("notify", "told"), ("escalate", "escalated for approval"), ("end", "escalated")
     ]  # fmt: skip
     assert ward.waits() == [(Kind.INVESTIGATE, "shop")]
-    assert any("the disk is 97 % full" in one for one in ward.bench.notices())
+    assert any("the disk is 97 % full" in notice for notice in ward.bench.notices())
     [asked] = ward.bench.approvals()
     ward.bench.desk.grant(asked.seq, by="ada", reason="on it")
     ward.bench.look()
@@ -402,7 +402,7 @@ def test_the_third_failure_in_a_row_is_put_before_a_person_once(ward: Ward) -> N
     numbers = [ward.told(starts_at=(number + 1) * 1_000_000) for number in range(4)]
     ward.step()
     assert ward.waits().count((Kind.FAILURE_GAP, "shop")) == 1
-    [gap] = [one for one in ward.bench.approvals() if one.request.kind == Kind.FAILURE_GAP]
+    [gap] = [approval for approval in ward.bench.approvals() if approval.request.kind == Kind.FAILURE_GAP]
     linked = [seq for seq in numbers if gap.id in str(ward.event(seq).remediation_log)]
     assert len(linked) >= 1
     ward.bench.desk.grant(gap.seq, by="ada", reason="on it")
@@ -411,7 +411,7 @@ def test_the_third_failure_in_a_row_is_put_before_a_person_once(ward: Ward) -> N
     assert ward.bench.calls() == 0
 
 
-# ---------------------------------------------------------------------------------------------- playbooks of one's own
+# ---------------------------------------------------------------------------------------------------- custom playbooks
 @pytest.mark.req("PLB-4", "PLB-6")
 def test_a_playbook_of_the_deployment_answers_instead_of_the_shipped_one(ward: Ward) -> None:
     steps = (
@@ -494,7 +494,7 @@ def test_a_playbook_in_python_that_asks_for_what_is_none_ends_and_people_are_tol
     assert ward.bench.calls() <= 1, "a playbook may request only one action"
     assert ward.waits() == []
     told = ward.bench.store.read(lambda tx: tx.journal.list(Page(kind="notice", limit=500)))
-    assert any(why in one.summary for one in told)
+    assert any(why in entry.summary for entry in told)
 
 
 # ------------------------------------------------------------------------------------------------ killed anywhere
@@ -535,11 +535,11 @@ def test_killed_after_any_transaction_it_goes_on_and_does_nothing_twice(ward: Wa
     assert event.remediation_status in ("succeeded", "recovered")
     assert ward.bench.calls() == 1
     assert len(ward.bench.records()) == 1
-    places = [one["step"] for one in event.remediation_log if "step" in one]
+    places = [step["step"] for step in event.remediation_log if "step" in step]
     assert places == sorted(set(places)), "no step is written down twice"
 
 
-# ------------------------------------------------------------------------------------------------ what else it rests on
+# -------------------------------------------------------------------------------------------------------- preconditions
 @pytest.mark.req("PLB-1", "DWH-4")
 def test_a_watch_that_another_took_the_place_of_counts_as_that_one(ward: Ward) -> None:
     ward.bench.substrate.crash("shop", 0)
@@ -565,7 +565,7 @@ def test_a_watch_that_another_took_the_place_of_counts_as_that_one(ward: Ward) -
 @pytest.mark.req("REC-11", "PLB-1")
 def test_what_it_depends_on_is_looked_at_anew_and_waited_for(ward: Ward) -> None:
     ward.bench.files.declare(fleet=a_fleet(a_service("shop", depends_on=("db",)), a_service("db")))
-    ward.bench.sightings.look([a_service("db")])  # it was well when it was last looked at
+    ward.bench.sightings.look([a_service("db")])  # it was healthy at its last observation
     ward.bench.substrate.crash("shop", 0)
     ward.bench.substrate.crash("db", 0)
     seq = ward.told()

@@ -1,4 +1,4 @@
-"""What a pass needs and does not ask for: rows of failures, dependencies, substrates that nobody can see."""
+"""Deferred proposals: failure streaks, dependencies, rejections and unobserved substrates."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def broken(bench: Bench) -> Bench:
 
 @pytest.fixture
 def timed(sqlite: Database) -> Bench:
-    """Where the store goes by the clock that a test moves."""
+    """SQLite only, where the test controls the clock."""
     return with_a_broken_one(Bench(sqlite.open(), sqlite.clock))
 
 
@@ -57,10 +57,10 @@ def fail(bench: Bench, times: int) -> None:
 
 
 def notices(bench: Bench, word: str) -> list[str]:
-    return [one for one in bench.notices() if word in one]
+    return [notice for notice in bench.notices() if word in notice]
 
 
-# ------------------------------------------------------------------------------------------------ rows of failures
+# ------------------------------------------------------------------------------------------------- failure streaks
 @pytest.mark.req("REC-6")
 def test_three_failures_in_a_row_are_told_once_and_then_it_is_left_alone_for_growing_pauses(timed: Bench) -> None:
     fail(timed, 2)
@@ -75,13 +75,13 @@ def test_three_failures_in_a_row_are_told_once_and_then_it_is_left_alone_for_gro
         timed.clock.advance(1)
         assert once(timed) == 1
     assert len(notices(timed, "in a row")) == 1
-    assert {one.severity for one in journal(timed) if "in a row" in one.summary} == {"critical"}
+    assert {entry.severity for entry in journal(timed) if "in a row" in entry.summary} == {"critical"}
 
 
 @pytest.mark.req("REC-6")
 def test_the_third_failure_is_told_in_the_transaction_that_writes_it(broken: Bench) -> None:
     fail(broken, 3)
-    [told] = [one for one in journal(broken) if "in a row" in one.summary]
+    [told] = [entry for entry in journal(broken) if "in a row" in entry.summary]
     assert (told.severity, told.subject, told.topic) == ("critical", "lone", "notice")
     assert (told.detail["incident"], told.detail["failures"]) == ("repeated_failure", 3)
     assert once(broken) == 0
@@ -111,7 +111,7 @@ def test_what_is_held_says_until_when_and_leaves_no_decision(broken: Bench) -> N
         broken.look()
     report = broken.look()
     standing = broken.reconciler.standings()["lone"]
-    last = max(one.at for one in broken.executions())
+    last = max(execution.at for execution in broken.executions())
     assert (standing.code, standing.until) == ("backing_off", last + int(INTERVAL_S * SECOND))
     assert str(rfc3339(standing.until)) in standing.reason
     assert (report.held, report.proposed, len(broken.decisions())) == (1, 0, decided)
@@ -208,7 +208,7 @@ def test_a_service_waits_for_what_it_depends_on_and_says_so(chain: Bench) -> Non
     chain.act()
     chain.settle_down(2)
     assert chain.substrate.instances("web") == {0: True, 1: True}
-    assert [one.request.target for one in reversed(chain.records())] == ["db", "web"]
+    assert [record.request.target for record in reversed(chain.records())] == ["db", "web"]
 
 
 @pytest.mark.req("REC-11")
@@ -229,8 +229,8 @@ def test_everything_starts_in_the_order_of_its_dependencies(bench: Bench) -> Non
         fleet=a_fleet(a_service("a", depends_on=("b",)), a_service("b", depends_on=("c",)), a_service("c"))
     )
     bench.settle_down(6)
-    assert [one.request.target for one in reversed(bench.records())] == ["c", "b", "a"]
-    assert {one.state for one in bench.records()} == {OutboxState.SUCCEEDED}
+    assert [record.request.target for record in reversed(bench.records())] == ["c", "b", "a"]
+    assert {record.state for record in bench.records()} == {OutboxState.SUCCEEDED}
 
 
 @pytest.mark.req("REC-11", "PRO-1")
@@ -254,7 +254,7 @@ def test_a_dependency_under_repair_holds_the_call_until_it_is_repaired(chain: Be
     chain.look()
     assert len(chain.records()) == 2
     chain.act()
-    assert {one.request.target: one.state for one in chain.records()} == {
+    assert {record.request.target: record.state for record in chain.records()} == {
         "db": OutboxState.SUCCEEDED,
         "web": OutboxState.PREPARED,
     }
@@ -298,11 +298,11 @@ def test_a_targeted_pass_acts_on_its_services_alone(bench: Bench) -> None:
     report = bench.reconciler.run_for({"web", "unknown"}, bench.fence("fleet_reconciler"))
     assert report is not None
     assert (report.targets, report.services, len(report.prepared)) == (("web",), 1, 1)
-    assert [one.request.target for one in bench.records()] == ["web"]
+    assert [record.request.target for record in bench.records()] == ["web"]
     assert bench.reconciler.standings()["web"].code == "prepared"
     assert bench.reconciler.standings()["api"].code == "as_declared"
     bench.settle_down(2)
-    assert [one.request.kind for one in bench.records()] == [Kind.RESTART, Kind.RESTART]
+    assert [record.request.kind for record in bench.records()] == [Kind.RESTART, Kind.RESTART]
 
 
 @pytest.mark.req("REC-7")
@@ -338,7 +338,7 @@ def test_a_targeted_pass_holds_without_healthy_evidence_and_while_the_plane_stop
     assert bench.reconciler.run_for({"web"}, bench.fence("fleet_reconciler")) is None
 
 
-# ------------------------------------------------------------------------------------------------ a person's no
+# --------------------------------------------------------------------------------------------------- rejections
 def asked_and_rejected(bench: Bench, hold_s: float) -> None:
     bench.policy(a_policy(Tier.APPROVAL_REQUIRED))
     bench.reconciler._restraint = ProposalFilter(bench.store, interval_s=INTERVAL_S, rejected_hold_s=hold_s)
@@ -383,5 +383,8 @@ def test_another_service_and_another_action_are_asked_all_the_same(sqlite: Datab
     asked_and_rejected(bench, hold_s=600)
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2, desired=DesiredState.STOPPED), a_service("db")))
     bench.look()
-    kinds = {(one.request.kind, one.request.target) for one in bench.store.read(lambda tx: tx.approvals.list(Page()))}
+    kinds = {
+        (approval.request.kind, approval.request.target)
+        for approval in bench.store.read(lambda tx: tx.approvals.list(Page()))
+    }
     assert {("stop_service", "web"), ("start_service", "db")} <= kinds

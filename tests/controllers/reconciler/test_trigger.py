@@ -1,4 +1,4 @@
-"""Exits that are told make targeted passes: together where they come together, and none is lost."""
+"""Reported exits trigger targeted passes. Simultaneous ones share a pass, and none is lost."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.controllers.conftest import Bench
 
 @pytest.fixture
 def push(bench: Bench) -> ReconcileTrigger:
-    """Three services run and were looked at once."""
+    """Three services run and have been observed once."""
     bench.files.declare(fleet=a_fleet(*(a_service(name) for name in ("api", "db", "lone"))))
     for name in ("api", "db", "lone"):
         bench.substrate.boot(name)
@@ -26,7 +26,7 @@ def push(bench: Bench) -> ReconcileTrigger:
 def targets(bench: Bench) -> list[list[str]]:
     """Of the targeted passes that did something, oldest first."""
     reports = bench.store.read(lambda tx: tx.reports.list(Page(limit=100)))
-    return [list(one.body["targets"]) for one in reversed(reports) if one.body["targets"]]
+    return [list(report.body["targets"]) for report in reversed(reports) if report.body["targets"]]
 
 
 @pytest.mark.req("REC-7")

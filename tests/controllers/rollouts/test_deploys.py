@@ -1,4 +1,4 @@
-"""Deploys and rollbacks through the whole protocol: what asks for them, what settles them, what is written down."""
+"""Deploys and rollbacks through the action protocol: proposal, settlement and version history."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ __all__ = ["sqlite"]  # the fixture
 
 @pytest.fixture
 def rolling_here(sqlite: Database) -> Bench:
-    """The same on SQLite, whose time is ours to move."""
+    """The same on SQLite, with a manual clock."""
     made = Bench(sqlite.open(), sqlite.clock)
     made.substrate.boot("web", 2, version="1.0")
     declare(made, "1.1")
@@ -53,7 +53,7 @@ def history(bench: Bench) -> list[RanVersion]:
 
 
 def ask(bench: Bench, kind: Kind, version: str, **fields: Any) -> OutboxRecord:
-    """A person's rollout, carried out."""
+    """Execute a manual rollout."""
     service = bench.files.current().fleet.services["web"]
     at = bench.store.read(lambda tx: tx.now())
     request = a_request(
@@ -82,7 +82,7 @@ def test_another_declared_version_is_deployed_once_watched_and_written_down(roll
     assert (decision.request.kind, decision.request.params) == (Kind.DEPLOY, {"version": "1.1"})
     assert decision.request.reason == "version 1.0 runs, 1.1 is declared"
     assert record.state is OutboxState.SUCCEEDED
-    [watch] = rolling.store.read(lambda tx: [one for one in tx.work.list(_page()) if one.kind == "deploy_watch"])
+    [watch] = rolling.store.read(lambda tx: [item for item in tx.work.list(_page()) if item.kind == "deploy_watch"])
     assert watch.payload["kind"] == Kind.DEPLOY
     [ran] = history(rolling)
     assert (ran.version, ran.before, ran.kind, ran.complete, ran.action_seq) == (
@@ -116,7 +116,7 @@ def test_a_deploy_waits_for_a_person_while_repairs_go_on_in_the_version_that_run
 
 @pytest.mark.req("REC-3")
 def test_what_is_down_and_may_not_be_restarted_any_more_gets_the_declared_version(rolling: Bench) -> None:
-    """The version may be what ails it: without this, declaring the cure would do nothing."""
+    """The version may be the cause, so declaring a fixed one has to take effect."""
     rolling.policy(a_policy(Tier.AUTO, *_rules(Kind.RESTART, Tier.FORBIDDEN)))
     for index in (0, 1):
         rolling.substrate.crash("web", index)
@@ -180,7 +180,7 @@ def test_what_a_person_rolled_back_is_not_deployed_again_until_another_version_i
     declare(rolling, "1.2")
     rolling.settle_down()
     assert rolling.substrate.versions("web") == {0: "1.2", 1: "1.2"}
-    assert [(one.kind, one.version, one.before) for one in history(rolling)] == [
+    assert [(entry.kind, entry.version, entry.before) for entry in history(rolling)] == [
         (Kind.DEPLOY, "1.2", "1.0"),
         (Kind.ROLLBACK, "1.0", "1.1"),
         (Kind.DEPLOY, "1.1", "1.0"),

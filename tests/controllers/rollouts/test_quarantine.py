@@ -1,4 +1,4 @@
-"""Versions that do not come up, or fall again after their repair: set aside, and gone back from, through policy."""
+"""A version that does not start, or fails again after a repair, is quarantined and rolled back under policy."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ __all__ = ["sqlite"]  # the fixture
 
 @pytest.fixture
 def world(sqlite: Database) -> Watched:
-    """Nothing runs yet, on SQLite, whose time is ours to move."""
+    """Nothing runs yet, on SQLite, with a manual clock."""
     return Watched(Bench(sqlite.open(), sqlite.clock))
 
 
@@ -38,14 +38,14 @@ def test_a_version_that_does_not_come_up_goes_back_and_touches_no_further_replic
     failed = world.newest()
     assert (failed.kind, failed.status, failed.version) == (Kind.DEPLOY, WatchStatus.FAILED, "1.1")
     assert "did not come up" in failed.reason
-    assert [one.version for one in world.quarantines()] == ["1.1"]
+    assert [quarantine.version for quarantine in world.quarantines()] == ["1.1"]
     world.bench.watch()
     world.pass_by(1)
     assert (world.rollbacks(), world.versions()) == (1, {"1.0"})
     world.run_out()
     world.pass_by()
-    deploys = [one for one in world.bench.decisions() if one.request.kind == Kind.DEPLOY]
-    assert [one.request.params["version"] for one in deploys] == ["1.1"]
+    deploys = [decision for decision in world.bench.decisions() if decision.request.kind == Kind.DEPLOY]
+    assert [deploy.request.params["version"] for deploy in deploys] == ["1.1"]
     assert world.standing() == "version_quarantined"
 
 
@@ -63,7 +63,7 @@ def test_a_rollback_whose_version_does_not_come_up_sets_it_aside_and_goes_nowher
     world.pass_by(1)
     assert world.newest().kind == Kind.ROLLBACK
     assert world.newest().follow_up == "a notice was logged"
-    assert {one.version for one in world.quarantines()} == {"1.1", "2.0"}
+    assert {quarantine.version for quarantine in world.quarantines()} == {"1.1", "2.0"}
     world.run_out()
     assert world.rollbacks() == 1
 
@@ -76,7 +76,7 @@ def test_a_deploy_that_is_cut_off_puts_its_version_on_trial(world: Watched) -> N
     world.declare("1.1")
     world.bench.look()
     world.bench.act()
-    [deploy] = [one for one in world.bench.records() if one.request.kind == Kind.DEPLOY]
+    [deploy] = [record for record in world.bench.records() if record.request.kind == Kind.DEPLOY]
     assert (deploy.state, world.versions()) == (OutboxState.FAILED, {"1.0", "1.1"})
     trial = world.newest()
     assert (trial.kind, trial.version, trial.changes_version) == (Kind.DEPLOY, "1.1", True)
@@ -102,7 +102,7 @@ def test_a_version_that_falls_again_after_its_repair_fails_at_once(world: Watche
         for index in (0, 1):
             world.bench.substrate.crash("app", index)
         world.pass_by(1)
-    failed = next(one for one in world.watches() if one.status is WatchStatus.FAILED)
+    failed = next(watch for watch in world.watches() if watch.status is WatchStatus.FAILED)
     assert (failed.kind, failed.changes_version, failed.version) == (Kind.RESTART, True, "1.1")
     world.bench.watch()
     assert world.rollbacks() == 1
@@ -145,7 +145,7 @@ def test_a_replica_that_does_not_tell_its_version_yet_is_no_sign_that_the_bad_on
 
 
 def asked_to_start(world: Watched) -> Admission:
-    """A person's own request to start it, at the gate."""
+    """Admit a manual start."""
     bench = world.bench
     service = bench.files.current().fleet.services["app"]
     seen = bench.sightings.look_at(service)
@@ -173,7 +173,10 @@ def test_a_start_does_not_bring_back_a_version_in_quarantine_that_ran_before_the
     world.bench.clock.advance(20)
     world.breaks()
     world.poll()
-    assert ([one.version for one in world.quarantines()], world.rollbacks()) == (["1.1"], 0)  # none was ever verified
+    assert ([quarantine.version for quarantine in world.quarantines()], world.rollbacks()) == (
+        ["1.1"],
+        0,
+    )  # none was ever verified
     stopped(world, "1.1")
     world.declare("1.2", desired=DesiredState.RUNNING)
     world.pass_by()

@@ -1,4 +1,4 @@
-"""A restore ends every request that waits.  No pass asks for a watch's rollback again, so its watch has to."""
+"""A restore ends all pending requests, so a watch must request its rollback again."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ __all__ = ["sqlite", "world"]  # the fixtures
 def test_a_rollback_that_waited_for_a_person_is_asked_for_again_after_the_release(world: Watched) -> None:
     def asked() -> list[ApprovalState]:
         world.poll(90)
-        return sorted(one.status for one in world.bench.approvals() if one.request.kind == Kind.ROLLBACK)
+        return sorted(approval.status for approval in world.bench.approvals() if approval.request.kind == Kind.ROLLBACK)
 
     on_trial(world)
     world.bench.policy(a_policy(Tier.APPROVAL_REQUIRED))

@@ -1,4 +1,4 @@
-"""The watch of a count that follows load: what its failure asks for, and when."""
+"""The watch after an automatic scale-up: when its failure causes a scale-back."""
 
 from __future__ import annotations
 
@@ -38,14 +38,14 @@ def test_a_failed_growth_goes_back_after_the_cooldown_and_never_touches_the_vers
     bench.watch()
     back = world.intents()[0]
     assert (back.intent.operation, back.intent.desired_replicas) == (IntentOperation.ROLLBACK, 2)
-    [decision] = [one for one in bench.decisions() if one.request.source == Source.DEPLOY_WATCH]
+    [decision] = [decision for decision in bench.decisions() if decision.request.source == Source.DEPLOY_WATCH]
     assert (decision.request.kind, decision.request.params) == (Kind.SCALE, {"replicas": 2})
     for index in range(4):
         bench.substrate.heal("web", index)
     bench.look()
     bench.act()
     assert world.count() == 2
-    assert all(one.request.kind != Kind.ROLLBACK for one in bench.decisions())
+    assert all(decision.request.kind != Kind.ROLLBACK for decision in bench.decisions())
     assert bench.store.read(lambda tx: tx.quarantines.standing()) == []
 
 
@@ -65,8 +65,8 @@ def test_the_unit_says_whether_a_failed_growth_is_taken_back(sqlite: Database, u
     for seconds in (20, 301):
         bench.clock.advance(seconds)
         bench.watch()
-    assert [one.intent.desired_replicas for one in world.intents()] == ([2, 3] if back else [3])
-    assert any("override set web --replicas 2" in one for one in bench.notices()) is not back
+    assert [intent.intent.desired_replicas for intent in world.intents()] == ([2, 3] if back else [3])
+    assert any("override set web --replicas 2" in notice for notice in bench.notices()) is not back
 
 
 @pytest.mark.req("DWH-8")

@@ -1,4 +1,4 @@
-"""Watches through the whole protocol: what begins one, what it sees, how it ends, and what follows."""
+"""Watches through the action protocol: start, probes, verdict and follow-up."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ __all__ = ["sqlite"]  # the fixture
 
 @pytest.fixture
 def world(sqlite: Database) -> Watched:
-    """Nothing runs yet, on SQLite, whose time is ours to move."""
+    """Nothing runs yet, on SQLite, with a manual clock."""
     return Watched(Bench(sqlite.open(), sqlite.clock))
 
 
 def on_trial(world: Watched) -> None:
-    """A version that is known to be good runs, and the next one, which is down: its watch has not looked yet."""
+    """A verified version is replaced by one that is down, and the new watch has not probed yet."""
     world.verified("1.0")
     sick(world, "1.1")
 
@@ -62,7 +62,7 @@ def test_a_watch_looks_every_poll_until_its_deadline_and_only_then_says_success(
     world.poll()
     ended = world.newest()
     assert (ended.status, ended.made, ended.proven) == (WatchStatus.SUCCESS, 20, True)
-    assert len(ended.probes) == 1  # equal looks are told once
+    assert len(ended.probes) == 1  # equal probes are stored once
     assert world.poll() == 0
 
 
@@ -75,7 +75,7 @@ def test_a_start_that_evidence_settled_proves_the_version_that_is_seen_to_run(wo
     world.pass_by(1)
     world.bench.watch()
     begun = world.newest()
-    assert (begun.kind, begun.version) == (Kind.START, "")  # nobody was told what was started
+    assert (begun.kind, begun.version) == (Kind.START, "")  # the started version was not reported
     world.run_out()
     ended = world.newest()
     assert (ended.status, ended.version, ended.proven) == (WatchStatus.SUCCESS, "1.0", True)
@@ -89,7 +89,7 @@ def test_a_broken_version_is_rolled_back_to_the_verified_one_and_not_deployed_ag
     assert (failed.status, failed.version, failed.from_version) == (WatchStatus.FAILED, "1.1", "1.0")
     [held] = world.quarantines()
     assert (held.version, held.watch_seq) == ("1.1", failed.seq)
-    [decision] = [one for one in world.bench.decisions() if one.request.kind == Kind.ROLLBACK]
+    [decision] = [decision for decision in world.bench.decisions() if decision.request.kind == Kind.ROLLBACK]
     assert (decision.verdict, decision.request.source) == (Verdict.ALLOW, Source.DEPLOY_WATCH)
     assert decision.request.params == {"version": "1.0"}
     world.bench.act()
@@ -99,7 +99,7 @@ def test_a_broken_version_is_rolled_back_to_the_verified_one_and_not_deployed_ag
         world.poll(60)
     assert world.standing() == "version_quarantined"
     assert (world.versions(), world.rollbacks()) == ({"1.0"}, 1)
-    assert sum(one.request.kind == Kind.DEPLOY for one in world.bench.records()) == 1
+    assert sum(record.request.kind == Kind.DEPLOY for record in world.bench.records()) == 1
 
 
 def freeze(world: Watched, *, on: bool) -> None:
@@ -122,7 +122,7 @@ def test_a_rollback_that_a_freeze_holds_is_asked_for_once_it_is_lifted(world: Wa
     world.breaks()
     for _ in range(3):
         world.poll(3_000)  # longer than anything else is waited for
-    failed = next(one for one in world.watches() if one.version == "1.1")
+    failed = next(watch for watch in world.watches() if watch.version == "1.1")
     assert (failed.status, failed.follow_up, world.rollbacks()) == (WatchStatus.FAILED, "pending", 0)
     freeze(world, on=False)
     world.poll()
@@ -140,7 +140,7 @@ def test_a_freeze_of_more_than_a_day_leaves_a_rollback_to_people(world: Watched)
     world.breaks()
     world.poll()
     world.poll(86_401)
-    assert any("no action is taken: abandoned after" in one for one in world.bench.notices())
+    assert any("no action is taken: abandoned after" in notice for notice in world.bench.notices())
     freeze(world, on=False)
     world.poll()
     assert world.rollbacks() == 0
@@ -158,7 +158,9 @@ def test_under_a_policy_that_asks_the_rollback_waits_and_people_are_told(world: 
     [approval] = world.bench.approvals()
     assert (approval.status, approval.request.kind) == (ApprovalState.PENDING, Kind.ROLLBACK)
     assert world.versions() == {"1.1"}
-    assert any("waits for approval" in one and "rollback of app to 1.0" in one for one in world.bench.notices())
+    assert any(
+        "waits for approval" in notice and "rollback of app to 1.0" in notice for notice in world.bench.notices()
+    )
 
 
 @pytest.mark.req("DWH-5", "DWH-2")
@@ -168,7 +170,7 @@ def test_without_a_verified_version_people_are_told_and_nothing_is_done(world: W
     assert world.newest().status is WatchStatus.FAILED
     assert (world.rollbacks(), world.versions()) == (0, {"1.1"})
     assert "no other version of app was verified healthy here" in world.newest().follow_up
-    assert any("no action is taken:" in one for one in world.bench.notices())
+    assert any("no action is taken:" in notice for notice in world.bench.notices())
 
 
 @pytest.mark.req("DWH-5")
@@ -194,7 +196,7 @@ def test_it_goes_back_to_the_last_version_that_was_good_and_past_the_ones_that_w
     world.pass_by()
     world.run_out()
     broken(world, "1.2")
-    asked = [one.request.params for one in world.bench.decisions() if one.request.kind == Kind.ROLLBACK]
+    asked = [decision.request.params for decision in world.bench.decisions() if decision.request.kind == Kind.ROLLBACK]
     assert asked == [{"version": "1.0"}, {"version": "1.0"}]
 
 
@@ -208,7 +210,7 @@ def test_a_failed_watch_of_a_restart_never_touches_the_version(world: Watched) -
     world.poll()
     world.breaks()
     world.poll()
-    restart = next(one for one in world.watches() if one.kind == Kind.RESTART)
+    restart = next(watch for watch in world.watches() if watch.kind == Kind.RESTART)
     assert restart.status is WatchStatus.FAILED
     assert (world.rollbacks(), world.quarantines()) == (0, [])
 
@@ -223,7 +225,7 @@ def test_no_observation_is_no_verdict_and_never_a_rollback(world: Watched) -> No
     world.run_out()
     assert world.newest().status is WatchStatus.UNOBSERVED
     assert (world.rollbacks(), world.quarantines(), world.newest().usable) == (0, [], 0)
-    assert any("had no usable observation" in one for one in world.bench.notices())
+    assert any("had no usable observation" in notice for notice in world.bench.notices())
 
 
 @pytest.mark.req("DWH-4", "DWH-8")
@@ -271,7 +273,7 @@ def test_a_repair_while_a_version_is_on_trial_does_not_hide_that_it_fell(world: 
         world.bench.substrate.crash("app", index)
     world.pass_by(1)  # restarted before the watch has looked again
     assert set(world.bench.substrate.instances("app").values()) == {True}
-    deploy = next(one for one in world.watches() if one.kind == Kind.DEPLOY)
+    deploy = next(watch for watch in world.watches() if watch.kind == Kind.DEPLOY)
     assert (deploy.status, deploy.follow_up) == (WatchStatus.FAILED, "pending")
     world.bench.watch()
     assert world.rollbacks() == 1
@@ -317,9 +319,9 @@ def test_a_version_whose_replicas_fall_in_turns_fails_its_watch_at_the_first_tha
         "each fell once, and was repaired"
     )
     falls(world, 0, 10)
-    failed = next(one for one in world.watches() if one.status is WatchStatus.FAILED)
+    failed = next(watch for watch in world.watches() if watch.status is WatchStatus.FAILED)
     assert (failed.version, failed.changes_version) == ("1.1", True)
-    assert [one.version for one in world.quarantines()] == ["1.1"]
+    assert [quarantine.version for quarantine in world.quarantines()] == ["1.1"]
     world.poll()
     assert world.rollbacks() == 1
 
@@ -332,7 +334,7 @@ def test_replicas_that_fall_in_turns_do_not_hide_each_others_falls(world: Watche
     for _ in range(16):  # backoff spaces the repairs out
         falls(world, 0, 10)
         falls(world, 1, 10)
-    told = [one for one in world.bench.notices() if "failed 3 times in a row" in one]
+    told = [notice for notice in world.bench.notices() if "failed 3 times in a row" in notice]
     assert len(told) >= 1
 
 
@@ -344,7 +346,7 @@ def test_a_replica_that_falls_once_is_no_failure_of_another_ones_repair(world: W
     falls(world, 0, 10)
     falls(world, 1, 10)
     falls(world, 0, 301)
-    assert [one.status for one in world.watches() if one.status is WatchStatus.FAILED] == []
+    assert [watch.status for watch in world.watches() if watch.status is WatchStatus.FAILED] == []
 
 
 @pytest.mark.req("DWH-1")
@@ -406,11 +408,11 @@ def test_whoever_dies_before_a_follow_up_is_written_down_tells_people_once(world
         world.poll(90)
     world.poll(90)
     assert died == ["watch_followed"]
-    assert sum("rollback of app to 1.0 goes ahead" in one for one in world.bench.notices()) == 1
+    assert sum("rollback of app to 1.0 goes ahead" in notice for notice in world.bench.notices()) == 1
 
 
 def lost_on_the_way(world: Watched, times: int) -> None:
-    """The next rollbacks never arrive, and nobody hears so: evidence says later that they were not done."""
+    """The next rollback calls are lost, and are later settled as not executed."""
     world.bench.substrate._deliver = lambda _: Delivery(answer=Heard.LOST, lands=False)
     for _ in range(times):
         world.bench.act()
@@ -426,9 +428,9 @@ def test_a_rollback_that_was_lost_on_the_way_is_asked_for_anew_and_done_once(wor
     world.verified("1.0")
     broken(world)
     lost_on_the_way(world, 1)
-    states = [one.state for one in world.bench.records() if one.request.kind == Kind.ROLLBACK]
+    states = [record.state for record in world.bench.records() if record.request.kind == Kind.ROLLBACK]
     assert states == [OutboxState.PREPARED, OutboxState.FAILED]
-    assert len({one.key for one in world.bench.records()}) == len(world.bench.records())
+    assert len({record.key for record in world.bench.records()}) == len(world.bench.records())
     world.bench.act()
     assert world.versions() == {"1.0"}
     for _ in range(4):
@@ -444,7 +446,7 @@ def test_a_rollback_whose_authorisation_lapsed_while_no_plane_ran_is_asked_for_a
     world.bench.clock.advance(3000)
     world.bench.act()
     world.bench.watch()
-    states = [one.state for one in world.bench.records() if one.request.kind == Kind.ROLLBACK]
+    states = [record.state for record in world.bench.records() if record.request.kind == Kind.ROLLBACK]
     assert states == [OutboxState.PREPARED, OutboxState.ABANDONED]
     world.bench.act()
     assert world.versions() == {"1.0"}
@@ -468,7 +470,7 @@ def test_a_rollback_that_ends_before_its_follow_up_is_written_down_is_asked_for_
     world.bench.store.transact = another_thread_ends_it  # type: ignore[method-assign]
     world.poll(90)
     world.poll(1)
-    states = [one.state for one in world.bench.records() if one.request.kind == Kind.ROLLBACK]
+    states = [record.state for record in world.bench.records() if record.request.kind == Kind.ROLLBACK]
     assert states == [OutboxState.PREPARED, OutboxState.ABANDONED]
     world.bench.act()
     assert world.versions() == {"1.0"}
@@ -479,13 +481,13 @@ def test_a_granted_rollback_that_was_lost_on_the_way_is_put_before_a_person_anew
     on_trial(world)
     world.bench.policy(a_policy(Tier.APPROVAL_REQUIRED))
     world.poll(90)
-    [first] = [one for one in world.bench.approvals() if one.request.kind == Kind.ROLLBACK]
+    [first] = [approval for approval in world.bench.approvals() if approval.request.kind == Kind.ROLLBACK]
     world.bench.desk.grant(first.seq, by="ada", reason="yes")
     world.bench.look()
     world.bench.worker.run()
     lost_on_the_way(world, 1)
-    asked = [one for one in world.bench.approvals() if one.request.kind == Kind.ROLLBACK]
-    assert sorted(one.status for one in asked) == [ApprovalState.CLOSED, ApprovalState.PENDING]
+    asked = [approval for approval in world.bench.approvals() if approval.request.kind == Kind.ROLLBACK]
+    assert sorted(entry.status for entry in asked) == [ApprovalState.CLOSED, ApprovalState.PENDING]
     assert world.versions() == {"1.1"}
 
 
@@ -495,7 +497,7 @@ def test_a_rollback_of_which_nothing_comes_again_and_again_is_left_to_people(wor
     broken(world)
     lost_on_the_way(world, 4)
     assert world.rollbacks() == 3
-    assert any("gave up after 3 rollbacks to 1.0" in one for one in world.bench.notices())
+    assert any("gave up after 3 rollbacks to 1.0" in notice for notice in world.bench.notices())
     world.bench.act()
     assert world.versions() == {"1.1"}
 
@@ -594,7 +596,7 @@ def test_repairs_after_which_it_fell_again_make_a_row_and_escalate_at_the_third(
         world.poll(21)
     world.bench.substrate.crash("app", 0)
     world.poll(16)
-    told = [one for one in world.bench.notices() if "failed 3 times in a row" in one]
+    told = [notice for notice in world.bench.notices() if "failed 3 times in a row" in notice]
     assert len(told) == 1
     calls = world.bench.calls()
     world.pass_by(1)
@@ -624,7 +626,7 @@ def test_a_repair_that_lasted_ends_the_row(world: Watched) -> None:
     world.bench.substrate.crash("app", 0)
     world.poll(20)
     failing = world.bench.store.read(lambda tx: tx.executions.failing(["app"], 0))
-    assert [one.count for one in failing] == [1]
+    assert [entry.count for entry in failing] == [1]
 
 
 @pytest.mark.req("DWH-6", "REC-13", "AUT-8")
@@ -649,8 +651,10 @@ def test_a_declared_count_is_not_watched(world: Watched) -> None:
     world.pass_by()
     world.declare("1.0", replicas=3)
     world.pass_by()
-    assert [one.kind for one in world.watches()] == [Kind.START]
-    assert any(one.request.kind == Kind.SCALE and one.state is OutboxState.SUCCEEDED for one in world.bench.records())
+    assert [watch.kind for watch in world.watches()] == [Kind.START]
+    assert any(
+        record.request.kind == Kind.SCALE and record.state is OutboxState.SUCCEEDED for record in world.bench.records()
+    )
 
 
 @pytest.mark.req("DWH-1", "DWH-2", "DWH-7", "REC-5")
@@ -676,7 +680,7 @@ def test_the_same_on_both_databases(bench: Bench, database: Database) -> None:
     assert ended().status is WatchStatus.FAILED
     bench.act()
     assert world.versions() == {"1.0"}
-    assert [one.version for one in world.quarantines()] == ["1.1"]
+    assert [quarantine.version for quarantine in world.quarantines()] == ["1.1"]
     seq = world.bench.store.read(lambda tx: tx.quarantines.of_service("app", 5))[0].seq
     bench.store.transact("clear", lambda tx: tx.quarantines.clear(seq, by="ada", note="mended"))
     with pytest.raises(Exception, match="cleared already"):

@@ -1,4 +1,4 @@
-"""Durable steps: done, retried with backoff, buried when hopeless, and never taken twice."""
+"""Work items are completed, retried with backoff or dead-lettered, and never claimed twice."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Gauges of this process answer for whom they are defined, with value and time together; unset is no data."""
+"""In-process gauges return value and time together for their services. An unset gauge is no data."""
 
 from __future__ import annotations
 
@@ -40,7 +40,11 @@ def fault(reading: signals.Reading) -> signals.SampleFault | None:
 def test_a_gauge_answers_for_its_own_service_and_unset_is_no_data() -> None:
     gauges: Any = signals.LocalGauges({"cpu": CPU})
     asked = [pair("web", "cpu"), pair("api", "cpu"), pair("web", "ram")]
-    assert [fault(one) for one in gauges.signal_values(asked, NOW).values()] == ["missing", "undefined", "undefined"]
+    assert [fault(reading) for reading in gauges.signal_values(asked, NOW).values()] == [
+        "missing",
+        "undefined",
+        "undefined",
+    ]
     gauges.set("web", "cpu", 71.5, NOW - 5)
     found = gauges.signal_values(asked, NOW)
     sample = found[pair("web", "cpu")]
@@ -73,7 +77,7 @@ def test_a_value_is_never_seen_with_anothers_time() -> None:
     torn = 0
     while not done.is_set():
         found = list(gauges.signal_values([pair("web", "a"), pair("web", "b")], NOW).values())
-        torn += len({(one.value, one.observed_at) for one in found if isinstance(one, signals.Sample)}) != 1
+        torn += len({(entry.value, entry.observed_at) for entry in found if isinstance(entry, signals.Sample)}) != 1
     writer.join()
     assert torn == 0
     last = gauges.signal_values([pair("web", "a")], NOW)[pair("web", "a")]
@@ -84,7 +88,7 @@ def test_a_value_is_never_seen_with_anothers_time() -> None:
 @pytest.mark.req("SGP-5", "SGP-2")
 def test_the_shipped_signals_are_there_only_for_a_named_service_and_of_the_first_source() -> None:
     shipped = shipped_signals("worker")
-    told = {name: (one.unit, one.scope, one.kind, one.services) for name, one in shipped.items()}
+    told = {name: (entry.unit, entry.scope, entry.kind, entry.services) for name, entry in shipped.items()}
     assert told == {
         "queue_depth": ("items", "fleet", "queue", ("worker",)),
         "consumer_lag": ("messages", "fleet", "queue", ("worker",)),
@@ -94,7 +98,7 @@ def test_the_shipped_signals_are_there_only_for_a_named_service_and_of_the_first
     assert document.definition("web", "queue_depth") is None
     assert with_shipped(SignalsDocument(), "").definitions == {}
     sourced = SignalsDocument(sources={"main": SourceSpec(name="main", url="http://127.0.0.1:1")})
-    assert {one.source for one in with_shipped(sourced, "worker").definitions.values()} == {"main"}
+    assert {definition.source for definition in with_shipped(sourced, "worker").definitions.values()} == {"main"}
     own = SignalsDocument(definitions={"queue_depth": CPU})
     assert with_shipped(own, "worker").definitions["queue_depth"] is CPU
 
@@ -135,7 +139,7 @@ def test_the_planes_own_queue_scales_its_worker_and_nobody_else(tmp_path: Path) 
         assert plane.store.read(lambda tx: tx.work.depth()) == (6, 8)
         plane.tick("fleet_reconciler")
         report: Any = plane.tick("fleet_autoscaler")
-        assert [(one.service, one.desired) for one in report.verdicts] == [("worker", 3)]
+        assert [(verdict.service, verdict.desired) for verdict in report.verdicts] == [("worker", 3)]
         assert plane.autoscaling.standing("other").code == "skip_metrics"  # type: ignore[union-attr]
     finally:
         plane.stop()

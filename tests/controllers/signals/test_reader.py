@@ -1,4 +1,4 @@
-"""Samples are read page by page: bounded, bound to the query's digest, each judged; what is missing is never zero."""
+"""Samples are read in bounded pages, tied to the query's digest and validated. A missing one is never zero."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def pages(source: Any, asked: SignalQuery, **over: Any) -> Iterator[SignalPage]:
 
 
 def codes(page: SignalPage) -> list[Rejection]:
-    return [one.code for one in page.rejections]
+    return [rejection.code for rejection in page.rejections]
 
 
 def fault(call: Callable[[], object]) -> str:
@@ -118,10 +118,10 @@ def test_pages_are_walked_in_order_to_the_end_each_of_the_size_that_was_asked_fo
     source = Catalogue(2_500)
     asked = query()
     found = list(pages(source, asked))
-    assert [len(one.samples) for one in found] == [1000, 1000, 500]
-    assert [one.number for one in found] == [0, 1, 2]
-    assert {one.query_digest for one in found} == {asked.digest()}
-    assert [one.service for page in found for one in page.samples] == [f"s{number}" for number in range(2_500)]
+    assert [len(entry.samples) for entry in found] == [1000, 1000, 500]
+    assert [entry.number for entry in found] == [0, 1, 2]
+    assert {entry.query_digest for entry in found} == {asked.digest()}
+    assert [sample.service for page in found for sample in page.samples] == [f"s{number}" for number in range(2_500)]
     assert found[-1].next_cursor == ""
     assert not found[-1].cut
 
@@ -151,11 +151,11 @@ def test_a_read_ends_at_its_most_items_and_says_that_it_was_cut() -> None:
     asked = query(page_size=10, max_items=25)
     source = Catalogue(100)
     found = list(pages(source, asked))
-    assert [len(one.samples) for one in found] == [10, 10, 5]
-    assert [one.cut for one in found] == [False, False, True]
+    assert [len(entry.samples) for entry in found] == [10, 10, 5]
+    assert [entry.cut for entry in found] == [False, False, True]
     assert found[-1].next_cursor == ""
     resumed = list(pages(source, asked, cursor=found[1].next_cursor))
-    assert [len(one.samples) for one in resumed] == [5]  # what was read before the cursor counts
+    assert [len(entry.samples) for entry in resumed] == [5]  # what was read before the cursor counts
     summing = Summing.of(asked)
     for page in found:
         summing.add(page)
@@ -237,7 +237,7 @@ def test_each_sample_that_is_not_believed_has_its_own_code_and_spoils_no_other(
         window_start=NOW - 60 * SECOND, sources=("shop-1",), services=("web",), kinds=(SignalKind.QUEUE,), **good
     )
     [page] = pages(Catalogue(3, made.__getitem__), asked)
-    assert [(one.index, one.code) for one in page.rejections] == [(1, expected)]
+    assert [(rejection.index, rejection.code) for rejection in page.rejections] == [(1, expected)]
     assert page.rejections[0].reason
     assert page.samples == (made[0], made[2])
 
@@ -254,7 +254,7 @@ def test_a_sequence_has_to_grow_and_the_guard_is_bounded() -> None:
     made = [sent(source=name, sequence=number) for name, number in numbers]
     caps = SignalCaps(guard_sources=2)
     [page] = reader(Catalogue(len(made), made.__getitem__), caps=caps).pages(query(), NOW, Everything())
-    found = [(one.index, one.code) for one in page.rejections]
+    found = [(rejection.index, rejection.code) for rejection in page.rejections]
     assert found == [(1, Rejection.REPLAYED), (2, Rejection.REPLAYED), (5, Rejection.GUARD_FULL)]
     guard = ReplayGuard()
     assert next(pages(Catalogue(3), query(), guard=guard)).rejections == ()
@@ -264,7 +264,7 @@ def test_a_sequence_has_to_grow_and_the_guard_is_bounded() -> None:
 
 
 class Checking:
-    """An authenticator with keys, in short: what is signed "good" is."""
+    """A minimal authenticator that accepts the signature "good"."""
 
     fixture = False
 

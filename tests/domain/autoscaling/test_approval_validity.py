@@ -1,4 +1,4 @@
-"""What an open question about a count rests on: when it ends, and when a yes to it counts."""
+"""When a pending scale approval is withdrawn, and when its grant is valid."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ TICKS = st.lists(st.sampled_from(list(Says)), min_size=1, max_size=60)
 
 
 def after(ticks: Sequence[Says], *, every_s: int = 60) -> tuple[Want, str | None, int]:
-    """The want after these ticks, why the question was withdrawn if it was, and when that is."""
+    """The demand after these ticks, and the reason and time of any withdrawal."""
     want, at = Want(wanted_at=ASKED), ASKED
     for says in ticks:
         at += every_s * SECOND
@@ -66,7 +66,7 @@ def test_a_want_that_stays_is_written_once_a_minute_at_most() -> None:
 def test_a_yes_counts_only_while_the_newest_tick_with_evidence_wants_all_of_it(ticks: list[Says]) -> None:
     want, ended, at = after(ticks)
     if ended is None:
-        spoken = [one for one in ticks if one is not Says.SILENT]
+        spoken = [tick for tick in ticks if tick is not Says.SILENT]
         newest = spoken[-1] if spoken else Says.WANTED
         assert (unfit(want, at, PATIENCE) is None) is (newest is Says.WANTED)
     assert unfit(want, at + 601 * SECOND, PATIENCE) is not None  # and never where no tick has looked for long

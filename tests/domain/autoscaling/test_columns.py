@@ -80,7 +80,7 @@ def model(one: ScalingBlock, current: int, value: float, per_replica: bool, stre
 @settings(max_examples=150, deadline=None)
 @given(st.lists(ROW, min_size=1, max_size=12), st.data())
 def test_ticks_of_many_services_are_the_model_of_each_alone(rows: list[tuple[Any, ...]], data: st.DataObject) -> None:
-    table = compile_blocks([(str(n), one) for n, (one, _, _) in enumerate(rows)])
+    table = compile_blocks([(str(n), row) for n, (row, _, _) in enumerate(rows)])
     memory = new_memory(table)
     streaks = [(0, 0)] * len(rows)
     for tick in range(4):
@@ -93,10 +93,10 @@ def test_ticks_of_many_services_are_the_model_of_each_alone(rows: list[tuple[Any
         seen.per_replica[:] = [per for _, _, per in rows]
         seen.fault[:] = 0
         found = evaluate(table, seen, memory, tick * 60_000_000)
-        for n, (one, current, per) in enumerate(rows):
-            desired, direction, count = model(one, current, values[n], per, streaks[n])
+        for n, (row, current, per) in enumerate(rows):
+            desired, direction, count = model(row, current, values[n], per, streaks[n])
             told = (int(found.desired[n]), int(found.streak[n]), int(found.count[n]))
-            assert told == (desired, direction, count), (n, one, current, values[n], per)
+            assert told == (desired, direction, count), (n, row, current, values[n], per)
             streaks[n] = (direction, count)
 
 
@@ -163,7 +163,7 @@ def test_fresh_replicas_make_an_average_say_nothing_and_a_total_is_not_affected(
     seen.status[:], seen.fault[:], seen.value[:] = Words.UP, 0, 90.0
     seen.per_replica[0], seen.youngest_us[:] = True, 29_999_999
     found = evaluate(table, seen, new_memory(table), 0)
-    assert [Reason(int(one)) for one in found.reason] == [Reason.WARMING, Reason.SCALE_UP]
+    assert [Reason(int(entry)) for entry in found.reason] == [Reason.WARMING, Reason.SCALE_UP]
     seen.youngest_us[:] = 30_000_000
     assert evaluate(table, seen, new_memory(table), 0).reason[0] == Reason.SCALE_UP
 

@@ -71,7 +71,7 @@ def sample(pair: Pair, value: float, at: Micros) -> Sample:
 
 
 def offered(kind: int, pair: Pair, value: float, at: Micros, last: Micros, said: float) -> Reading | None:
-    """A sample of that kind; whoever believes a bad one has reason to shrink."""
+    """A sample of that kind. Accepting an invalid one would cause a scale-down."""
     low = sample(pair, 0.1, at)
     if kind == GOOD:
         return sample(pair, value, at)
@@ -98,12 +98,14 @@ def offered(kind: int, pair: Pair, value: float, at: Micros, last: Micros, said:
 
 
 class World:
-    """Ticks by hand, as the autoscaler makes them, with every wish carried out at once."""
+    """Ticks by hand, applying every recommendation at once."""
 
     def __init__(self, names: list[str]) -> None:
         self.names = names
         self.services: dict[str, Service] = {name: a_service(name, scaling=block()) for name in names}
-        self.table = compile_blocks([(name, one.scaling) for name, one in self.services.items() if one.scaling])
+        self.table = compile_blocks(
+            [(name, service.scaling) for name, service in self.services.items() if service.scaling]
+        )
         self.memory = new_memory(self.table)
         self.pairs = [Pair(service=name, signal="jobs") for name in self.table.names]
         self.counts = np.full(len(names), 5)

@@ -14,7 +14,7 @@ T = 1_790_000_000
 
 
 def told(watch: SeriesWatch, series: int, at_s: int) -> bool:
-    """Whether something speaks against shrinking."""
+    """Whether a scale-down is blocked."""
     return bool(watch.note(0, series, (T + at_s) * SECOND))
 
 
@@ -33,7 +33,7 @@ def test_a_fall_blocks_until_it_has_lasted_and_a_further_one_begins_anew() -> No
 @pytest.mark.req("SGP-4")
 def test_series_that_come_back_end_it_and_uncounted_ones_say_nothing() -> None:
     watch = SeriesWatch(1)
-    assert [told(watch, one, 15 * n) for n, one in enumerate([0, 3, 2, 3, 0, 2])] == [
+    assert [told(watch, entry, 15 * n) for n, entry in enumerate([0, 3, 2, 3, 0, 2])] == [
         False,
         False,
         True,
@@ -48,7 +48,7 @@ def test_fewer_replicas_explain_as_many_series_fewer_and_no_more() -> None:
     watch = SeriesWatch(1)
     told(watch, 10, 0)  # two for each of five replicas
     watch.fewer_replicas(slice(0, 1), 5, 4, (T + 10) * SECOND)
-    assert [told(watch, one, at) for one, at in ((10, 15), (8, 30), (7, 45))] == [False, False, True]
+    assert [told(watch, entry, at) for entry, at in ((10, 15), (8, 30), (7, 45))] == [False, False, True]
     assert not told(watch, 8, 620)
     assert told(watch, 7, 635)  # eight are the usual number by now
 
@@ -65,6 +65,6 @@ def test_the_file_may_say_that_the_number_varies(line: dict[str, object], wrong:
     if wrong:
         with pytest.raises(Misconfigured, match="cannot be used") as caught:
             read_signals_file(node)
-        assert any(wrong in one.reason for one in caught.value.problems)
+        assert any(wrong in problem.reason for problem in caught.value.problems)
     else:
         assert read_signals_file(node).definitions["q"].series_vary

@@ -118,7 +118,9 @@ def test_plain_numbers_and_columns_say_the_same_at_every_tick(seed: int) -> None
         seen = Seen.blank(table)
         see(chance, one, seen, glance, current)
         columns, plain = evaluate(table, seen, memory, now), single.tick(glance, now)
-        told = [int(one[0]) for one in (columns.desired, columns.raw, columns.reason, columns.streak, columns.count)]
+        told = [
+            int(entry[0]) for entry in (columns.desired, columns.raw, columns.reason, columns.streak, columns.count)
+        ]
         assert [*plain, single.streak, single.count] == told, (number, Reason(told[2]), plain[2], one.raw)
         if plain[0] != current and chance.random() < 0.5:
             current = plain[0]

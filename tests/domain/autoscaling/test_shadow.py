@@ -1,4 +1,4 @@
-"""The comparison of what would have been asked for with what another controller did."""
+"""Comparison of recommendations with an external autoscaler's counts."""
 
 from __future__ import annotations
 
@@ -64,8 +64,8 @@ def test_a_wish_that_stands_is_one_action_and_a_turn_is_a_reversal() -> None:
         runs(
             [
                 (1, 2, 3, 5, "scale_up"),
-                (1, 2, 3, 4, "scale_up"),  # the same wish
-                (1, 5, 4, 3, "scale_down"),  # they went up, past it; this wish turns
+                (1, 2, 3, 4, "scale_up"),  # the same recommendation
+                (1, 5, 4, 3, "scale_down"),  # the count overshot it, so this recommendation reverses
                 (1, 3, 3, 3, "at_target"),
                 (1, 3, 4, 4, "scale_up"),
             ]
@@ -96,6 +96,11 @@ def test_a_run_that_lasts_is_known_as_far_as_it_was_seen_and_the_rest_is_cut() -
 
 def test_every_reason_is_judged_or_says_why_it_is_not() -> None:
     """A reason that is added has to be put on one side."""
-    left = {one.code for one in Reason} - JUDGED
+    left = {reason.code for reason in Reason} - JUDGED
     assert left >= UNSEEN
-    assert {one for one in left if not one.startswith("skip_")} == {"not_asked", "no_news", "external", "prevented"}
+    assert {entry for entry in left if not entry.startswith("skip_")} == {
+        "not_asked",
+        "no_news",
+        "external",
+        "prevented",
+    }

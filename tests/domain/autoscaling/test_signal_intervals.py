@@ -1,5 +1,4 @@
-"""Signals of different paces, and windows over which nothing was measured: what counts as one more sample, and what a
-window says of a time that nobody saw.  Both implementations, tick by tick."""
+"""Signals with different intervals, and gaps in stabilisation windows, in both implementations."""
 
 from __future__ import annotations
 
@@ -38,8 +37,8 @@ class Both:
             place[0] = self.current
         glance.current = glance.ready = glance.existing = self.current
         seen.status[0] = glance.status = Words.UP
-        glance.values = [-1.0 if one is None else one for one in values]
-        glance.faults = [int(one is None) for one in values]
+        glance.values = [-1.0 if value is None else value for value in values]
+        glance.faults = [int(value is None) for value in values]
         glance.again = list(again or (False,) * len(values))
         seen.value[:], seen.fault[:], seen.again[:] = glance.values, glance.faults, glance.again
         found = evaluate(self.table, seen, self.memory, now)

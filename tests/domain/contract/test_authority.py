@@ -46,13 +46,13 @@ def unit(name: str = "web", **over: Any) -> ScaleUnit:
 
 
 def catalogue(*units: ScaleUnit, **over: Any) -> Catalogue:
-    named = {one.name: one for one in units or (unit(),)}
+    named = {entry.name: entry for entry in units or (unit(),)}
     base: dict[str, Any] = {
         "pools": {"edge": pool()},
         "workloads": {"api": workload()},
         "domains": {"hall": FailureDomain(name="hall")},
         "units": named,
-        "registrations": tuple(made for one in named.values() for made in registrations_for(one)),
+        "registrations": tuple(made for entry in named.values() for made in registrations_for(entry)),
     }
     return Catalogue.of(**{**base, **over})
 
@@ -117,7 +117,7 @@ def test_every_reference_resolves_and_nothing_depends_on_itself(broken: Catalogu
     ],
 )
 def test_floors_fit_into_quotas_and_ceilings_into_pools(broken: Catalogue, told: str) -> None:
-    assert any(told in one for one in reasons(broken)), reasons(broken)
+    assert any(told in reason for reason in reasons(broken)), reasons(broken)
 
 
 def test_a_unit_fits_exactly() -> None:
@@ -181,11 +181,11 @@ def test_a_ring_is_found_exactly_where_there_is_one(edges: dict[str, frozenset[s
 
     ringed = {name for name in names if name in reach(name)}
     units = [unit(name, depends_on=tuple(edges.get(name, ()))) for name in names or {"a"}]
-    cycles = [one for one in check(catalogue(*units)) if one.code == "cycle"]
+    cycles = [entry for entry in check(catalogue(*units)) if entry.code == "cycle"]
     assert bool(cycles) == bool(ringed)
-    assert {name for one in cycles for name in one.units} <= ringed
-    for one in cycles:
-        ring = one.reason.split(": ")[-1].split(" → ")
+    assert {name for cycle in cycles for name in cycle.units} <= ringed
+    for cycle in cycles:
+        ring = cycle.reason.split(": ")[-1].split(" → ")
         if len(ring) > 1:
             assert all(later in edges[earlier] for earlier, later in pairwise(ring))
 

@@ -1,4 +1,4 @@
-"""Whether a unit may get a count now: each limit at its edge, and who is held by it."""
+"""Capacity checks: the boundary of each limit, and the units that it blocks."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ def test_a_small_fleet_declares_nothing_and_everything_is_generated() -> None:
     assert set(known.units) == {"web", "api"}  # a service that nobody scales is no elastic unit
     assert known.pools["default"].capacity == 12
     assert known.workloads["default"].quota.max_units == 12
-    assert [one.mode for one in known.registrations] == [RegistrationMode.NATIVE] * 2
+    assert [registration.mode for registration in known.registrations] == [RegistrationMode.NATIVE] * 2
 
 
 def test_what_is_declared_is_what_counts() -> None:
@@ -66,9 +66,9 @@ def test_a_unit_that_does_not_fit_is_held_and_said_with_its_line_and_the_others_
     )
     assert set(found.services) == {"web", "api"}
     assert set(found.unit_problems) == {"web"}
-    told = [one for one in found.warnings if "scaling contract" in one.reason]
-    assert {(one.file, one.line) for one in told} == {("fleet.yml", 4)}
-    assert any("do not fit into pool small: 4 less 0 reserved" in one.reason for one in told)
+    told = [warning for warning in found.warnings if "scaling contract" in warning.reason]
+    assert {(entry.file, entry.line) for entry in told} == {("fleet.yml", 4)}
+    assert any("do not fit into pool small: 4 less 0 reserved" in entry.reason for entry in told)
 
 
 @pytest.mark.req("CON-6")
@@ -99,6 +99,6 @@ def test_a_pool_that_nobody_declared_is_never_made_up() -> None:
 )
 def test_a_wrong_entry_is_left_out_alone_and_named(text: str, told: str) -> None:
     found = fleet(f"version: 1\nservices: [{{name: web}}]\n{text}")
-    assert any(told in one.reason and one.line == 3 for one in found.problems), found.problems
+    assert any(told in problem.reason and problem.line == 3 for problem in found.problems), found.problems
     assert "web" in found.services
     assert not found.error

@@ -17,8 +17,8 @@ from fleetwarden.domain.records import Record
 
 FIXTURES = Path(__file__).parent / "fixtures" / "schema-1.json"
 TYPES: dict[str, type[Record]] = {
-    one.__name__: one
-    for one in (
+    entry.__name__: entry
+    for entry in (
         LeaseFence,
         lifecycle.ObservedOutcome,
         lifecycle.ScaleDecision,

@@ -1,4 +1,4 @@
-"""What a new event changes about its alert, whatever is doubled, shuffled or lost."""
+"""Alert state under duplicated, reordered and lost events."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ def test_an_up_that_was_overtaken_by_a_newer_down_ends_nothing() -> None:
         an_event(Phase.RESOLVED, ends_at=at(-5)),
         an_event(starts_at=at(-8), repeating=True),
     )
-    assert [one.late for one in placed] == [False, True, True]
+    assert [entry.late for entry in placed] == [False, True, True]
     assert state is not None
     assert state.firing
 
@@ -127,7 +127,7 @@ def test_an_outage_that_its_sender_took_for_ended_begins_again_with_the_same_sta
     assert placed[4].late  # the first end comes once more
     assert placed[5].closes == 3
     assert placed[6].same_as == 6
-    assert len({placed[one].key for one in (0, 1, 2, 5)}) == 4
+    assert len({placed[entry].key for entry in (0, 1, 2, 5)}) == 4
     assert state is not None
     assert not state.firing
     soon, _ = fold(firing, first_end, firing)
@@ -169,7 +169,7 @@ def test_a_start_far_in_the_future_makes_no_later_outage_late() -> None:
     assert placed[1].late, "it began before the first was told"
     again, over = an_event(starts_at=at(7)), an_event(Phase.RESOLVED, starts_at=at(7), ends_at=at(8))
     placed, state = fold(ahead, again, over, start=at(5), step=60 * SECOND)
-    assert ([one.late for one in placed], placed[2].closes) == ([False, False, False], 2)
+    assert ([entry.late for entry in placed], placed[2].closes) == ([False, False, False], 2)
     assert state is not None
     assert not state.firing
 

@@ -15,7 +15,7 @@ from tests.domain.events.test_correlation import an_event
 
 def read(text: str) -> tuple[tuple[Match, ...], list[str]]:
     findings = Findings()
-    return read_match(findings, yaml_tree.parse(text, "fleet.yml")), [one.reason for one in findings.problems]
+    return read_match(findings, yaml_tree.parse(text, "fleet.yml")), [problem.reason for problem in findings.problems]
 
 
 def meant(declared: dict[str, str], labels: dict[str, str], **over: Any) -> str | None:
@@ -70,4 +70,4 @@ def test_what_could_be_about_two_is_about_none() -> None:
     ],
 )
 def test_a_bad_entry_is_refused_with_its_reason(text: str, why: str) -> None:
-    assert any(why in one for one in read(text)[1])
+    assert any(why in entry for entry in read(text)[1])

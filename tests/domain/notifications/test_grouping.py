@@ -1,4 +1,4 @@
-"""What belongs into one message, and when it is due."""
+"""Grouping of notices into messages, and their due times."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def told(entry: int, subject: str = "web", severity: str = "error", kind: str = 
 
 
 def numbered(rows: list[Delivery], first: int = 1) -> list[Delivery]:
-    return [msgspec.structs.replace(one, seq=place) for place, one in enumerate(rows, first)]
+    return [msgspec.structs.replace(row, seq=place) for place, row in enumerate(rows, first)]
 
 
 @pytest.mark.req("PLB-5")
@@ -34,7 +34,7 @@ def test_the_same_kind_about_the_same_subject_is_one_message_with_a_count() -> N
     news = [told(1), told(2), told(3, text="another sentence"), told(4, subject="api"), told(5, kind="worker")]
     web, api, worker = fold("oncall", [], news, NOW)
     assert (web.count, web.first_entry, web.last_entry, web.not_before) == (3, 1, 3, NOW + WINDOW)
-    assert [(one.summary, one.count) for one in web.lines] == [("web news", 2), ("another sentence", 1)]
+    assert [(line.summary, line.count) for line in web.lines] == [("web news", 2), ("another sentence", 1)]
     assert (api.subject, api.count, worker.kind) == ("api", 1, "worker")
 
 
@@ -65,11 +65,11 @@ def test_a_storm_is_a_bounded_number_of_messages_and_none_is_uncounted(severity:
     news = [told(n, subject=f"s{n}", severity=severity) for n in range(10_000)]
     rows = fold("oncall", [], news, NOW)
     assert len(rows) == PER_WINDOW_MAX + 1
-    assert sum(one.count for one in rows) == 10_000
-    assert max(one.not_before for one in rows) <= NOW + WINDOW
+    assert sum(row.count for row in rows) == 10_000
+    assert max(row.not_before for row in rows) <= NOW + WINDOW
     assert len(rows[-1].lines) == LINES_MAX
     more = fold("oncall", numbered(rows), [told(10_001, subject="late", severity=severity)], NOW + SECOND)
-    assert [(one.seq, one.count) for one in more] == [(PER_WINDOW_MAX + 1, 10_000 - PER_WINDOW_MAX + 1)]
+    assert [(entry.seq, entry.count) for entry in more] == [(PER_WINDOW_MAX + 1, 10_000 - PER_WINDOW_MAX + 1)]
 
 
 @pytest.mark.req("PLB-5")
@@ -78,13 +78,13 @@ def test_a_target_that_fails_for_long_gets_no_pile_afterwards() -> None:
     for minute in range(60):
         now = NOW + minute * 60 * SECOND
         news = [told(1000 * minute + n, subject=f"s{minute}-{n}") for n in range(100)]
-        for one in fold("oncall", rows, news, now):
-            if one.seq:
-                rows[one.seq - 1] = one
+        for entry in fold("oncall", rows, news, now):
+            if entry.seq:
+                rows[entry.seq - 1] = entry
             else:
-                rows.append(msgspec.structs.replace(one, seq=len(rows) + 1))
+                rows.append(msgspec.structs.replace(entry, seq=len(rows) + 1))
     assert len(rows) == PER_WINDOW_MAX + 1
-    assert sum(one.count for one in rows) == 6_000
+    assert sum(row.count for row in rows) == 6_000
 
 
 @pytest.mark.req("PLB-5")

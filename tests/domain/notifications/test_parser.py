@@ -1,4 +1,4 @@
-"""notify.yml, read strictly: what is taken, what is refused, and where it says so."""
+"""notify.yml: valid input, errors and their lines."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def read(text: str) -> NotifyDocument:
 def problems(text: str) -> list[str]:
     with pytest.raises(Misconfigured) as caught:
         read(text)
-    return [str(one) for one in caught.value.problems]
+    return [str(problem) for problem in caught.value.problems]
 
 
 @pytest.mark.req("PLB-5")
@@ -71,7 +71,7 @@ def test_every_route_that_matches_is_used_and_each_target_once() -> None:
     ],
 )
 def test_what_cannot_be_meant_is_refused_with_its_place(text: str, told: str) -> None:
-    assert any(told in one for one in problems(text)), problems(text)
+    assert any(told in problem for problem in problems(text)), problems(text)
 
 
 @pytest.mark.req("RUN-14")
@@ -92,7 +92,7 @@ def test_a_bad_file_keeps_the_last_good_one_and_a_first_bad_one_makes_notices_wa
     path.write_text(GOOD + "  - {to: [nobody]}\n")
     assert file.refresh() is False
     assert (file.current(), file.unreadable) == (good, False)
-    assert [one.line for one in file.problems] == [10]
+    assert [problem.line for problem in file.problems] == [10]
     assert file.stays == "the last good one stays in force"
     later = NotifyFile(tmp_path)
     assert (later.unreadable, later.current()) == (True, NotifyDocument())

@@ -1,4 +1,4 @@
-"""Which playbook answers an event, and which step follows which."""
+"""Playbook selection and step order."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def event(seq: int = 1, *, at: int = 0, status: str = "", **fields: Any) -> Stor
 
 
 def names(steps: tuple[PlaybookStep, ...]) -> list[str]:
-    return [one.kind.value for one in steps]
+    return [step.kind.value for step in steps]
 
 
 @pytest.mark.req("PLB-6", "PLB-3", "PLB-2", "PLB-1")
@@ -148,7 +148,7 @@ def test_without_an_escalation_a_failure_is_a_failure_and_telling_is_only_tellin
     assert linear((step("notify"),), log((0, "notify", True))) == End(status="notified")
 
 
-KINDS = st.sampled_from([one.value for one in StepKind])
+KINDS = st.sampled_from([kind.value for kind in StepKind])
 
 
 @given(
@@ -184,7 +184,7 @@ def test_every_list_ends_and_nothing_acts_after_a_failure(shape: list[tuple[str,
     ],
 )
 def test_failures_in_a_row_end_with_one_that_was_healed(statuses: list[str], expected: int) -> None:
-    outages = [event(number, at=-number, status=one) for number, one in enumerate(statuses)]
+    outages = [event(number, at=-number, status=status) for number, status in enumerate(statuses)]
     assert failures_in_a_row(outages) == outages[:expected]
 
 

@@ -1,4 +1,4 @@
-"""`playbooks.yml`: what it may say, and what is refused with which words."""
+"""playbooks.yml: valid input and error messages."""
 
 from __future__ import annotations
 
@@ -87,7 +87,9 @@ def test_a_playbook_is_a_list_of_steps() -> None:
 def test_a_bad_file_is_refused_with_its_line(text: str, line: int, words: str) -> None:
     with pytest.raises(Misconfigured) as refused:
         read(text)
-    assert any(one.line == line and words in one.reason for one in refused.value.problems), refused.value.problems
+    assert any(problem.line == line and words in problem.reason for problem in refused.value.problems), (
+        refused.value.problems
+    )
 
 
 @pytest.mark.req("PLB-4", "REC-14")
@@ -95,10 +97,10 @@ def test_a_broken_file_leaves_the_last_good_one_in_force(tmp_path: Path) -> None
     file = tmp_path / "playbooks.yml"
     file.write_text(GOOD)
     kept = PlaybooksFile(tmp_path)
-    assert [one.name for one in kept.current()] == ["careful-restart"]
+    assert [entry.name for entry in kept.current()] == ["careful-restart"]
     file.write_text("playbooks: 7\n")
     assert not kept.refresh()
-    assert [one.name for one in kept.current()] == ["careful-restart"]
+    assert [entry.name for entry in kept.current()] == ["careful-restart"]
     assert "playbooks.yml:1" in str(kept.problems[0])
     file.unlink()
     assert not kept.refresh()
@@ -115,7 +117,7 @@ def test_what_is_registered_is_checked_like_the_file() -> None:
         register_playbook("mine", ["alertmanager"], [PlaybookStep(kind=StepKind.NOTIFY)])
         register_playbook("written", "grafana:error", lambda event, seen, log: PlaybookStep(kind=StepKind.NOTIFY))
         entries, written = registered()
-        assert [one.name for one in entries] == ["mine", "written"]
+        assert [entry.name for entry in entries] == ["mine", "written"]
         assert list(written) == ["written"]
         for name, on, steps, words in (
             ("mine", "x", [PlaybookStep(kind=StepKind.NOTIFY)], "already registered"),

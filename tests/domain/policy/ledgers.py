@@ -1,4 +1,4 @@
-"""A ledger of budget uses that is a plain list, and the words that policy tests are written in."""
+"""A list-backed budget ledger, and helpers for policy tests."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def policy_of(text: str, file: str = "policy.yml") -> Policy:
 
 
 def problems_of(text: str, file: str = "policy.yml") -> list[str]:
-    """What is said about a text that is no policy, in file order; empty if it is one."""
+    """The errors of a policy text, in file order."""
     try:
         policy_of(text, file)
     except Misconfigured as error:
@@ -80,7 +80,7 @@ def ruling(
     situation: Situation | None = None,
     **more: Any,
 ) -> Ruling:
-    """What a policy (or the text of one) says."""
+    """Evaluate a policy, or the text of one."""
     policy = policy_of(policy) if isinstance(policy, str) else policy
     uses = UseList() if ledger is None else ledger
     return decide(policy, overrides, request, uses, situation or Situation(), now, **more)

@@ -1,4 +1,4 @@
-"""Who has to say yes: rules combined, owners filled in, and a need that never gets smaller."""
+"""Required approvers: rules are combined, owners are filled in, and the requirement never weakens."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ def test_a_final_rule_never_lets_somebody_in_whom_it_keeps_out(
     deciding: Approvers | None, finals: list[Approvers | None], owner: str, voter: tuple[str, ...]
 ) -> None:
     together = needed_for(combined(deciding, finals), owner)
-    for one in finals:
-        if one is not None and one.teams is not None:
-            alone = needed_for(one, owner)
+    for rule in finals:
+        if rule is not None and rule.teams is not None:
+            alone = needed_for(rule, owner)
             assert vote_problem(together, voter) is not None or vote_problem(alone, voter) is None
             assert together.count >= alone.count
 

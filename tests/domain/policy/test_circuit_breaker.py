@@ -1,4 +1,4 @@
-"""The storm breaker: who counts as sick, from how many on it opens, and when it closes."""
+"""The circuit breaker: which services count as unhealthy, its threshold, and when it closes."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def test_who_was_up_and_fell_is_sick_for_ten_minutes(status: ServiceStatus) -> N
         [seen(UP, *NAMES), seen(DOWN, *NAMES, presence=Presence.NOT_SINCE_BOOT)],
         [seen(UP, *NAMES), seen(DOWN, *NAMES), seen(UP, *NAMES)],
         [seen(UP, *NAMES), seen(DEGRADED, *NAMES)],
-        [seen(UP, *NAMES), {}],  # nobody looked: no evidence
+        [seen(UP, *NAMES), {}],  # unobserved: no evidence
     ],
 )
 def test_what_is_no_failure_is_no_sickness(looks: list[dict[str, ObservedService]]) -> None:

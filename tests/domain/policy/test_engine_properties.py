@@ -108,7 +108,7 @@ def modelled(
     if situation.get("freezes") and not quiet:
         return "deny", "freeze", ()
     binding = binding_rules(rules, defaults, overrides, request)
-    tier = max((one["tier"] for one in binding), key=TIERS.index)
+    tier = max((rule["tier"] for rule in binding), key=TIERS.index)
     if tier == "forbidden":
         return "deny", "tier", ()
     if request["kind"] == "deploy_service" and request["irreversible"]:
@@ -122,19 +122,19 @@ def modelled(
             if kind == request["kind"] and dry is request["dry_run"] and age < limit["window_s"]
         ]
 
-    for one in binding:
-        limit = one.get("rate_limit")
+    for rule in binding:
+        limit = rule.get("rate_limit")
         if limit is not None and used(limit).count(request["target"]) >= limit["max"]:
             return "deny", "rate", ()
     if situation.get("storm") and not quiet:
         return "deny", "storm", ()
     if situation.get("min_healthy") and not quiet:
         asked.append("min_healthy")
-    spans = [one["blast_radius"] for one in binding if "blast_radius" in one]
+    spans = [rule["blast_radius"] for rule in binding if "blast_radius" in rule]
     if any(len({request["target"], *used(span)}) > span["max_targets"] for span in spans):
         asked.append("blast")
     closed = {"11:00-12:00", "22:00-04:00"}  # of the generated windows, those that are closed at NOON
-    if tier != "approval_required" and any(one.get("maintenance_window") in closed for one in binding):
+    if tier != "approval_required" and any(rule.get("maintenance_window") in closed for rule in binding):
         asked.append("window")
     open_questions = tuple(code for code in asked if code not in waives)
     if open_questions:
@@ -164,7 +164,7 @@ def binding_rules(
     fill: dict[str, Any] = {
         name: whole[name] for name in ("rate_limit", "blast_radius", "maintenance_window") if name in whole
     }
-    return [{**fill, **one} for one in found]
+    return [{**fill, **entry} for entry in found]
 
 
 def applies(rule: Mapping[str, Any], request: Mapping[str, Any]) -> bool:

@@ -205,7 +205,7 @@ def test_a_limit_s_figures_are_whole_numbers_in_range(figure: str) -> None:
 
 
 @pytest.mark.req("POL-14")
-@pytest.mark.parametrize("figure", ["0", "31536001", *(one for one in FIGURES if one != "1000001")])
+@pytest.mark.parametrize("figure", ["0", "31536001", *(figure for figure in FIGURES if figure != "1000001")])
 def test_a_limit_s_window_is_a_whole_number_of_seconds_in_range(figure: str) -> None:
     assert "rate_limit.window_s" in only_problem(a_rule(f"tier: auto, rate_limit: {{max: 1, window_s: {figure}}}"))
 
@@ -404,12 +404,12 @@ def test_a_policy_given_as_a_value_names_the_place_of_a_rule() -> None:
 @pytest.mark.req("POL-10")
 def test_check_gives_problems_and_warnings_and_never_raises() -> None:
     bad = parser.check(yaml_tree.parse("version: 3\n", "p.yml"))
-    assert [str(one) for one in bad.problems] == [
+    assert [str(problem) for problem in bad.problems] == [
         "p.yml:1  version: 3 is not 1, the only version that this release reads"
     ]
     odd = parser.check(yaml_tree.parse("rules:\n  - {kind: restart_servce, tier: auto}\n", "p.yml"))
     assert odd.problems == []
-    assert [str(one) for one in odd.warnings] == [
+    assert [str(warning) for warning in odd.warnings] == [
         "p.yml:2  kind 'restart_servce' is not a built-in kind (did you mean 'restart_service'?)"
     ]
 

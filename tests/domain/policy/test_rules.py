@@ -119,7 +119,7 @@ REQUESTS = st.builds(
 @given(rules=RULES, request=REQUESTS)
 def test_the_index_finds_what_looking_at_every_rule_finds(rules: list[Rule], request: Any) -> None:
     index = RuleIndex(rules)
-    matching = [one for one in rules if one.matches(request)]
+    matching = [rule for rule in rules if rule.matches(request)]
     assert index.matching(request) == ranked(matching)
     assert sorted(map(id, index.matching(request))) == sorted(map(id, matching))
     assert index.best(request) is (ranked(matching) or (None,))[0]

@@ -1,4 +1,4 @@
-"""A malformed request is refused before any rule is asked, and the refusal says what would be right."""
+"""A malformed request is refused before any rule applies, with the expected form."""
 
 from __future__ import annotations
 

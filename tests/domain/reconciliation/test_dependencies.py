@@ -1,4 +1,4 @@
-"""`depends_on:` which names and rings are refused where, and what a service waits for."""
+"""`depends_on:`: unknown names, cycles and waiting."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def read(*entries: str) -> Fleet:
 
 
 def told(fleet: Fleet) -> list[str]:
-    return [str(one) for one in fleet.problems]
+    return [str(problem) for problem in fleet.problems]
 
 
 # ------------------------------------------------------------------------------------------------ as declared
@@ -64,8 +64,8 @@ def test_services_that_wait_for_each_other_are_refused_with_the_ring(
     entries: list[str], refused: dict[str, int], ring: str
 ) -> None:
     fleet = read(*entries)
-    assert {one.reason.split(":")[0]: one.line for one in fleet.problems} == refused
-    assert all(one.reason.endswith(f"dependency cycle: {ring}") for one in fleet.problems)
+    assert {problem.reason.split(":")[0]: problem.line for problem in fleet.problems} == refused
+    assert all(problem.reason.endswith(f"dependency cycle: {ring}") for problem in fleet.problems)
     assert set(fleet.services) == {entry[7] for entry in entries} - set(refused)
 
 

@@ -1,4 +1,4 @@
-"""Wishes layered over the files, and what counts as a change by somebody else."""
+"""Overrides layered over the files, and drift detection."""
 
 from __future__ import annotations
 
@@ -78,8 +78,8 @@ def test_what_an_override_needs_is_asked_for_in_the_name_of_whoever_set_it():
 @pytest.mark.req("AUT-11")
 def test_only_an_override_sets_the_count_of_a_service_with_a_scaling_block():
     scaled = a_service("web", replicas=2, scaling=ScalingBlock(line=3))
-    for one, look in ((scaled, seen(5)), (layered(scaled, None, [change()]), seen(7))):
-        rest = converge(one, look)
+    for entry, look in ((scaled, seen(5)), (layered(scaled, None, [change()]), seen(7))):
+        rest = converge(entry, look)
         assert isinstance(rest, NoAction)
         assert rest.code == "follows_load"
     need = converge(layered(scaled, override(replicas=4), ()), seen(5))
@@ -95,7 +95,9 @@ def test_a_change_after_an_override_is_held_though_the_service_follows_load():
     assert held.replicas == 5
     assert isinstance(rest, NoAction)
     assert rest.code == "foreign_held"
-    assert not asked_for(scaled, change())  # load writes the count: nobody else's is what is asked for
+    assert not asked_for(
+        scaled, change()
+    )  # the autoscaler owns the count, so no external one matches the desired state
     assert asked_for(layered(scaled, override(replicas=5), ()), change())
 
 
@@ -146,7 +148,7 @@ def test_an_adopted_change_is_asked_for_without_being_held():
 def test_what_is_not_as_we_left_it_is_a_change_and_what_cannot_be_told_is_none(fields, found):
     left = Baseline(service="web", replicas=2, version="1", stopped=False, at=50)
     look = seen(**{"version": "1", **fields})
-    assert [(one.field.value, one.before, one.after) for one in changes_since(left, look)] == found
+    assert [(change.field.value, change.before, change.after) for change in changes_since(left, look)] == found
 
 
 @pytest.mark.req("REC-9")

@@ -1,4 +1,4 @@
-"""What a service needs now, from what is declared and what was seen."""
+"""Planning the next action from desired and observed state."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def declared(**changes: object) -> Service:
 
 
 def seen(*statuses: InstanceStatus, status: ServiceStatus | None = None, **changes: object) -> ObservedService:
-    ready = sum(one is UP for one in statuses)
+    ready = sum(status is UP for status in statuses)
     rolled = ServiceStatus.UP if ready == len(statuses) else ServiceStatus.DEGRADED if ready else ServiceStatus.DOWN
     base = ObservedService(
         name="web",
@@ -47,10 +47,10 @@ def seen(*statuses: InstanceStatus, status: ServiceStatus | None = None, **chang
         source="process",
         status=status or rolled,
         ready=ready,
-        existing=sum(one is not DOWN for one in statuses),
+        existing=sum(status is not DOWN for status in statuses),
         total=len(statuses),
         version="1.0",
-        instances=tuple(ObservedInstance(id=str(i), status=one) for i, one in enumerate(statuses)),
+        instances=tuple(ObservedInstance(id=str(i), status=status) for i, status in enumerate(statuses)),
     )
     return msgspec.structs.replace(base, **changes)
 
@@ -231,7 +231,7 @@ def test_what_nobody_can_judge_now_is_waited_for_and_not_ended() -> None:
 def test_an_instance_whose_name_is_no_number_is_repaired_by_restarting_the_whole() -> None:
     two = seen(UP, DOWN)
     named = msgspec.structs.replace(
-        two, instances=tuple(msgspec.structs.replace(one, id=f"web-{one.id}") for one in two.instances)
+        two, instances=tuple(msgspec.structs.replace(replica, id=f"web-{replica.id}") for replica in two.instances)
     )
     need = converge(declared(), named)
     assert isinstance(need, PlannedAction)
@@ -243,7 +243,7 @@ def test_an_instance_whose_name_is_no_number_is_repaired_by_restarting_the_whole
 def test_evidence_is_bounded_whatever_an_observer_says() -> None:
     loud = msgspec.structs.replace(seen(UP, DOWN), detail="x" * 400_000)
     loud = msgspec.structs.replace(
-        loud, instances=tuple(msgspec.structs.replace(one, detail="y" * 400_000) for one in loud.instances)
+        loud, instances=tuple(msgspec.structs.replace(replica, detail="y" * 400_000) for replica in loud.instances)
     )
     need = converge(declared(), loud)
     assert isinstance(need, PlannedAction)

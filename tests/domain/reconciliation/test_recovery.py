@@ -1,4 +1,4 @@
-"""What evidence says about an action whose outcome is unknown."""
+"""Settling an unknown outcome from evidence."""
 
 from __future__ import annotations
 

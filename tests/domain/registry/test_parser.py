@@ -1,4 +1,4 @@
-"""The declared fleet: what the registry and its override layer say, and how each mistake is named and contained."""
+"""The registry and its override layer: valid input, and how each error is reported and contained."""
 
 from __future__ import annotations
 
@@ -289,7 +289,7 @@ def test_a_version_that_is_not_listed_is_a_finding_of_the_layer_that_names_it() 
     assert refused(f"{{name: web, version: '1.2', process: {block}}}") == reason
     layer = "version: 1\nservices:\n  - {name: web, version: '1.2'}"
     found = services(f"  - {{name: web, version: '1.0', process: {block}}}", layer)
-    assert [(one.file, one.reason) for one in found.problems] == [("desired-state.yml", f"web: {reason}")]
+    assert [(problem.file, problem.reason) for problem in found.problems] == [("desired-state.yml", f"web: {reason}")]
     newer = services(f"  - {{name: web, version: '1.0', process: {block}}}", layer.replace("1.2", "1.1"))
     assert newer.services["web"].version == "1.1"
 

@@ -1,4 +1,4 @@
-"""Every way into a version that cannot be undone asks a person."""
+"""Every way into an irreversible version requires approval."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def why(kind: Kind, *, ran: str, declared: str = "c", **fields: Any) -> str:
 @pytest.mark.parametrize("kind", [Kind.START, Kind.RESTART, Kind.SCALE])
 def test_what_would_start_it_because_the_earlier_version_is_not_listed_cannot_be_undone(kind: Kind) -> None:
     assert "version a is no longer listed" in why(kind, ran="a")
-    assert [why(kind, ran=one) for one in ("", "b", "c")] == ["", "", ""]
+    assert [why(kind, ran=entry) for entry in ("", "b", "c")] == ["", "", ""]
 
 
 @pytest.mark.req("POL-16")

@@ -1,4 +1,4 @@
-"""Where a version goes back to: what stands in the way of each candidate, and what is said of it."""
+"""Choosing a rollback target, and the reasons for rejecting candidates."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ WEB = Service(
     process=ProcessSpec(
         command=("web",),
         host="h1",
-        versions={one: VersionSpec(irreversible=one == "9") for one in ("1", "2", "3", "9")},
+        versions={entry: VersionSpec(irreversible=entry == "9") for entry in ("1", "2", "3", "9")},
     ),
 )
 

@@ -1,4 +1,4 @@
-"""What is sent as a sample is judged before anything of it is kept, and every rejection has its own code."""
+"""Pushed samples are validated before they are stored, with a code for each rejection."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ def test_what_is_declared_is_in_force() -> None:
         5,
     )
     assert (sent.source, sent.query, sent.max_age_s, sent.services) == ("pushed", "", 30, ("web",))
-    assert [one.id for one in document.keys["shop-1"]] == ["k1", "k2"]
+    assert [key.id for key in document.keys["shop-1"]] == ["k1", "k2"]
 
 
 @pytest.mark.req("SIG-1")
@@ -100,8 +100,8 @@ def test_a_wrong_file_is_refused_with_its_line(old: str, new: str, line: int, sa
     assert old in GOOD
     with pytest.raises(Misconfigured) as refused:
         read(GOOD.replace(old, new, 1))
-    problems = [str(one) for one in refused.value.problems]
-    assert any(said in one and f"signals.yml:{line}" in one for one in problems), problems
+    problems = [str(problem) for problem in refused.value.problems]
+    assert any(said in problem and f"signals.yml:{line}" in problem for problem in problems), problems
 
 
 @pytest.mark.req("SIG-1")

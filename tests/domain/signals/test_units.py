@@ -67,7 +67,7 @@ class World:
         )
 
     def told(self, value: float, **over: Any) -> str:
-        """ "none" if it is not believed, "thin" if it is no reason to shrink."""
+        """ "none" if the sample is rejected, "thin" if it cannot justify a scale-down."""
         columns = self.see(value, **over).columns
         return "none" if columns.fault[0] else "thin" if columns.no_down[0] else "good"
 
@@ -105,8 +105,8 @@ def test_a_target_that_does_not_go_with_its_unit_is_named_and_its_samples_move_n
 @pytest.mark.req("ORC-2", "SGP-1")
 def test_a_fraction_beside_a_target_in_percent_shrinks_nothing_until_percent_was_seen() -> None:
     world = World(60, "percent")
-    assert [world.told(one) for one in (0.9, 0.55, 0.0)] == ["thin", "thin", "good"]
-    assert [world.told(one) for one in (40.0, 0.4)] == ["good", "good"]  # it really idles now
+    assert [world.told(entry) for entry in (0.9, 0.55, 0.0)] == ["thin", "thin", "good"]
+    assert [world.told(entry) for entry in (40.0, 0.4)] == ["good", "good"]  # it really idles now
     assert World(60, "items").told(0.9) == "good"
 
 
@@ -121,7 +121,7 @@ def test_percent_beside_a_target_as_a_fraction_is_no_sample(unit: str, value: fl
 @pytest.mark.req("SIG-1", "ORC-4")
 def test_a_sample_of_which_its_source_is_not_sure_shrinks_nothing() -> None:
     world = World(10, "items")
-    assert [world.told(5, confidence=one) for one in (1.0, 0.5, 0.49, 0.0)] == ["good", "good", "thin", "thin"]
+    assert [world.told(5, confidence=entry) for entry in (1.0, 0.5, 0.49, 0.0)] == ["good", "good", "thin", "thin"]
     assert world.told(5, confidence=7.0) == "none"
     assert "confidence 49%" in world.see(5, confidence=0.49).thin[0]
 

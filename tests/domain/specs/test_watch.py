@@ -1,4 +1,4 @@
-"""The `watch:` block: what it may say, and what is refused with its line."""
+"""The `watch:` block: valid input, errors and their lines."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from fleetwarden.domain.specs.watch import SignalCheck, WatchBlock, read_watch
 def read(value: Any) -> tuple[WatchBlock | None, list[str]]:
     findings = Findings()
     found = read_watch(findings, located(value, "fleet.yml", 7))
-    assert all(one.line == 7 for one in findings.problems)
-    return found, [one.reason for one in findings.problems]
+    assert all(problem.line == 7 for problem in findings.problems)
+    return found, [problem.reason for problem in findings.problems]
 
 
 @pytest.mark.req("DWH-3", "DWH-8")
@@ -43,13 +43,13 @@ def test_what_is_not_written_is_left_to_the_settings() -> None:
         ({"checks": [{"signal": "a", "max": float("nan")}]}, "out of range"),
         ({"checks": [{"signal": "a", "max": 1, "min": 2}]}, "is above max 1"),
         ({"checks": [{"signal": "a", "max": 1}, {"signal": "a", "min": 0}]}, "appears twice"),
-        ({"checks": [{"signal": f"s{one}", "max": 1} for one in range(9)]}, "the limit is 8"),
+        ({"checks": [{"signal": f"s{number}", "max": 1} for number in range(9)]}, "the limit is 8"),
     ],
 )
 def test_a_block_with_a_mistake_is_refused_with_its_line(value: Any, told: str) -> None:
     found, problems = read(value)
     assert found is None
-    assert any(told in one for one in problems), problems
+    assert any(told in problem for problem in problems), problems
 
 
 @pytest.mark.req("DWH-3")

@@ -39,9 +39,9 @@ class Uses:
 
     def _of(self, kind: str, since: int, *, dry_run: bool) -> list[CountedUse]:
         return [
-            CountedUse(decision_seq=one.number, target=one.target, at=one.at)
-            for one in self._rows
-            if one.kind == kind and one.dry_run == dry_run and one.at > since
+            CountedUse(decision_seq=row.number, target=row.target, at=row.at)
+            for row in self._rows
+            if row.kind == kind and row.dry_run == dry_run and row.at > since
         ]
 
 
@@ -55,13 +55,13 @@ def compare(first: int, last: int) -> Compared:
         policy = product.read_policy(located(made.policy, "policy.yml"), text_digest="sha256:none")
         read = [product.read_override(name, record, active=active) for name, record, active in made.stored]
         rules = [rule for rule in read if rule is not None]
-        for place, one in enumerate(asked(made)):
-            said = _said(policy, rules, one)
-            expected = _expected(made, one)
+        for place, entry in enumerate(asked(made)):
+            said = _said(policy, rules, entry)
+            expected = _expected(made, entry)
             cases += 1
             met[f"{said.verdict.value} {said.code}"] += 1
             if problem := _difference(said, expected):
-                differences.append(f"world {number} case {place}: {problem}\n  {made}\n  {one}")
+                differences.append(f"world {number} case {place}: {problem}\n  {made}\n  {entry}")
     return Compared(cases, differences, met)
 
 

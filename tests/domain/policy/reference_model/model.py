@@ -169,13 +169,13 @@ def binding(
         else:
             decides = "shipped default", {"tier": SHIPPED_TIER}
     finals = []
-    rest = [one for one in written if one[1].get("final")]
+    rest = [entry for entry in written if entry[1].get("final")]
     while rest:
         first = most_specific(rest)
         assert first is not None
         rest.remove(first)
         finals.append(first)
-    finals += [one for one in stored if one[1].get("final")]
+    finals += [entry for entry in stored if entry[1].get("final")]
     usual = {"rate_limit": SHIPPED_RATE, "blast_radius": SHIPPED_BLAST, "maintenance_window": None} | {
         name: defaults[name] for name in BLOCKS if name in defaults
     }
@@ -183,7 +183,7 @@ def binding(
         usual = dict.fromkeys(BLOCKS)
     return [
         Bound(rule["tier"], source, *(rule.get(name, usual[name]) for name in BLOCKS))
-        for source, rule in [decides, *(one for one in finals if one[0] != decides[0])]
+        for source, rule in [decides, *(rule for rule in finals if rule[0] != decides[0])]
     ]
 
 
@@ -212,9 +212,9 @@ def decide(  # noqa: C901, PLR0912 - the list of checks from top to bottom, as a
         return answer("deny", "freeze", source="freeze")
     bounds = binding(policy, overrides, request)
     strictest = bounds[0]
-    for one in bounds[1:]:
-        if TIERS.index(one.tier) > TIERS.index(strictest.tier):
-            strictest = one
+    for bound in bounds[1:]:
+        if TIERS.index(bound.tier) > TIERS.index(strictest.tier):
+            strictest = bound
     tier = strictest.tier
     asked: list[tuple[str, str | None]] = []
     if tier == "forbidden":
@@ -233,9 +233,9 @@ def decide(  # noqa: C901, PLR0912 - the list of checks from top to bottom, as a
         ]
 
     rates = [
-        (sum(use.target == request["target"] and use.number != own for use in counted(one.rate)), one.rate["max"])
-        for one in bounds
-        if one.rate is not None
+        (sum(use.target == request["target"] and use.number != own for use in counted(bound.rate)), bound.rate["max"])
+        for bound in bounds
+        if bound.rate is not None
     ]
     if len(bounds) == 1 and rates:
         rate_used = min(rates[0])
@@ -246,16 +246,16 @@ def decide(  # noqa: C901, PLR0912 - the list of checks from top to bottom, as a
     if situation.get("min_healthy") and not observing:
         asked.append(("min_healthy", "built in"))
     blasts = [
-        (len({request["target"], *(use.target for use in counted(one.blast))}), one.blast["max_targets"])
-        for one in bounds
-        if one.blast is not None
+        (len({request["target"], *(use.target for use in counted(bound.blast))}), bound.blast["max_targets"])
+        for bound in bounds
+        if bound.blast is not None
     ]
     if len(bounds) == 1 and blasts:
         blast_targets = blasts[0][0]
     if any(targets > most for targets, most in blasts):
         asked.append(("blast", None))
     if tier != "approval_required":
-        windows = [one.window for one in bounds if one.window is not None]
+        windows = [bound.window for bound in bounds if bound.window is not None]
         if windows:
             window_open = all(is_open(window, now) for window in windows)
             if not window_open:
