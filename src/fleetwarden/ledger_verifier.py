@@ -123,7 +123,7 @@ class Report:
             lines.append(f"  and {self.faults - len(self.told)} more")
         if self.archived:
             lines.append(f"{self.archived} rows are archived" + (" and were not checked" if self.unchecked else ""))
-        unsigned = f", {self.unsigned} of them without a look at the signature: no key" if self.unsigned else ""
+        unsigned = f", {self.unsigned} of them without a signature check: no key" if self.unsigned else ""
         lines.append(f"{self.checkpoints} checkpoints compared{unsigned}; {self.texts} texts of configuration")
         lines.append(f"{len(self.tail)} rows are not sealed yet" + (":" if self.tail else ""))
         lines += [f"  {kind} {ref}" for kind, ref in self.tail]
@@ -162,7 +162,7 @@ class Verifier:
         try:
             take = getattr(self, f"_take_{item['type']}")
             if self._ended or (self._header is None) != (item["type"] == "header"):
-                self._report.fault(f"item {self._items} ({item['type']}) stands where none belongs")
+                self._report.fault(f"item {self._items} ({item['type']}) is out of order")
             take(item)
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             self._report.fault(f"item {self._items} cannot be read: {type(error).__name__}: {error}")
@@ -227,7 +227,7 @@ class Verifier:
         position, kind, ref, recorded_digest = item["position"], item["kind"], item["ref"], item["digest"]
         name = f"{kind} {ref} (position {position})"
         if self._tailing or position != self._position + 1:
-            self._report.fault(f"{name} stands where position {self._position + 1} belongs")
+            self._report.fault(f"{name} is out of order: expected position {self._position + 1}")
         self._position = position
         self._leaves.append(canonical([position, kind, ref, recorded_digest]))
         self._report.sealed += 1
@@ -249,7 +249,7 @@ class Verifier:
         elif row is None:
             self._report.fault(f"{name} is gone")
         elif row["seq"] != ref or set(row) != set(ROWS[kind].split()):
-            self._report.fault(f"{name}: its entry stands over another row")
+            self._report.fault(f"{name}: its entry refers to another row")
         elif digest({"row": row, "table": kind}) != item["digest"]:
             self._report.fault(f"{name} was changed")
         else:
@@ -276,7 +276,7 @@ class Verifier:
         if digest({"format": FORMAT, **body}) != item["digest"]:
             self._report.fault(f"{name} was changed")
         if number != (1 if before is None else before["number"] + 1):
-            self._report.fault(f"{name} stands where seal {1 if before is None else before['number'] + 1} belongs")
+            self._report.fault(f"{name} is out of order: expected seal {1 if before is None else before['number'] + 1}")
         if item["previous"] != ("" if before is None else before["digest"]):
             self._report.fault(f"{name} does not follow the seal before it")
         if before is not None and item["at"] < before["at"]:
@@ -328,9 +328,9 @@ class Verifier:
         if seal_digest is None and item["number"] <= self._unchecked_seals:
             self._report.checkpoints -= 1
         elif seal_digest is None:
-            self._report.fault(f"{name} stands, and the seal is gone")
+            self._report.fault(f"{name} exists, but the seal is missing")
         elif seal_digest != item["digest"]:
-            self._report.fault(f"{name} is of another seal than the one that stands there now")
+            self._report.fault(f"{name} does not match the stored seal")
 
     def _take_end(self, item: Item) -> None:
         self._ended = True

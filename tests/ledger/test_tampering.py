@@ -166,7 +166,7 @@ def test_the_verifier_is_a_standalone_file(items: list[dict[str, Any]], folder: 
     assert "2 rows are not sealed yet:\n  decisions 7\n  journal 3\n" in result.stdout
     of_file = run("--sqlite", folder / "fleet.db", "--checkpoints", folder / "ledger-checkpoints.jsonl")
     assert of_file.returncode == 0
-    assert "1 checkpoints compared, 1 of them without a look at the signature" in of_file.stdout
+    assert "1 checkpoints compared, 1 of them without a signature check" in of_file.stdout
     export.write_text(export.read_text().replace("ann froze everything", "ann froze nothing"))
     result = run(export)
     assert result.returncode == 1

@@ -40,7 +40,7 @@ def require_capabilities(store: object) -> Store:
     """
     missing = [name for name in _CALLS if not callable(getattr(store, name, None))]
     if missing:
-        raise Misconfigured(f"{type(store).__name__} is no store: it lacks {', '.join(missing)}", hint=_HINT)
+        raise Misconfigured(f"{type(store).__name__} is not a store: it lacks {', '.join(missing)}", hint=_HINT)
     candidate: Any = store
     try:
         candidate.transact("capability check", _rehearse)

@@ -84,7 +84,7 @@ def _refuse_if_elsewhere(store: SqliteStore | PostgresqlStore) -> None:
         )
     if arriving:
         raise Misconfigured(
-            "a copy into this store was begun and has not been finished",
+            "a copy into this store is incomplete",
             hint="run the same 'fleetwarden db copy' again, it finishes it",
         )
 

@@ -59,7 +59,7 @@ def ensure_sqlite(connection: sqlite3.Connection, where: str) -> None:
         migrate("sqlite", lambda: connection)
         return
     if connection.execute("SELECT 1 FROM sqlite_master LIMIT 1").fetchone() is not None:
-        raise Misconfigured(f"{where} holds tables of something else", hint="name another file")
+        raise Misconfigured(f"{where} contains tables of another application", hint="name another file")
     connection.execute("BEGIN IMMEDIATE")
     try:
         for statement in creation(SQLITE):

@@ -320,7 +320,7 @@ def test_a_version_that_is_not_listed_is_a_finding_of_the_layer_that_names_it() 
         ("{command: [x], cwd: ~/app}", "cwd: ~ is not expanded"),
         ("{command: [x], env: [A]}", "env A: nothing"),
         ("{command: [x], env: {A: }}", "env A: nothing, expected text"),
-        ("{command: [x], env: {A-B: x}}", 'env: "A-B" is no name of a variable'),
+        ("{command: [x], env: {A-B: x}}", 'env: "A-B" is not a valid variable name'),
         ("{command: [x], env: {A: x, A: y}}", "env: A appears twice"),
         ("{command: [x], env: {FLEETWARDEN_INSTANCE: x}}", "env: names that begin with FLEETWARDEN_"),
         ("{command: [x], host: a b}", "host: 'a b' is not a valid host name"),
@@ -337,7 +337,7 @@ def test_a_version_that_is_not_listed_is_a_finding_of_the_layer_that_names_it() 
             "health: one of http, tcp and command is needed (or the word",
         ),
         ("{command: [x], health: {htpp: http://h/, tcp: 1}}", "unknown key 'htpp' (did you mean 'http'?)"),
-        ("{command: [x], health: {http: 127.0.0.1/x}}", 'health http: "127.0.0.1/x" is no URL'),
+        ("{command: [x], health: {http: 127.0.0.1/x}}", 'health http: "127.0.0.1/x" is not a URL'),
         ("{command: [x], health: {tcp: 0}}", "health tcp: 0 is out of range"),
         ("{command: [x], health: {tcp: http}}", 'health tcp: "http" is neither a port nor "{port}"'),
         (

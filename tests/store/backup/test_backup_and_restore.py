@@ -257,7 +257,7 @@ def test_a_file_that_is_not_a_backup_is_refused(places, tmp_path):
         place.storage.restore(tmp_path / "text", replace=True)
     with pytest.raises(Misconfigured, match="there is no backup"):
         place.storage.restore(tmp_path / "none", replace=True)
-    with pytest.raises(Misconfigured, match=r"is no backup.*db backup"):
+    with pytest.raises(Misconfigured, match=r"is not a backup.*db backup"):
         place.storage.restore(place.database, replace=True)
 
 

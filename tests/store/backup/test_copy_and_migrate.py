@@ -147,7 +147,7 @@ def test_an_interrupted_copy_leaves_at_most_one_live_store_and_can_be_resumed(pa
     with pytest.raises(KeyboardInterrupt):
         source.storage.copy(target.url)
     monkeypatch.undo()
-    with pytest.raises(Misconfigured, match="has not been finished"):
+    with pytest.raises(Misconfigured, match="is incomplete"):
         target.open()
     if stage == "arrived":
         with pytest.raises(Misconfigured, match="goes on in its place"):

@@ -143,6 +143,6 @@ def test_a_kill_during_the_backup_changes_nothing_and_the_partial_file_is_reject
     connection.close()
     assert killed(folder, str(path), "backup").returncode == -9
     [torso] = (folder / "data" / FOLDER).glob("*.backup")
-    with pytest.raises(Misconfigured, match="is no backup"):
+    with pytest.raises(Misconfigured, match="is not a backup"):
         read_manifest(torso)
     goes_on(folder, str(path))

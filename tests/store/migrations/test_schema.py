@@ -108,7 +108,7 @@ def test_a_database_without_any_revision_applied_is_taken_over_by_the_migrations
     connection = sqlite3.connect(path)
     connection.execute(f"CREATE TABLE {schema.VERSION_TABLE} (version_num VARCHAR(32) NOT NULL)")
     connection.close()
-    with pytest.raises(Misconfigured, match="tables of something else"):
+    with pytest.raises(Misconfigured, match="tables of another application"):
         open_store(str(path), FakeClock())
 
 
@@ -210,7 +210,7 @@ def test_a_foreign_sqlite_database_is_refused_and_left_alone(tmp_path):
     connection = sqlite3.connect(path)
     connection.execute("CREATE TABLE customers (id INTEGER)")
     connection.close()
-    with pytest.raises(Misconfigured, match="tables of something else"):
+    with pytest.raises(Misconfigured, match="tables of another application"):
         open_store(str(path), FakeClock())
     assert shape_of_sqlite(path)[0] == ["customers"]
 

@@ -62,7 +62,7 @@ def test_a_message_is_put_joined_claimed_and_finished(store: Store) -> None:
     assert (claimed.state, claimed.attempts, claimed.count) == ("sending", 1, 2)
     with pytest.raises(Conflict, match="not due, or another plane"):
         claim(store, row, 60)
-    with pytest.raises(Conflict, match="on its way"):
+    with pytest.raises(Conflict, match="is being sent"):
         put(store, joined)
     finish = {"not_before": claimed.not_before, "error": ""}
     store.transact("end", lambda tx: tx.deliveries.finish(claimed, state=DELIVERED, **finish))  # type: ignore[arg-type]

@@ -412,7 +412,7 @@ def test_after_an_io_error_in_a_commit_the_store_refuses_everything_until_it_is_
     assert "disk I/O error" in commit
     assert later.startswith("later: ")
     assert read.startswith("later: ")
-    assert all("start the plane again" in line for line in (commit, later, read))
+    assert all("restart the plane" in line for line in (commit, later, read))
     assert health == "health: False []"
     assert again == "again: 1"
 

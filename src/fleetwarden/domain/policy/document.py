@@ -19,8 +19,8 @@ from fleetwarden.domain.records import Record
 __all__ = ["SHIPPED", "SHIPPED_TEXT", "Options", "Policy", "deciding_rule"]
 
 SHIPPED_TEXT = """\
-# The action policy that ships with fleetwarden. It decides where no policy.yml is given, and where the one that is
-# given cannot be used: whatever changes the fleet waits for a person; only what changes nothing goes ahead.
+# The built-in policy. It applies until a policy.yml has been loaded: every change to the fleet requires approval,
+# and only read-only actions are automatic.
 #
 # Start your own from a copy. A rule is for a kind and a target (globs), and may be narrowed by group, source, substrate
 # and direction. The most specific rule decides; at a tie the stricter one. A rule's rate_limit, blast_radius or
@@ -29,8 +29,8 @@ version: 1
 
 defaults:
   tier: approval_required                          # auto | auto_notify | approval_required | forbidden
-  rate_limit: {max: 3, window_s: 3600}             # of one kind on one target; past it: denied
-  blast_radius: {max_targets: 3, window_s: 3600}   # targets of one kind; past it: a person is asked
+  rate_limit: {max: 3, window_s: 3600}             # per kind and target; denied beyond that
+  blast_radius: {max_targets: 3, window_s: 3600}   # targets per kind; approval is required beyond that
 
 rules:
   - {kind: diagnose, target: "*", tier: auto}
@@ -39,8 +39,8 @@ rules:
 
 options:
   watch_scale_down: false      # watch a service after it was scaled down, as after scaling up
-  allow_self_approval: false   # true lets the one who asked for an action approve it
-  approval_expires_s: 86400    # how long an approval waits for a person
+  allow_self_approval: false   # true lets a requester approve their own request
+  approval_expires_s: 86400    # lifetime of a pending approval
 """
 
 

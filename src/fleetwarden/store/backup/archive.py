@@ -134,7 +134,7 @@ def _checked(connection: sqlite3.Connection, file: Path) -> Manifest:
     except (sqlite3.OperationalError, ValueError) as error:
         if "no such table" not in str(error):
             raise StoreUnavailable(f"{file} cannot be read as a backup: {error}", hint=_RESTORABLE) from error
-        raise Misconfigured(f"{file} is no backup", hint=_RESTORABLE) from error
+        raise Misconfigured(f"{file} is not a backup", hint=_RESTORABLE) from error
     migrate.refuse_if_unknown(manifest.revision, str(file))
     backup_rows.check_integrity(connection, file)
     mismatches: list[str] = backup_rows.differences(manifest.tables, sums_of(connection))

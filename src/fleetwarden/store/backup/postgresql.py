@@ -59,7 +59,7 @@ def exporter(url: str) -> Callable[[sqlite3.Connection, Path], None]:
         with _session(url, _SNAPSHOT) as source:
             revision = migrate.postgresql_revision(source)
             if revision is None:
-                raise Misconfigured(f"{place(url)} holds no store of fleetwarden")
+                raise Misconfigured(f"{place(url)} contains no fleetwarden store")
             migrate.refuse_if_unknown(revision, place(url))
             _make_tables(target, revision)
             target.execute("BEGIN")

@@ -109,7 +109,7 @@ def translated(error: psycopg.Error, where: str) -> FleetError:
     if state == "23503":
         return NotFound(f"something that this record refers to does not exist ({message})")
     if state == "23505":
-        return Conflict(f"another record is in the way ({message})")
+        return Conflict(f"a conflicting record exists ({message})")
     if state.startswith(("22", "23")):
         return Refused(f"{where} refuses this record: {message}", code="unstorable")
     if state in {"42501", "42P07"}:

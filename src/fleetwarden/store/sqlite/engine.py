@@ -47,7 +47,7 @@ READER_WAIT_S = 10.0
 WAL_BYTES_MAX = 16 * 1024 * 1024  # a larger WAL is truncated when idle
 CHECKPOINT_RETRY_S = 2.0
 CLOCK_BEHIND_US = SECOND
-_RESTART = "start the plane again: it then reads what the file really holds"
+_RESTART = "restart the plane to read the file's actual state"
 
 
 def outdated_sqlite() -> Misconfigured | None:
@@ -229,7 +229,7 @@ class SqliteStore:
             self._connection.execute("COMMIT")
         except (sqlite3.Error, MemoryError) as error:
             if is_io_error(error):
-                self._broken = f"a commit to {self._path} failed ({error}), so that what it holds is not known"
+                self._broken = f"a commit to {self._path} failed ({error}), so its content is unknown"
             raise translated(error, str(self._path)) from error
         self._persisted = max(self._persisted, newest)
 

@@ -135,7 +135,7 @@ def translated(error: Exception, where: str) -> FleetError:
         if code == sqlite3.SQLITE_CONSTRAINT_FOREIGNKEY:
             return NotFound(f"something that this record refers to does not exist ({error})")
         if code in {sqlite3.SQLITE_CONSTRAINT_UNIQUE, sqlite3.SQLITE_CONSTRAINT_PRIMARYKEY}:
-            return Conflict(f"another record is in the way ({error})")
+            return Conflict(f"a conflicting record exists ({error})")
         return Refused(f"the database refuses this record: {error}", code="constraint")
     return StoreUnavailable(f"the database {where} cannot be used now: {str(error) or type(error).__name__}")
 

@@ -116,7 +116,7 @@ http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
     ("command", "health", "said"),
     [
         (("sh", "-c", "exit 7"), HealthCheck(), "its process ended at once"),
-        (SLEEPER, HealthCheck(kind=HealthKind.COMMAND, command=("false",), start_grace_s=0.3), "not well after"),
+        (SLEEPER, HealthCheck(kind=HealthKind.COMMAND, command=("false",), start_grace_s=0.3), "not healthy after"),
     ],
 )
 def test_a_rollout_stops_at_the_first_replica_that_does_not_come_up(

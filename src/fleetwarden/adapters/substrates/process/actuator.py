@@ -234,7 +234,9 @@ class ProcessActuator:
             slots = [slot for slot in slots if slot.index == replica]
             name = f"{name}#{replica}"
             if not slots:
-                raise Refused(f"{name} is no slot of it", code="no_such_replica", hint="scale_service makes slots")
+                raise Refused(
+                    f"{name} is not an existing replica", code="no_such_replica", hint="scale_service makes slots"
+                )
         if not slots:
             raise Refused(
                 f"{name} is not started, so there is nothing to restart", code="not_started", hint="start_service"

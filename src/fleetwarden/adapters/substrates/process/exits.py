@@ -161,7 +161,7 @@ class ExitWatcher:
             for process in processes:
                 self._look(process)
         except FleetError as error:
-            log.warning("ends of processes cannot be told", error=str(error))
+            log.warning("process exits cannot be read", error=str(error))
             return False
         return True
 

@@ -59,6 +59,6 @@ def judge(check: HealthCheck, memory: ProbeHistory, age_s: float) -> tuple[Insta
     if memory.failures >= check.failures:
         return (
             InstanceStatus.DOWN,
-            f"not seen well by this plane, and its {check.start_grace_s:g} s to start are over: {count}",
+            f"never seen healthy, and its start grace of {check.start_grace_s:g} s is over: {count}",
         )
     return InstanceStatus.UNKNOWN, count

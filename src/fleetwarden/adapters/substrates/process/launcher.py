@@ -111,7 +111,7 @@ class Launcher:
         try:
             stat = stat_of(pid)  # an unreaped child is visible even if it has exited
         except FleetError as error:
-            return Launched(pid, f"pid {pid} is not written down ({error.message}); it is known by its marker")
+            return Launched(pid, f"pid {pid} was not recorded ({error.message}); it is known by its marker")
         record = msgspec.structs.replace(
             plan,
             state=SlotState.RUNNING,
@@ -125,7 +125,7 @@ class Launcher:
         try:
             supervisor.slots.write(record)
         except FleetError as error:
-            return Launched(pid, f"pid {pid} is not written down ({error.message}); it is known by its marker")
+            return Launched(pid, f"pid {pid} was not recorded ({error.message}); it is known by its marker")
         return Launched(pid)
 
     def _withdraw(self, plan: SlotRecord, reason: str, *, planned: bool) -> None:

@@ -233,7 +233,7 @@ class ProcessObserver:
             return "not running since the machine booted"
         match record.state:
             case SlotState.SPAWNING:
-                return "its start was begun and not completed"
+                return "its start was interrupted"
             case SlotState.FAILED:
                 return record.note or "could not be started"
             case _:

@@ -56,7 +56,7 @@ def _name(findings: Findings, key: Node, found: dict[str, VersionSpec]) -> str |
     if type(name) in (int, float):
         findings.problem(key, f'versions: {key.text} is a number to YAML, a version is text: quote it: "{key.text}"')
     elif not isinstance(name, str) or not name.strip() or not name.isprintable():
-        findings.problem(key, f"versions: {quoted(key)} is no version")
+        findings.problem(key, f"versions: {quoted(key)} is not a valid version")
     elif len(name) > VERSION_CHARACTERS_MAX:
         findings.problem(key, f"versions: a version of {len(name)} characters, the limit is {VERSION_CHARACTERS_MAX}")
     elif name in found:
@@ -226,7 +226,7 @@ def _env(findings: Findings, node: Node | None, filled: _Filled | None) -> dict[
     for key, value in node.pairs() if node.mapping else map(_assignment, node.items()):
         name = key.value
         if not isinstance(name, str) or not _VARIABLE.fullmatch(name):
-            findings.problem(key, f"env: {quoted(key)} is no name of a variable: letters, digits and '_'")
+            findings.problem(key, f"env: {quoted(key)} is not a valid variable name: use letters, digits and '_'")
         elif name in env:
             findings.problem(key, f"env: {name} appears twice")
         elif name.startswith(OWN_VARIABLES):
@@ -272,7 +272,7 @@ def _health(findings: Findings, node: Node | None, filled: _Filled) -> HealthChe
 def _http(findings: Findings, node: Node, filled: _Filled) -> str | None:
     url = text(findings, "health http", node)
     if url is not None and not _URL.fullmatch(url):
-        findings.problem(node, f"health http: {quoted(node)} is no URL that begins with http:// or https://")
+        findings.problem(node, f"health http: {quoted(node)} is not a URL that begins with http:// or https://")
     filled.check("health http", node, url)
     return url
 

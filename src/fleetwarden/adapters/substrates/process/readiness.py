@@ -55,7 +55,7 @@ class Prober:
             case HealthKind.TCP:
                 port = fill(check.tcp, values)
                 if not port.isdigit():
-                    return ProbeResult(None, f"{port!r} is no port")
+                    return ProbeResult(None, f"{port!r} is not a port")
                 return probes.tcp_probe(int(port), check.timeout_s)
             case _:
                 argv = [fill(word, values) for word in check.command]
@@ -94,7 +94,9 @@ class ReadinessWaiter:
             if up:
                 return None
             if now >= ends:
-                late = "the deadline of the action passed" if ends == deadline else f"not well after {ends - began:g} s"
+                late = (
+                    "the deadline of the action passed" if ends == deadline else f"not healthy after {ends - began:g} s"
+                )
                 return f"{late} ({detail})" if detail else late
             self._clock.wait(self._never, min(POLL_S, max(0.0, ends - now)))
 

@@ -190,7 +190,7 @@ class Supervisor:
             try:
                 self.slots.update(name, index, partial(_with_note, process=ended.process, how=ended.how))
             except FleetError as error:
-                log.warning("end of a process not written down", service=name, index=index, error=str(error))
+                log.warning("process exit not recorded", service=name, index=index, error=str(error))
 
     def _adopt(self) -> None:
         """Complete the records of processes that an earlier plane planned and spawned but did not record."""
@@ -203,7 +203,7 @@ class Supervisor:
                 try:
                     self.slots.write(self._found(name, slot))
                 except FleetError as error:
-                    log.warning("adopted process not written down", service=name, index=slot.index, error=str(error))
+                    log.warning("adopted process not recorded", service=name, index=slot.index, error=str(error))
 
     def _found(self, service: str, slot: SlotView) -> SlotRecord:
         """Build the record of an unrecorded process."""

@@ -148,7 +148,7 @@ class StoredApprovals:
             raise Conflict(
                 f"an approval of {request.kind} {request.target} is pending already",
                 code="approval_pending",
-                hint="answer or supersede that one",
+                hint="approve, reject or supersede that one",
             )
         [(seq,)] = written
         ledger.enter(self._session, "approvals", {"seq": seq, **values})
@@ -184,9 +184,9 @@ class StoredApprovals:
             raise Conflict(f"{approval.id} is {approval.status.value}: it takes no more votes", code="already_decided")
         self._refuse_if_expired(approval)
         if vote.decision == "approved" and (problem := vote_problem(approval.needed, vote.teams)) is not None:
-            hint = "use a token of that team (token create --teams); no role stands in for it, not even admin"
+            hint = "use a token of that team (token create --teams); no role substitutes for it, not even admin"
             if approval.needed.nobody:
-                hint = "name a team under approvers: in the policy, then reject this request to have it asked anew"
+                hint = "name a team under approvers: in the policy, then reject this request to get a new one"
             raise Refused(f"{vote.by} cannot approve {approval.id}: {problem}", code="not_an_approver", hint=hint)
         values = {
             "approval_seq": seq,

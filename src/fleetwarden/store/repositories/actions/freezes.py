@@ -107,7 +107,7 @@ class StoredFreezes:
     def told(self, seq: int) -> Freeze:
         rows = self._session.change(_TELL, of=seq, now=self._session.now())
         if not rows:
-            raise Conflict(f"freeze {show_id('F', seq)} has not ended by itself, or its end was told already")
+            raise Conflict(f"freeze {show_id('F', seq)} has not expired, or its expiry is already recorded")
         return _freeze(rows[0])
 
     def list(self, page: Page) -> Sequence[Freeze]:

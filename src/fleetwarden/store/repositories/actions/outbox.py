@@ -175,8 +175,8 @@ class StoredOutbox:
             if same_key.request_digest == digest:
                 return same_key
             raise OutboxConflict(
-                f"key {request.key!r} belongs to {same_key.id}, which asks for something else",
-                hint="one key stands for one request: use a new key for a new one",
+                f"key {request.key!r} belongs to {same_key.id}, which is a different request",
+                hint="a key identifies one request: use a new key for a new request",
             )
         busy = self.open_of(request.target)
         if busy is not None:

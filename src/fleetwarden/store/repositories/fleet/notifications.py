@@ -121,7 +121,7 @@ class StoredDeliveries:
             }
             if delivery.seq:
                 if not self._session.change(_MERGE, of=delivery.seq, **content):
-                    raise Conflict(f"message {delivery.id} is on its way: nothing more can join it")
+                    raise Conflict(f"message {delivery.id} is being sent and cannot be extended")
                 continue
             self._session.change(
                 _INSERT,

@@ -198,7 +198,7 @@ class StoredForeignChanges:
     def move(self, seq: int, *, came_from: ForeignState, to: ForeignState, by: str, note: str = "") -> ForeignChange:
         row = self._session.row(_C_GET, seq=seq)
         if row is None:
-            raise NotFound(f"there is no foreign change {show_id('C', seq)}")
+            raise NotFound(f"there is no drift record {show_id('C', seq)}")
         old = _change(row)
         adopted = to is ForeignState.ADOPTED
         rows = self._session.change(

@@ -166,7 +166,7 @@ class StoredEpochs:
             there = self._session.row(_GET, of=seq)
             if there is None:
                 raise NotFound(f"there is no epoch {show_id('E', seq)}")
-            raise Conflict(f"epoch {show_id('E', seq)} holds nothing, or was released already")
+            raise Conflict(f"epoch {show_id('E', seq)} has no freeze, or was already released")
         epoch = _epoch(rows[0])
         self._session.change(_LIFT, of=epoch.freeze_seq, now=now, by=text("freeze.lifted_by", by))
         return epoch

@@ -110,7 +110,7 @@ class StoredLeases:
             raise Fenced(
                 f"the lease of {fence.cadence}/{fence.shard} is no longer held by {fence.holder} "
                 f"under token {fence.token}",
-                hint="stop writing and acquire it anew",
+                hint="stop writing and acquire the lease again",
             )
         return int(row[0])
 
