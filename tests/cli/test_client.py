@@ -76,7 +76,7 @@ def plane() -> Iterator[Plane]:
     made.close()
 
 
-def test_a_question_goes_below_the_prefix_with_the_token_in_its_header_only(plane: Plane) -> None:
+def test_a_request_uses_the_api_prefix_and_sends_the_token_only_in_its_header(plane: Plane) -> None:
     plane.answers(200, {"items": []})
     client = PlaneClient(plane.url, "fw_secret")
     assert client.get("/decisions", {"target": "a b", "kind": None, "limit": 5}) == {"items": []}
@@ -131,7 +131,7 @@ def test_findings_of_a_malformed_request_are_kept() -> None:
     assert [str(one) for one in error.problems] == ["for_s  too long"]
 
 
-def test_a_refused_batch_says_what_was_wrong_with_which_sample() -> None:
+def test_a_refused_batch_names_each_invalid_sample() -> None:
     one = {"index": 0, "code": "negative", "reason": "its value is -1, below 0"}
     error = as_error(409, {"errors": [one]}, "http://x")
     assert error.message == "its value is -1, below 0 (negative)"
@@ -164,7 +164,7 @@ def test_an_accepted_status_is_an_answer(plane: Plane) -> None:
     assert answer.at.tzinfo is not None
 
 
-def test_nobody_there_is_said_with_what_to_do() -> None:
+def test_an_unreachable_server_is_reported_with_a_hint() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
     with pytest.raises(Unreachable, match=r"no plane answers at .*refused") as caught:
@@ -183,7 +183,7 @@ def test_a_lost_answer_to_a_change_is_an_unknown_outcome(plane: Plane) -> None:
 
 
 @pytest.mark.parametrize("url", ["", "ftp://host", "http://", "http://host:port", "http://host:99999"])
-def test_what_is_no_address_is_refused(url: str) -> None:
+def test_an_invalid_address_is_refused(url: str) -> None:
     with pytest.raises(Misconfigured, match="is not a valid plane URL"):
         PlaneClient(url, "t")
 

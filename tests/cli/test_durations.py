@@ -17,7 +17,7 @@ def test_a_number_and_a_unit_are_a_span(typed: str, seconds: float) -> None:
     assert span_s(typed) == seconds
 
 
-def test_a_number_without_a_unit_is_refused_and_told_so() -> None:
+def test_a_number_without_a_unit_is_refused_with_a_hint() -> None:
     with pytest.raises(ValueError, match=r"'2' has no unit: .*2h"):
         span_s("2")
 
@@ -25,7 +25,7 @@ def test_a_number_without_a_unit_is_refused_and_told_so() -> None:
 @pytest.mark.parametrize(
     "typed", ["", "h", "2 hours", "-2h", "2H", "1e3s", "inf", "nan", "٢h", "2h30", "0x2h", "9" * 12 + "s"]
 )
-def test_everything_else_is_no_span(typed: str) -> None:
+def test_other_text_is_not_a_duration(typed: str) -> None:
     with pytest.raises(ValueError, match="is not a valid duration: write a number and a unit"):
         span_s(typed)
 
@@ -58,5 +58,5 @@ def test_whole_spans_are_exact(number: int, unit: str) -> None:
         (86_399, "23 h 59 min"),
     ],
 )
-def test_a_span_is_told_in_its_two_largest_units(seconds: float, told: str) -> None:
+def test_a_duration_is_formatted_in_its_two_largest_units(seconds: float, told: str) -> None:
     assert spelled(seconds) == told

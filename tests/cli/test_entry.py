@@ -26,7 +26,7 @@ def test_help_is_an_answer(shell: Shell) -> None:
         assert f"\n  {command} " in ran.out
 
 
-def test_a_command_says_nothing_that_only_a_log_would_tell() -> None:
+def test_a_command_prints_no_log_lines() -> None:
     code = """
 import logging, sys
 from fleetwarden.cli import entry
@@ -139,11 +139,11 @@ def test_an_unexpected_failure_is_one_line_and_a_trace_only_on_demand(
 @pytest.mark.parametrize(
     ("error", "code"), [(Misconfigured("x"), 2), (Conflict("x"), 1), (Retryable("x"), 1), (RuntimeError("x"), 1)]
 )
-def test_only_what_a_person_has_to_write_differently_is_2(error: Exception, code: int) -> None:
+def test_only_usage_and_configuration_errors_exit_2(error: Exception, code: int) -> None:
     assert exit_code(error) == code
 
 
-def test_a_failure_says_what_where_and_what_to_do(paper: Paper) -> None:
+def test_an_error_names_cause_location_and_remedy(paper: Paper) -> None:
     error = Misconfigured("settings: 1 problem", [Problem(".env", 3, "is wrong")], hint="write it right")
     explain_failure(error, paper.screen)
     assert paper.lines == ["settings: 1 problem", "  .env:3  is wrong", "→ write it right"]
@@ -180,5 +180,5 @@ def test_help_loads_no_heavy_library(words: list[str]) -> None:
 
 
 @pytest.mark.parametrize("words", [["status"], ["down"], ["decisions"], ["policy", "check"]])
-def test_what_opens_no_store_loads_neither_database_nor_web(words: list[str]) -> None:
+def test_commands_without_a_store_import_neither_database_nor_web(words: list[str]) -> None:
     assert not set(loaded_by(*words)) & {"sqlalchemy", "fastapi", "starlette", "uvicorn", "psutil", "httpx2"}

@@ -23,12 +23,12 @@ def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return script
 
 
-def test_what_is_on_the_path_is_called_by_its_name(installed: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_program_on_the_path_is_shown_by_name(installed: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(installed.parent))
     assert program() == "fleetwarden"
 
 
-def test_who_calls_it_by_a_relative_path_is_shown_that_path_whatever_the_path_variable_of_this_process_says(
+def test_a_relative_invocation_is_shown_as_typed_regardless_of_path(
     installed: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(installed.parent))

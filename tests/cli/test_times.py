@@ -23,7 +23,7 @@ NOW = parsed("2026-12-02T12:00:00.000000Z")  # 14:00 on the wall of these tests
         ("2026-12-02T12:20:07", "2026-12-02T12:20:07"),  # without a zone it is not known which moment it is
     ],
 )
-def test_a_time_is_said_as_on_the_wall(time: object, told: str) -> None:
+def test_a_time_is_shown_in_the_local_zone(time: object, told: str) -> None:
     assert shown(time, NOW) == told
 
 
@@ -31,7 +31,7 @@ def test_seconds_can_be_left_out() -> None:
     assert shown("2026-12-02T11:20:07Z", NOW, seconds=False) == "13:20"
 
 
-def test_without_a_now_the_whole_date_is_said() -> None:
+def test_without_a_current_time_the_full_date_is_shown() -> None:
     assert shown("2026-12-02T12:20:07Z", None) == "2026-12-02 14:20:07"
 
 
@@ -56,7 +56,7 @@ def test_times_in_a_sentence_of_the_plane_become_local_ones() -> None:
     assert localised(told, NOW) == "the next slot opens 14:20:07, not tomorrow 14:20"
 
 
-def test_what_only_looks_like_a_time_stays() -> None:
+def test_text_that_only_resembles_a_time_is_unchanged() -> None:
     told = "version 2026-13-45 12:99:99 UTC and 2026-12-02 12:20:07 somewhere"
     assert localised(told, NOW) == told
 
@@ -70,6 +70,6 @@ def test_since_takes_a_span_or_a_time_with_its_zone() -> None:
 
 
 @pytest.mark.parametrize("typed", ["yesterday", "2", "2027-01-31T12:00:00", "2027-01-31"])
-def test_since_refuses_what_names_no_moment(typed: str) -> None:
+def test_since_refuses_an_invalid_time(typed: str) -> None:
     with pytest.raises(Misconfigured, match="is not a valid time"):
         since_of(typed, 0)

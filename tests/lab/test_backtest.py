@@ -100,7 +100,7 @@ BLOCKS: list[Mapping[str, Any]] = [
 @pytest.mark.req("ASC-14")
 @settings(max_examples=15, deadline=None)
 @given(st.sampled_from(BLOCKS), st.integers(0, 2**32), st.integers(0, 12))
-def test_a_replay_is_what_the_autoscalers_own_parts_make_of_it(fields: Any, seed: int, first: int) -> None:
+def test_a_replay_matches_the_autoscalers_own_components(fields: Any, seed: int, first: int) -> None:
     one, chance = block(**fields), Random(seed)
     values: list[float | None] = [50.0]
     for _ in range(80):
@@ -122,7 +122,7 @@ def test_the_cooldown_is_over_at_its_very_end_and_samples_count_meanwhile() -> N
 
 
 @pytest.mark.req("ASC-14", "ASC-5")
-def test_a_missing_sample_holds_the_count_starts_the_row_anew_and_is_no_zero() -> None:
+def test_a_missing_sample_keeps_the_count_and_resets_the_streak() -> None:
     one = block(cooldown_s=0)
     run = play(one, [50, 20, 20, None, 20, 20, 20], replicas=5)
     assert changes(run) == [(90, 5, 2)]
@@ -178,7 +178,7 @@ def test_an_average_needs_the_number_that_it_was_taken_over() -> None:
 
 
 @pytest.mark.req("ASC-14")
-def test_all_blocks_are_measured_by_what_the_first_one_says_is_needed() -> None:
+def test_all_blocks_are_measured_against_the_demand_of_the_first() -> None:
     blocks = [("declared", block()), ("lazy", block(target=40))]
     found = compare("shop", "load.csv", ticks([50] * 5), blocks, {})
     (_, own), (_, lazy) = found.runs
@@ -197,7 +197,7 @@ def test_a_row_that_is_read_again_counts_once_as_it_does_live() -> None:
 
 
 @pytest.mark.req("ASC-14", "ASC-5")
-def test_what_was_measured_before_a_change_is_not_used_after_it() -> None:
+def test_samples_from_before_a_change_are_not_used_after_it() -> None:
     one = block(cooldown_s=0, deadband=0, scale_up_step=1)
     assert changes(reread(one, [90, 90, 90], replicas=5)) == [(0, 5, 6), (60, 6, 7), (120, 7, 8)]
 

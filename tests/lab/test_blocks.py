@@ -50,7 +50,9 @@ def test_the_declared_block_is_that_of_both_files(folder: Path) -> None:
     ("service", "words"),
     [("shp", "did you mean 'shop'"), ("other-thing", "shop have a scaling block"), ("broken", ":7  scaling.targt")],
 )
-def test_a_service_that_cannot_be_played_is_told_with_its_place(folder: Path, service: str, words: str) -> None:
+def test_a_service_that_cannot_be_replayed_is_reported_with_its_location(
+    folder: Path, service: str, words: str
+) -> None:
     with pytest.raises(Misconfigured) as caught:
         declared(folder, service)
     assert words in str(caught.value)
@@ -97,7 +99,7 @@ def test_a_file_is_a_block_or_holds_one(folder: Path, text: str) -> None:
         ("{max: ", "other.yml:1"),
     ],
 )
-def test_a_file_that_is_none_is_told_with_its_line(folder: Path, text: str, words: str) -> None:
+def test_an_invalid_file_is_reported_with_its_line(folder: Path, text: str, words: str) -> None:
     file = folder / "other.yml"
     file.write_text(text)
     with pytest.raises(Misconfigured) as caught:

@@ -34,7 +34,7 @@ def same(one: float, other: float | None) -> bool:
 
 @pytest.mark.req("ASC-14")
 @given(ROWS, st.sampled_from(["\n", "\r\n"]), st.sampled_from(["", "\ufeff"]), st.booleans())
-def test_what_is_written_comes_back_and_an_empty_cell_is_no_sample(
+def test_values_round_trip_and_an_empty_cell_is_a_gap(
     rows: list[tuple[int, float | None]], ending: str, mark: str, iso: bool
 ) -> None:
     at, lines, times = 1_790_000_000, ["time,q"], []
@@ -71,7 +71,7 @@ def test_every_bad_line_is_named_and_no_good_one(kinds: list[str]) -> None:
 
 
 @given(st.text(max_size=200), st.sampled_from([("q",), ("q", "cpu")]))
-def test_whatever_stands_in_a_file_is_a_recording_or_a_plain_refusal(text: str, signals: tuple[str, ...]) -> None:
+def test_any_file_gives_a_recording_or_a_clear_error(text: str, signals: tuple[str, ...]) -> None:
     times: Sequence[int]
     try:
         times = parse_csv(text, "load.csv", signals).times
@@ -117,7 +117,7 @@ def test_several_columns_a_plain_value_column_and_no_header_at_all() -> None:
 
 
 @pytest.mark.req("ASC-14")
-def test_files_that_cannot_be_read_are_told_as_such(tmp_path: Path) -> None:
+def test_unreadable_files_are_reported(tmp_path: Path) -> None:
     for path, words in ((tmp_path / "none.csv", "does not exist"), (tmp_path, "not a regular file")):
         with pytest.raises(Misconfigured, match="cannot be read") as caught:
             read_csv(path, ["q"])

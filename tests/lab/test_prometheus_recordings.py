@@ -82,7 +82,7 @@ def ask(server: Server, *, definition: Definition = QUEUE, seconds: int = 60, st
 
 
 @pytest.mark.req("ASC-14", "SGP-7")
-def test_values_come_with_their_true_ages_and_what_is_repeated_is_no_sample(server: Server) -> None:
+def test_values_keep_their_age_and_repeats_are_not_samples(server: Server) -> None:
     def answer(form: dict[str, str]) -> tuple[int, Any]:
         at = points(form)
         dates = [at[0], at[1] - 3, at[1] - 3, at[1] - 3, at[4] - 130, at[5]]  # a stall, then one that is too old
@@ -100,7 +100,7 @@ def test_values_come_with_their_true_ages_and_what_is_repeated_is_no_sample(serv
 
 
 @pytest.mark.req("ASC-14")
-def test_long_ranges_are_asked_in_parts_and_holes_stay_holes(server: Server) -> None:
+def test_long_ranges_are_queried_in_parts_and_gaps_are_kept(server: Server) -> None:
     def answer(form: dict[str, str]) -> tuple[int, Any]:
         at = [one for one in points(form) if not START + 9_000 <= one < START + 12_000]
         return 200, matrix(({}, [(one, 3) for one in at]), ({}, [(one, 4) for one in at]))
@@ -120,7 +120,7 @@ def test_long_ranges_are_asked_in_parts_and_holes_stay_holes(server: Server) -> 
 
 
 @pytest.mark.req("ASC-14")
-def test_a_short_history_is_no_long_quiet_one(server: Server) -> None:
+def test_a_short_history_is_not_padded_with_idle_time(server: Server) -> None:
     server.answer = lambda form: (200, matrix(({}, [(one, 1) for one in points(form)[2:4]]), warnings=["partial"]))
     plain = Definition(
         name="q", kind=SignalKind.CPU, unit="", scope=SignalScope.SERVICE, aggregation=Aggregation.PER_REPLICA,
@@ -144,7 +144,9 @@ def test_a_short_history_is_no_long_quiet_one(server: Server) -> None:
         (200, matrix(({}, [(START, "NaN"), (START + 15, "abc")])), Misconfigured, "has no sample for shop"),
     ],
 )
-def test_what_is_no_answer_is_told(server: Server, status: int, body: Any, error: type[Exception], words: str) -> None:
+def test_an_invalid_response_is_reported(
+    server: Server, status: int, body: Any, error: type[Exception], words: str
+) -> None:
     server.answer = lambda _: (status, body)
     with pytest.raises(error, match=words):
         ask(server)
@@ -169,7 +171,7 @@ def test_a_source_by_name_brings_its_credentials_and_so_does_its_url(server: Ser
 
 
 @pytest.mark.req("ASC-14")
-def test_ranges_and_queries_that_are_none_are_refused_before_anything_is_asked() -> None:
+def test_invalid_ranges_and_queries_are_refused_before_any_request() -> None:
     for span, words in (
         (Range(2 * S, S, S), "is empty"),
         (Range(0, 5 * S, 60 * S), "shorter than one step"),

@@ -54,7 +54,7 @@ def test_ticks_of_their_own_pace_see_the_newest_row_that_is_not_too_old() -> Non
 
 
 @pytest.mark.req("ASC-14", "SGP-4")
-def test_what_is_no_usable_number_is_no_sample_and_counted() -> None:
+def test_unusable_numbers_are_counted_as_gaps() -> None:
     found = at_ticks(recording([0, 15, 30, 45, 60], [1, -1, math.inf, 1e16, NONE]))
     assert ([value for _, value in told(found)], found.unusable) == ([1, NONE, NONE, NONE, NONE], 3)
 
@@ -69,7 +69,7 @@ def test_what_is_no_usable_number_is_no_sample_and_counted() -> None:
         ([0, 15], [1, 2], 60, "shorter than one interval"),
     ],
 )
-def test_what_cannot_be_replayed_is_refused(
+def test_an_unusable_recording_is_refused(
     times: list[float], values: list[float | None], every: int | None, words: str
 ) -> None:
     with pytest.raises(Misconfigured, match=words):

@@ -47,7 +47,7 @@ def comparison(count: int = 200, name: str = "declared", **fields: object) -> Co
 
 
 @pytest.mark.req("ASC-14")
-def test_the_page_is_whole_and_asks_for_nothing_from_elsewhere() -> None:
+def test_the_page_is_complete_and_loads_no_external_resources() -> None:
     text = page(comparison(name="<script>alert(1)</script>"))
     read = Strict()
     read.feed(text)
@@ -83,7 +83,7 @@ def test_the_picture_shows_need_replicas_gaps_and_actions(count: int) -> None:
             assert 0 <= float(y) <= 270
 
 
-def test_spans_are_told_in_the_unit_that_fits() -> None:
+def test_durations_use_a_fitting_unit() -> None:
     assert [span_words(one) for one in (0, 119, 3600, 10_800, 400_000)] == ["0 s", "119 s", "60 min", "3.0 h", "4.6 d"]
 
 

@@ -26,7 +26,7 @@ def asking(world: World) -> World:
 
 
 @pytest.mark.req("RUN-5", "POL-7", "POL-8", "POL-17")
-def test_a_granted_approval_is_carried_out_once_and_a_rejected_one_never(asking: World) -> None:
+def test_an_approved_action_runs_once_and_a_rejected_one_never(asking: World) -> None:
     plane = asking.up(until="Try:")
     assert "? web  0 of 1 ready" in plane.text
     grant = plane.tries()[1]
@@ -129,7 +129,7 @@ def test_a_fleet_can_be_frozen_before_its_first_plane_and_by_a_file(world: World
 
 
 @pytest.mark.req("POL-12")
-def test_a_freeze_of_what_does_not_exist_freezes_nothing_and_one_of_a_service_just_that(world: World) -> None:
+def test_a_service_freeze_covers_only_an_existing_service(world: World) -> None:
     for scope, name, code in (("--group", "nowhere", 1), ("--kind", "restart_servce", 2)):
         refused = world.run("freeze", "on", scope, name)
         assert (refused.code, "nothing was frozen" in refused.err) == (code, True), refused
@@ -149,7 +149,7 @@ def test_status_reports_a_broken_registry_while_the_last_good_one_applies(world:
 
 
 @pytest.mark.req("RUN-14")
-def test_a_rotated_secret_ends_at_once_unless_an_overlap_is_asked_for(world: World) -> None:
+def test_a_rotated_secret_expires_at_once_unless_an_overlap_is_requested(world: World) -> None:
     world.up()
     first = world.run("token", "create", "eve", "--role", "viewer").lines[1]
     rotated = world.run("token", "rotate", "eve")
@@ -162,7 +162,7 @@ def test_a_rotated_secret_ends_at_once_unless_an_overlap_is_asked_for(world: Wor
 
 
 @pytest.mark.req("RUN-3", "RUN-14")
-def test_a_token_opens_what_its_role_opens_until_it_is_revoked(world: World) -> None:
+def test_a_token_grants_its_role_until_it_is_revoked(world: World) -> None:
     plane = world.up()
     made = world.run("token", "create", "eve", "--role", "viewer", "--for", "1h")
     assert made.code == 0
@@ -225,7 +225,7 @@ def test_an_admin_token_can_be_given_and_is_then_neither_printed_nor_kept(world:
 
 
 @pytest.mark.req("RUN-14")
-def test_a_plane_that_died_before_its_first_token_was_valid_locks_nobody_out(world: World) -> None:
+def test_a_crash_before_the_first_token_is_stored_causes_no_lockout(world: World) -> None:
     world.data.mkdir(mode=0o700)
     (world.data / "admin.token").write_text("fw_kept_right_before_the_crash_0123456789\n")
     world.up()
@@ -264,7 +264,7 @@ def test_a_plane_that_is_named_gets_the_local_token_only_if_it_is_the_local_one(
     assert plane.process.wait(30) == 0
 
 
-def test_nobody_at_an_address_is_said(world: World) -> None:
+def test_an_unreachable_address_is_reported(world: World) -> None:
     ran = world.run("status", "--url", "http://127.0.0.1:9")
     assert ran.code == 1
     assert "no plane answers at http://127.0.0.1:9" in ran.err
@@ -319,7 +319,7 @@ def test_a_storm_is_shown_denied_and_closed_by_a_person(world: World) -> None:
 
 
 @pytest.mark.req("PLB-4", "RUN-5", "REC-14")
-def test_playbooks_are_checked_listed_and_a_broken_file_is_told_of(asking: World) -> None:
+def test_playbooks_are_checked_and_listed_and_a_broken_file_is_reported(asking: World) -> None:
     good = "version: 1\nplaybooks:\n  - {name: gentle, on: [grafana], steps: [confirm, {wait: 30}, notify]}\n"
     asking.write("playbooks.yml", good)
     checked = asking.run("playbooks", "check")

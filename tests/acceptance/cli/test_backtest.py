@@ -77,7 +77,7 @@ def test_a_recorded_load_is_played_against_two_blocks(shop: World) -> None:
 
 
 @pytest.mark.req("ASC-14")
-def test_what_is_wrong_is_named_and_nothing_is_written(shop: World) -> None:
+def test_errors_are_named_and_nothing_is_written(shop: World) -> None:
     bad = shop.folder / "bad.csv"
     bad.write_text("time,jobs_waiting\n1790000000,5\n1790000060,many\n1790000030,7\n", encoding="utf-8")
     page = shop.folder / "out.html"

@@ -114,7 +114,7 @@ def test_a_version_that_never_comes_up_stops_at_its_first_replica_and_goes_back(
 
 
 @pytest.mark.req("DWH-2", "DWH-6", "REC-12")
-def test_a_rollback_that_policy_asks_about_waits_and_people_are_told(broken: Broken, world: World) -> None:
+def test_a_rollback_that_requires_approval_waits_and_notifies(broken: Broken, world: World) -> None:
     world.write("policy.yml", ROLLBACK_ASKS)
     broken.verified()
     broken.breaks()
@@ -130,7 +130,7 @@ def test_a_rollback_that_policy_asks_about_waits_and_people_are_told(broken: Bro
 
 
 @pytest.mark.req("DWH-2", "DWH-6")
-def test_without_a_verified_version_nothing_is_rolled_back_and_people_are_told(broken: Broken, world: World) -> None:
+def test_without_a_verified_version_there_is_a_notification_and_no_rollback(broken: Broken, world: World) -> None:
     broken.window_s = 300  # 2.0 comes before anybody could say that 1.0 is good
     broken.declare("1.0")
     world.up()

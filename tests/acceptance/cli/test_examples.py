@@ -144,7 +144,7 @@ def test_the_quickstart_deploys_its_second_version_once_granted_and_rolls_back(w
 
 
 @pytest.mark.req("RUN-1", "RUN-5", "RUN-15")
-def test_make_up_runs_it_and_what_it_prints_works_as_pasted_into_another_terminal(world: World) -> None:
+def test_make_up_runs_and_its_printed_commands_work_in_another_terminal(world: World) -> None:
     bring(world, "01-quickstart")
     ours = Path(sys.executable).parent
     world.env["PATH"] = os.pathsep.join(one for one in world.env["PATH"].split(os.pathsep) if Path(one) != ours)
@@ -170,7 +170,7 @@ def test_make_up_runs_it_and_what_it_prints_works_as_pasted_into_another_termina
 
 @pytest.mark.req("POL-4", "POL-7", "POL-8")
 @pytest.mark.smoke
-def test_the_approvals_example_asks_once_and_restarts_once(world: World) -> None:
+def test_the_approvals_example_requests_approval_once_and_restarts_once(world: World) -> None:
     bring(world, "02-approvals")
     world.up(until="Try:")
     assert world.run("approvals", "grant", "A-1", "--reason", "first start").code == 0

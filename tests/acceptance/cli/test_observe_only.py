@@ -8,7 +8,7 @@ from tests.acceptance.cli.world import ASKS, SETTINGS, World, eventually
 
 
 @pytest.mark.req("REC-5")
-def test_what_a_person_grants_is_carried_out_and_nothing_else_is_begun(world: World) -> None:
+def test_only_approved_actions_are_executed(world: World) -> None:
     world.write(".env", SETTINGS.replace("FLEET_RECONCILER=true", "FLEET_RECONCILER=false"))
     world.write("policy.yml", ASKS)
     world.up()

@@ -46,7 +46,7 @@ def test_an_override_is_set_survives_the_plane_and_is_cleared(world: World) -> N
 
 
 @pytest.mark.req("AUT-12", "REC-9", "RUN-5")
-def test_what_makes_no_sense_is_refused_with_what_would(world: World) -> None:
+def test_invalid_input_is_refused_with_the_expected_form(world: World) -> None:
     world.up(until="Try:")
     eventually(lambda: len(world.pids("web")) == 2)
     for words, code, says in (

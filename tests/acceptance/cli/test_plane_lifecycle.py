@@ -107,7 +107,7 @@ def test_every_id_that_is_printed_can_be_given_back(shared: World) -> None:
 
 
 @pytest.mark.req("RUN-5")
-def test_json_holds_what_http_answers(shared: World) -> None:
+def test_json_output_equals_the_http_response(shared: World) -> None:
     for words, path in (
         (["decisions"], "/decisions"),
         (["executions", "show", "X-1"], "/executions/X-1"),
@@ -126,7 +126,7 @@ def _still(value: object) -> object:
     return [_still(one) for one in value] if isinstance(value, list) else value
 
 
-def test_a_second_plane_on_the_same_data_is_refused_and_told_who_holds_it(shared: World, plane: Running) -> None:
+def test_a_second_plane_on_the_same_data_is_refused_and_names_the_first(shared: World, plane: Running) -> None:
     second = shared.run("up")
     assert second.code == 2
     assert f"process {plane.process.pid}" in second.err
@@ -172,7 +172,7 @@ def test_a_second_ctrl_c_does_not_wait(world: World) -> None:
     assert "ended at once" in plane.text
 
 
-def test_a_killed_plane_is_no_plane_and_another_one_starts(world: World) -> None:
+def test_a_killed_plane_does_not_block_the_next_start(world: World) -> None:
     plane = world.up(until="Try:")
     before = world.pids("web")
     assert plane.ends(signal.SIGKILL) == -signal.SIGKILL

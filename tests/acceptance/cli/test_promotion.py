@@ -42,7 +42,7 @@ def page() -> Iterator[str]:
 
 
 @pytest.mark.req("POL-11", "POL-20", "RUN-16")
-def test_a_pipeline_merges_what_a_person_has_granted(world: World) -> None:
+def test_a_pipeline_merges_after_approval(world: World) -> None:
     plane = world.up()
     secret = world.run("token", "create", "pipeline", "--role", "operator").lines[1].strip()
     made: list[Any] = []
@@ -67,7 +67,7 @@ def test_a_pipeline_merges_what_a_person_has_granted(world: World) -> None:
 
 
 @pytest.mark.req("POL-11", "POL-20")
-def test_whatever_is_no_answer_is_no_yes(world: World) -> None:
+def test_an_invalid_response_never_counts_as_approval(world: World) -> None:
     plane = world.up()
     none = GovernedAutoMerger(ActionsOverHttp(plane.url, "fw_wrong"), lambda *_: pytest.fail("merged"))
     told = none.promote("model-7", {}, reason="tests are green")
@@ -84,7 +84,7 @@ def test_whatever_is_no_answer_is_no_yes(world: World) -> None:
 
 
 @pytest.mark.req("POL-11", "POL-20")
-def test_what_the_plane_cannot_use_is_a_refusal_that_says_why(world: World) -> None:
+def test_unusable_input_is_refused_with_a_reason(world: World) -> None:
     plane = world.up()
     secret = world.run("token", "create", "pipeline", "--role", "operator").lines[1].strip()
     way = ActionsOverHttp(plane.url, secret)

@@ -11,7 +11,7 @@ from tests.acceptance.http.world import World
 
 
 @pytest.mark.req("POL-7", "POL-8")
-def test_a_granted_restart_is_carried_out_exactly_once(world: World) -> None:
+def test_an_approved_restart_runs_exactly_once(world: World) -> None:
     job_id = world.ask_for_restart()
     assert world.called() == []
     answer = world.client(Role.APPROVER).post(
@@ -128,7 +128,7 @@ def test_one_can_be_named_by_its_job_id_its_short_id_or_its_number(world: World)
     assert shown[0]["id"] == shown[0]["job_id"] == job_id
 
 
-def test_nobody_can_approve_what_they_asked_for_themselves(world: World) -> None:
+def test_a_requester_cannot_approve_their_own_request(world: World) -> None:
     job_id = world.ask_for_restart()
     self_made = world.client_of(world.token("robot", Role.APPROVER, person="reconciler"))
     answer = self_made.post("/approvals/grant", json={"job_id": job_id, "decision": "approved"})
@@ -139,7 +139,7 @@ def test_nobody_can_approve_what_they_asked_for_themselves(world: World) -> None
 
 
 @pytest.mark.parametrize("name", ["A-x", "A-", "D-1", "-1", "1.0", "٣", "A-1%00", "9" * 30, "action:1"])
-def test_what_is_no_id_is_malformed_and_not_missing(world: World, name: str) -> None:
+def test_an_invalid_id_is_malformed_and_not_missing(world: World, name: str) -> None:
     assert world.client().get(f"/approvals/{name}").status_code == 400
     answer = world.client().post("/approvals/reject", json={"job_id": name.replace("%00", "\0")})
     assert answer.status_code == 400

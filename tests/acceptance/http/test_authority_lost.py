@@ -25,7 +25,7 @@ def test_a_list_that_cannot_be_read_is_a_503_and_never_empty(world: World, topic
     assert int(answer.headers["retry-after"]) > 0
 
 
-def test_every_route_that_asks_for_a_token_is_a_503(world: World) -> None:
+def test_every_authenticated_route_is_a_503(world: World) -> None:
     client = world.client()
     world.store.breaks_after(0)
     for (method, path), (_, body) in MATRIX.items():

@@ -62,7 +62,7 @@ def test_a_body_that_cannot_be_read_is_refused_and_freezes_nothing(refusing: Wor
     assert client.get("/freeze").json()["frozen"] is False
 
 
-def test_a_mark_of_the_byte_order_is_no_part_of_the_body(refusing: World) -> None:
+def test_a_byte_order_mark_in_the_body_is_ignored(refusing: World) -> None:
     body = b"\xef\xbb\xbf" + b'{"on": true, "reason": "lunch"}'
     answered = refusing.client().post("/freeze", content=body, headers={"Content-Type": "application/json"})
     assert (answered.status_code, answered.json()["frozen"]) == (200, True)

@@ -82,7 +82,7 @@ def test_an_unknown_outcome_is_listed_and_settled_by_a_person_with_a_reason(worl
 
 
 @pytest.mark.req("PRO-7")
-def test_nobody_can_call_it_failed_while_it_may_still_happen(world: World, unknown: str) -> None:
+def test_an_action_cannot_be_settled_as_failed_while_it_may_still_run(world: World, unknown: str) -> None:
     answer = world.client().post(f"/recover/{unknown}", json={"as": "failed", "reason": "too slow for me"})
     assert answer.status_code == 409
     assert world.client().get(f"/actions/{unknown}").json()["state"] == "recovery_pending"
@@ -242,7 +242,7 @@ def test_health_is_a_200_only_while_it_is_healthy(world: World) -> None:
 
 
 @pytest.mark.req("RUN-3")
-def test_ending_the_plane_is_asked_for_by_an_admin_written_down_and_then_done(world: World) -> None:
+def test_an_admin_shutdown_is_recorded_and_then_executed(world: World) -> None:
     answer = world.client().post("/shutdown", json={"services": False, "reason": "new kernel"})
     assert (answer.status_code, answer.json()["ending"]) == (202, True)
     assert world.ended.is_set()
@@ -258,7 +258,7 @@ def test_stopping_the_services_leaves_the_plane_up(world: World) -> None:
 
 
 @pytest.mark.parametrize("body", [{}, {"services": "no"}, {"services": None}, {"service": False}], ids=str)
-def test_a_shutdown_that_does_not_say_what_to_stop_stops_nothing(world: World, body: dict) -> None:
+def test_a_shutdown_without_a_scope_stops_nothing(world: World, body: dict) -> None:
     assert world.client().post("/shutdown", json=body).status_code == 400
     assert not world.ended.is_set()
 
@@ -269,7 +269,7 @@ def test_probes_are_open_and_say_nothing_but_yes_or_no(world: World) -> None:
     assert world.bare.get("/readyz").json()["status"] == "ready"
 
 
-def test_what_breaks_inside_is_a_500_that_tells_nothing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_internal_error_is_a_500_without_details(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     def breaks(*_: object) -> None:
         raise RuntimeError("the secret of the inside")
 

@@ -90,7 +90,7 @@ def test_a_dead_replica_is_repaired_while_another_count_is_not_allowed(world: Wo
 
 
 @pytest.mark.req("REC-3", "AUT-12")
-def test_what_is_down_and_asked_to_have_no_replicas_is_not_restarted_first(world: World) -> None:
+def test_a_down_service_scaled_to_zero_is_not_restarted_first(world: World) -> None:
     running(world, "scale_service", Tier.AUTO)
     for index in (0, 1):
         world.substrate.crash("web", index)
@@ -112,7 +112,7 @@ def test_the_glass_can_be_broken_for_a_request_that_waits_already(world: World) 
 
 
 @pytest.mark.req("POL-7")
-def test_the_next_pass_does_not_replace_the_count_that_a_person_asked_for(world: World) -> None:
+def test_the_next_pass_keeps_a_manually_requested_count(world: World) -> None:
     running(world, "scale_service", Tier.APPROVAL_REQUIRED)
     override(world, 3)
     passes(world)
@@ -133,7 +133,7 @@ def test_a_persons_request_is_not_voided_with_an_equal_one_that_the_reconciler_n
 
 
 @pytest.mark.req("AUT-12")
-def test_what_is_asked_to_be_stopped_is_not_started_by_scaling_it(world: World) -> None:
+def test_scaling_does_not_start_a_stopped_service(world: World) -> None:
     running(world, "start_service", Tier.FORBIDDEN)
     propose(world, "stop_service")
     passes(world)

@@ -70,7 +70,7 @@ def test_signing_in_sets_a_cookie_that_no_script_reads_and_no_other_site_sends(w
 
 
 @pytest.mark.parametrize("token", ["", "fw_wrong", "x" * 100_000, " ", "fw_ünï", ATTACK])
-def test_what_is_no_token_opens_no_session(world: World, token: str) -> None:
+def test_an_invalid_token_opens_no_session(world: World, token: str) -> None:
     browser = Browser(world)
     answer = browser.sign_in(token)
     assert answer.status_code == 401
@@ -79,7 +79,7 @@ def test_what_is_no_token_opens_no_session(world: World, token: str) -> None:
     assert "Sign in" in browser.page()
 
 
-def test_a_token_that_may_not_look_opens_no_session(world: World) -> None:
+def test_a_token_without_read_access_opens_no_session(world: World) -> None:
     answer = Browser(world).sign_in(world.secrets[Role.INGEST])
     assert answer.status_code == 403
     assert "needs the role viewer" in html.unescape(answer.text)
@@ -114,7 +114,7 @@ def test_a_form_of_a_session_whose_token_was_revoked_does_nothing(world: World) 
 
 
 @pytest.mark.req("RUN-4")
-def test_the_page_says_in_plain_words_what_waits_and_why(world: World) -> None:
+def test_the_console_explains_a_pending_approval_in_plain_words(world: World) -> None:
     world.ask_for_restart()
     browser = world.browser(Role.VIEWER)
     text = Seen(browser.page() + browser.page("approvals")).text
@@ -159,7 +159,7 @@ def test_denying_on_the_page_ends_it(world: World) -> None:
 
 
 @pytest.mark.req("RUN-4")
-def test_a_refusal_is_shown_with_its_reason_and_what_would_help(world: World) -> None:
+def test_a_refusal_is_shown_with_its_reason_and_hint(world: World) -> None:
     job_id = world.ask_for_restart()
     self_made = Browser(world)
     self_made.sign_in(world.token("robot", Role.APPROVER, person="reconciler"))
@@ -211,7 +211,7 @@ def test_the_button_lifts_the_freeze_of_the_fleet_and_leaves_those_of_parts(worl
 
 
 @pytest.mark.req("RUN-3")
-def test_who_may_only_look_gets_no_buttons_and_a_forged_form_changes_nothing(world: World) -> None:
+def test_a_viewer_gets_no_buttons_and_a_forged_form_changes_nothing(world: World) -> None:
     job_id = world.ask_for_restart()
     viewer = world.browser(Role.VIEWER)
     forms = [form for path in PAGES for form in Seen(viewer.page(path)).all_of("form")]

@@ -43,7 +43,7 @@ def test_an_overdue_pass_is_named_by_doctor_and_by_the_probe(world: World) -> No
 
 
 @pytest.mark.req("RUN-11")
-def test_a_lease_that_nobody_holds_is_named(world: World) -> None:
+def test_an_unheld_lease_is_reported(world: World) -> None:
     world.plane.tick("fleet_reconciler")
     assert findings(world)["lease"][0][0] == "ok"
     world.store.transact("void", lambda tx: tx.leases.void_all())
@@ -64,7 +64,7 @@ def test_a_queue_that_does_not_drain_is_named(world: World) -> None:
 
 
 @pytest.mark.req("RUN-11", "POL-12")
-def test_each_freeze_is_named_with_what_ends_it_and_no_other(world: World) -> None:
+def test_each_freeze_is_shown_with_the_command_that_lifts_it(world: World) -> None:
     for scope in ({}, {"service": "web"}):
         world.client().post("/freeze", json={"on": True, **scope})
     hints = {one["hint"] for one in world.client().get("/doctor").json()["findings"] if one["check"] == "freeze"}
@@ -72,7 +72,7 @@ def test_each_freeze_is_named_with_what_ends_it_and_no_other(world: World) -> No
 
 
 @pytest.mark.req("RUN-11", "RUN-13")
-def test_a_restored_store_and_a_freeze_are_told_apart(world: World) -> None:
+def test_a_restored_store_is_distinguished_from_a_freeze(world: World) -> None:
     world.plane.administration.freeze(local_admin(), reason="lunch", for_s=None)
     world.store.transact("restore", lambda tx: begin_restored(tx, {}, at=1, highest={}, by="test"))
     found = findings(world)
@@ -99,7 +99,7 @@ def test_expired_tokens_and_the_lack_of_a_valid_admin_are_named(world: World) ->
 
 
 @pytest.mark.req("RUN-11")
-def test_an_unreadable_store_is_the_first_thing_that_is_told(world: World) -> None:
+def test_an_unreadable_store_is_reported_first(world: World) -> None:
     world.store.breaks_after(1)  # who asks is still known
     body = world.client(Role.VIEWER).get("/doctor").json()
     assert (body["findings"][0]["check"], body["findings"][0]["level"]) == ("store", "error")

@@ -51,7 +51,7 @@ def desk_of(world: World) -> tuple[Watched, EventDesk]:
     return watched, EventDesk(plane)
 
 
-def test_those_that_arrive_while_one_is_judged_are_judged_with_one_look_at_each_sender(world: World) -> None:
+def test_queued_requests_are_batched_with_one_authentication_per_sender(world: World) -> None:
     watched, desk = desk_of(world)
     good, other = (world.secrets[role] for role in (Role.INGEST, Role.ADMIN))
 

@@ -46,7 +46,7 @@ def state(world: World, said: Any) -> str:
 
 @pytest.mark.req("POL-11", "POL-13", "POL-20")
 @pytest.mark.smoke
-def test_what_is_allowed_is_claimed_and_ended_once_and_stands_in_the_ledger(free: World) -> None:
+def test_an_allowed_action_is_claimed_and_ended_once_and_recorded(free: World) -> None:
     said = ask(free, params={"version": "7", "risk": "low"}).json()
     assert (said["decision"], said["state"], said["approval_id"]) == ("allow", "authorised", None)
     claimed = claim(free, said).json()
@@ -64,7 +64,7 @@ def test_what_is_allowed_is_claimed_and_ended_once_and_stands_in_the_ledger(free
 
 
 @pytest.mark.req("POL-11", "POL-20")
-def test_what_needs_a_person_is_queued_once_and_its_grant_is_closed_once(world: World) -> None:
+def test_an_approval_is_queued_once_and_closed_once(world: World) -> None:
     said = ask(world, idempotency_key="k1").json()
     assert (said["decision"], said["state"]) == ("queue_approval", "waiting")
     for same in (ask(world), ask(world, idempotency_key="k1"), ask(world, idempotency_key="k2")):
@@ -111,7 +111,7 @@ def test_a_denied_action_has_nothing_to_claim(world: World) -> None:
 
 @pytest.mark.req("POL-11", "POL-12", "AUT-24")
 @pytest.mark.parametrize("granted", [True, False])
-def test_policy_is_asked_again_at_the_claim(world: World, granted: bool) -> None:
+def test_policy_is_evaluated_again_at_the_claim(world: World, granted: bool) -> None:
     if not granted:
         world.configuration.declare(policy=a_policy(Tier.AUTO))
     said = ask(world).json()
@@ -133,7 +133,7 @@ def test_policy_is_asked_again_at_the_claim(world: World, granted: bool) -> None
 
 
 @pytest.mark.req("POL-11", "POL-7")
-def test_what_is_claimed_is_replaced_by_nothing(world: World) -> None:
+def test_a_claimed_action_is_never_superseded(world: World) -> None:
     first = ask(world, params={"version": "7"}).json()
     grant(world, first)
     assert claim(world, first).json()["state"] == "running"
@@ -151,7 +151,7 @@ def test_what_is_claimed_is_replaced_by_nothing(world: World) -> None:
 
 
 @pytest.mark.req("POL-11", "POL-2")
-def test_a_tier_that_tells_tells_when_it_is_claimed(world: World) -> None:
+def test_a_notifying_tier_notifies_at_the_claim(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO_NOTIFY))
     said = ask(world).json()
 
@@ -204,7 +204,7 @@ def test_a_late_result_of_its_claimant_ends_an_unknown_outcome(free: World) -> N
 
 
 @pytest.mark.req("POL-11", "POL-7")
-def test_an_authorisation_lapses(world: World) -> None:
+def test_an_authorisation_expires(world: World) -> None:
     waits = ask(world, "model-8").json()
     grant(world, waits)
     world.clock.advance(86_401)
@@ -219,7 +219,7 @@ def test_an_authorisation_lapses(world: World) -> None:
 
 
 @pytest.mark.req("POL-6", "POL-11")
-def test_what_was_allowed_counts_in_the_budget_whether_or_not_it_was_claimed(free: World) -> None:
+def test_allowed_actions_use_the_budget_even_if_unclaimed(free: World) -> None:
     free.configuration.declare(policy=a_policy(Tier.AUTO, rate=(3, 3600)))
     verdicts = [ask(free).json()["decision"] for _ in range(4)]
     assert verdicts == ["allow", "allow", "allow", "deny"]
@@ -242,7 +242,7 @@ def test_what_was_allowed_counts_in_the_budget_whether_or_not_it_was_claimed(fre
         ({"break_glass": True}, 403, "forbidden"),
     ],
 )
-def test_what_cannot_be_asked_is_refused_and_decides_nothing(
+def test_an_invalid_request_is_refused_without_a_decision(
     free: World, body: dict[str, Any], status: int, code: str
 ) -> None:
     answer = ask(free, **body)
@@ -259,7 +259,7 @@ def test_the_same_key_with_another_body_is_a_conflict(free: World) -> None:
 
 
 @pytest.mark.req("POL-11", "POL-18")
-def test_a_role_that_is_limited_to_a_group_asks_for_nothing_outside_it(free: World) -> None:
+def test_a_group_scoped_role_cannot_propose_outside_its_group(free: World) -> None:
     limited = free.client_of(free.token("shopper", "operator:shop"))
     body = {"kind": "merge_promotion", "target": "model-7", "reason": "green"}
     assert limited.post("/actions", json=body).status_code == 403
@@ -278,7 +278,7 @@ def test_nothing_is_claimed_while_the_store_is_down(free: World) -> None:
     assert ask(free, "model-9").json()["decision"] == "allow"
 
 
-def test_a_record_of_the_fleet_is_shown_as_before_and_is_nobody_elses(free: World) -> None:
+def test_a_fleet_record_is_not_shown_as_an_external_action(free: World) -> None:
     free.substrate.boot("web", 2)
     free.look()
     body = {"kind": "restart_service", "target": "web", "reason": "stuck"}
@@ -289,7 +289,7 @@ def test_a_record_of_the_fleet_is_shown_as_before_and_is_nobody_elses(free: Worl
 
 
 @pytest.mark.req("POL-11", "POL-13")
-def test_whatever_its_params_mean_elsewhere_everything_still_tells_of_it(world: World) -> None:
+def test_a_custom_kind_with_arbitrary_params_is_shown_everywhere(world: World) -> None:
     world.substrate.boot("web", 2)
     world.look()
     params = {
@@ -317,7 +317,7 @@ def test_whatever_its_params_mean_elsewhere_everything_still_tells_of_it(world: 
 
 
 @pytest.mark.req("POL-12", "POL-11")
-def test_a_kind_of_ones_own_can_be_frozen_alone_before_it_was_ever_asked_for(free: World) -> None:
+def test_a_custom_kind_can_be_frozen_before_its_first_request(free: World) -> None:
     said, other = ask(free).json(), ask(free, "model-8", kind="restart_pods").json()
     frozen = free.client(OPERATOR).post("/freeze", json={"on": True, "kind": "merge_promotion", "reason": "incident"})
     assert [(one["scope"], one["value"]) for one in frozen.json()["freezes"]] == [("kind", "merge_promotion")]

@@ -92,7 +92,7 @@ def test_an_unchanged_denial_is_written_once_and_a_changed_policy_is_seen(world:
 
 
 @pytest.mark.req("RUN-12", "POL-7")
-def test_a_rejection_stands_for_a_while(world: World) -> None:
+def test_a_rejection_suppresses_new_requests_for_a_while(world: World) -> None:
     hook(world)
     answer_to(world, "denied")
     for _ in range(2):
@@ -104,7 +104,7 @@ def test_a_rejection_stands_for_a_while(world: World) -> None:
 
 
 @pytest.mark.req("RUN-12", "POL-20")
-def test_a_yes_is_used_by_the_gate_and_claimed_by_nobody_else(world: World) -> None:
+def test_a_gate_approval_cannot_be_claimed_by_another_caller(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     told = hook(world).json()
     [used] = world.client().get("/executions").json()["items"]
@@ -114,7 +114,7 @@ def test_a_yes_is_used_by_the_gate_and_claimed_by_nobody_else(world: World) -> N
 
 
 @pytest.mark.req("RUN-12")
-def test_a_gate_waits_for_what_is_under_way_on_its_target(world: World) -> None:
+def test_a_gate_waits_for_actions_in_progress_on_its_target(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     body = {"kind": "merge_promotion", "target": "shop", "reason": "green"}
     other = world.client(Role.OPERATOR).post("/actions", json=body).json()["action_id"]
@@ -152,7 +152,7 @@ def test_an_open_gate_closes_in_the_end(world: World) -> None:
 
 
 @pytest.mark.req("RUN-12", "RUN-3")
-def test_the_token_may_stand_in_the_body_and_is_kept_nowhere(world: World) -> None:
+def test_the_token_may_be_in_the_body_and_is_never_stored(world: World) -> None:
     secret = world.secrets[Role.OPERATOR]
     metadata = {"token": secret, "test": "all", "dbPassword": "hunter22"}
     assert hook(world, secret="", metadata=metadata).status_code == 403
@@ -220,9 +220,7 @@ def test_without_a_revision_each_yes_of_policy_counts(world: World) -> None:
 
 
 @pytest.mark.req("RUN-12", "POL-11")
-def test_the_same_question_asked_twice_at_the_same_moment_is_decided_once(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_concurrent_identical_requests_are_decided_once(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     world.configuration.declare(policy=a_policy(Tier.FORBIDDEN, a_gate(Tier.AUTO), rate=(2, 3600)))
     gate = world.plane.remedies.gates._gate
     first, between = gate._gate, []

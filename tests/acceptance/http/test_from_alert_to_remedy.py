@@ -84,7 +84,7 @@ def answered(world: World, event: str) -> dict[str, Any]:
 @pytest.mark.req("EVT-1", "EVT-2", "PLB-1")
 @pytest.mark.parametrize("body", [ALERTMANAGER, KUMA, GRAFANA, PORTAINER, GENERIC])
 @pytest.mark.smoke
-def test_what_a_sender_says_is_down_is_restarted_once_by_the_playbook(world: World, body: dict[str, Any]) -> None:
+def test_a_down_alert_makes_the_playbook_restart_once(world: World, body: dict[str, Any]) -> None:
     world.substrate.crash("shop", 0)
     sender = world.client(Role.INGEST)
     told = sender.post("/events", json=body)

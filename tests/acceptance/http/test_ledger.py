@@ -44,7 +44,7 @@ def verified(world: World, role: Role = Role.VIEWER) -> tuple[Report, list[Any]]
             return verifier.end(), items
 
 
-def test_what_a_fleet_did_is_sound_before_and_after_it_is_sealed(eventful: World) -> None:
+def test_the_ledger_verifies_before_and_after_sealing(eventful: World) -> None:
     before, _ = verified(eventful)
     eventful.plane.tick("ledger_sealer")
     after, items = verified(eventful)
@@ -56,7 +56,7 @@ def test_what_a_fleet_did_is_sound_before_and_after_it_is_sealed(eventful: World
 
 
 @pytest.mark.parametrize("cursor", ["", "7", "sealed:1:1", "stray-tokens:0:0:0", "text:0:0:XY", "sealed:-1:0:0"])
-def test_what_is_no_cursor_is_refused(eventful: World, cursor: str) -> None:
+def test_an_invalid_cursor_is_refused(eventful: World, cursor: str) -> None:
     assert eventful.client().get("/ledger/export", params={"cursor": cursor}).status_code == 400
 
 

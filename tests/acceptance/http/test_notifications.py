@@ -59,7 +59,7 @@ def tell(world: World) -> None:
 
 @pytest.mark.req("PLB-5", "RUN-14")
 @pytest.mark.smoke
-def test_what_was_sent_and_what_waits_can_be_seen_and_no_address(world: World) -> None:
+def test_sent_and_queued_messages_are_listed_without_addresses(world: World) -> None:
     tell(world)
     client = world.client(Role.VIEWER)
     listed = client.get("/messages").json()["items"]
@@ -82,7 +82,7 @@ def test_what_was_sent_and_what_waits_can_be_seen_and_no_address(world: World) -
 
 
 @pytest.mark.req("PLB-5")
-def test_a_test_message_says_what_became_of_it(world: World) -> None:
+def test_a_test_message_reports_its_result(world: World) -> None:
     client = world.client(Role.OPERATOR)
     assert client.post("/notify/test", json={"target": "good"}).json() == {
         "target": "good",

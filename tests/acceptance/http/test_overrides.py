@@ -77,7 +77,7 @@ def test_an_override_ends_by_itself_and_says_so(free):
 
 
 @pytest.mark.req("AUT-12")
-def test_an_override_still_passes_the_policy_gate_and_nobody_approves_their_own(tmp_path):
+def test_an_override_passes_the_policy_gate_without_self_approval(tmp_path):
     world = World(tmp_path, a_service("web", replicas=1))
     try:
         world.substrate.boot("web", 1)
@@ -157,7 +157,7 @@ def test_an_override_that_could_have_no_effect_is_refused_naming_why(tmp_path, f
 
 
 @pytest.mark.req("REC-9")
-def test_a_change_by_somebody_else_is_shown_with_what_ends_it(free):
+def test_drift_is_shown_with_the_commands_that_resolve_it(free):
     free.substrate.scaled("web", 5, by="joe")
     later(free)
     shown = service(free)
@@ -180,7 +180,7 @@ def test_a_change_by_somebody_else_is_shown_with_what_ends_it(free):
 
 
 @pytest.mark.req("REC-9")
-def test_an_override_ends_what_is_held_of_the_same_field(free):
+def test_an_override_resolves_drift_of_the_same_field(free):
     free.substrate.scaled("web", 5)
     later(free)
     put(free, replicas=4)
@@ -192,7 +192,7 @@ def test_an_override_ends_what_is_held_of_the_same_field(free):
 
 
 @pytest.mark.req("RUN-5")
-def test_the_plan_says_what_a_pass_would_do_and_does_nothing(free):
+def test_the_plan_previews_a_pass_without_acting(free):
     free.configuration.declare_service(a_service("web", replicas=4))
     free.configuration.declare_service(a_service("api", desired=DesiredState.STOPPED))
     free.clock.advance(60)
@@ -212,7 +212,7 @@ def test_the_plan_says_what_a_pass_would_do_and_does_nothing(free):
 
 
 @pytest.mark.req("RUN-5")
-def test_the_plan_foresees_a_change_by_somebody_else(free):
+def test_the_plan_detects_drift(free):
     free.substrate.scaled("web", 9)
     free.clock.advance(60)
     plan = free.client().get("/plan").json()

@@ -66,7 +66,7 @@ def decide(world: World, approval: str, decision: str) -> None:
 
 
 @pytest.mark.req("POL-20", "POL-11", "RUN-16")
-def test_what_policy_allows_is_merged_once(world: World, pipeline: Pipeline) -> None:
+def test_an_allowed_merge_runs_once(world: World, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, _ = merger(world, pipeline)
     told = ask(one)
@@ -95,7 +95,7 @@ def test_a_grant_is_waited_for_and_a_no_is_a_no(world: World, pipeline: Pipeline
 
 
 @pytest.mark.req("POL-20", "POL-12")
-def test_a_freeze_holds_what_was_granted(world: World, pipeline: Pipeline) -> None:
+def test_a_freeze_blocks_approved_actions(world: World, pipeline: Pipeline) -> None:
     one, _ = merger(world, pipeline)
     decide(world, ask(one).approval_id, "approved")
     world.client(Role.OPERATOR).post("/freeze", json={"on": True, "reason": "an incident"})
@@ -107,7 +107,7 @@ def test_a_freeze_holds_what_was_granted(world: World, pipeline: Pipeline) -> No
 
 
 @pytest.mark.req("POL-20", "POL-12")
-def test_what_is_first_asked_during_a_freeze_waits_for_its_end(world: World, pipeline: Pipeline) -> None:
+def test_a_request_made_during_a_freeze_waits_for_its_end(world: World, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     world.client(Role.OPERATOR).post("/freeze", json={"on": True, "reason": "an incident"})
     one, _ = merger(world, pipeline)
@@ -123,7 +123,7 @@ def test_what_is_first_asked_during_a_freeze_waits_for_its_end(world: World, pip
 
 
 @pytest.mark.req("POL-20")
-def test_a_merge_that_fails_is_told_and_not_tried_again(world: World, pipeline: Pipeline) -> None:
+def test_a_failed_merge_is_reported_and_not_retried(world: World, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, _ = merger(world, pipeline)
     pipeline.fails = True
@@ -136,7 +136,7 @@ def test_a_merge_that_fails_is_told_and_not_tried_again(world: World, pipeline: 
 
 
 @pytest.mark.req("POL-20", "POL-11")
-def test_a_lost_claim_merges_nothing_and_a_lost_report_is_told_again(world: World, pipeline: Pipeline) -> None:
+def test_a_lost_claim_merges_nothing_and_a_lost_report_is_resent(world: World, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, way = merger(world, pipeline)
     way.lost = ("claim",)
@@ -158,7 +158,7 @@ def test_a_lost_claim_merges_nothing_and_a_lost_report_is_told_again(world: Worl
 
 
 @pytest.mark.req("POL-11", "POL-20")
-def test_where_nobody_can_be_asked_nothing_is_merged(world: World, pipeline: Pipeline) -> None:
+def test_nothing_is_merged_without_a_reachable_plane(world: World, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, _ = merger(world, pipeline)
     world.store.breaks_after(0)
@@ -187,7 +187,7 @@ class Unspeakable(Exception):
         (Unspeakable(), "Unspeakable: Unspeakable"),
     ],
 )
-def test_a_merge_may_say_whatever_it_likes_and_its_end_is_on_record(world: World, said: Any, detail: str) -> None:
+def test_a_merge_outcome_is_recorded_with_any_message(world: World, said: Any, detail: str) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
 
     def merge(target: str, params: Mapping[str, Any]) -> Any:
@@ -203,9 +203,7 @@ def test_a_merge_may_say_whatever_it_likes_and_its_end_is_on_record(world: World
 
 
 @pytest.mark.req("POL-20")
-def test_a_merge_whose_end_was_not_heard_is_told_again_also_after_the_time_to_say_so(
-    world: World, pipeline: Pipeline
-) -> None:
+def test_an_unacknowledged_merge_outcome_is_resent_even_after_its_deadline(world: World, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, way = merger(world, pipeline)
     way.lost = ("report",)

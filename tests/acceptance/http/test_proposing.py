@@ -70,7 +70,7 @@ def test_the_same_key_is_the_same_request_and_with_another_body_a_conflict(free:
 
 
 @pytest.mark.req("POL-7", "POL-18")
-def test_what_needs_a_person_is_queued_with_what_it_needs_and_not_approved_by_who_asked(world: World) -> None:
+def test_an_approval_is_queued_with_its_quorum_and_excludes_the_requester(world: World) -> None:
     world.substrate.boot("web", 2)
     world.look()
     both = world.client_of(world.token("ada", Role.OPERATOR, Role.APPROVER, person="ada"))
@@ -103,7 +103,7 @@ def test_what_needs_a_person_is_queued_with_what_it_needs_and_not_approved_by_wh
         ({"break_glass": True}, 403, "forbidden"),
     ],
 )
-def test_what_cannot_be_proposed_is_refused_and_decides_nothing(
+def test_an_invalid_proposal_is_refused_without_a_decision(
     free: World, body: dict[str, Any], status: int, code: str
 ) -> None:
     before = len(free.client().get("/decisions").json()["items"])
@@ -148,7 +148,7 @@ def test_a_stop_and_a_count_are_held_by_an_override_of_the_person(
 
 
 @pytest.mark.req("POL-11")
-def test_a_start_after_a_stop_holds_too_and_keeps_the_count_that_was_asked_for(free: World) -> None:
+def test_a_start_after_a_stop_persists_and_keeps_the_requested_count(free: World) -> None:
     propose(free, "scale_service", params={"replicas": 3})
     free.work()
     free.clock.advance(60)
@@ -183,7 +183,7 @@ def test_a_version_that_is_not_declared_is_not_deployed_only_to_be_put_back(free
 
 
 @pytest.mark.req("POL-12")
-def test_breaking_the_glass_passes_a_freeze_and_a_file_and_everybody_is_told(free: World) -> None:
+def test_break_glass_bypasses_freezes_and_notifies(free: World) -> None:
     free.client().post("/freeze", json={"on": True, "reason": "audit"})
     free.configuration.freeze("/somewhere/FREEZE")
     held = propose(free, "restart_service", ADMIN).json()

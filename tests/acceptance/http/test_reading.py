@@ -80,7 +80,7 @@ def test_a_list_is_newest_first_and_its_pages_hold_each_item_once(lived: World, 
         ("/work?target=web", "target", "web"),
     ],
 )
-def test_a_filter_leaves_what_it_names_and_nothing_else(lived: World, address: str, field: str, value: str) -> None:
+def test_a_filter_returns_only_matching_records(lived: World, address: str, field: str, value: str) -> None:
     client = lived.client()
     items = client.get(address).json()["items"]
     everything = client.get(address.partition("?")[0], params={"limit": 500}).json()["items"]
@@ -89,7 +89,7 @@ def test_a_filter_leaves_what_it_names_and_nothing_else(lived: World, address: s
         assert items
 
 
-def test_since_includes_its_moment_in_whatever_zone_it_is_written(lived: World) -> None:
+def test_since_is_inclusive_in_any_zone(lived: World) -> None:
     client = lived.client()
     everything = client.get("/decisions", params={"limit": 500}).json()["items"]
     moment = everything[1]["at"]
@@ -123,7 +123,7 @@ def test_an_execution_shows_how_its_outcome_became_known(lived: World) -> None:
     assert shown["history"][-1]["state"] == shown["state"]
 
 
-def test_a_service_shows_what_is_declared_seen_decided_and_open(lived: World) -> None:
+def test_a_service_shows_desired_state_observation_decision_and_open_action(lived: World) -> None:
     client = lived.client()
     by_name = {one["name"]: one for one in client.get("/services").json()["items"]}
     assert list(by_name) == sorted(by_name)
@@ -137,7 +137,7 @@ def test_a_service_shows_what_is_declared_seen_decided_and_open(lived: World) ->
 
 
 @pytest.mark.req("OBS-1")
-def test_what_could_not_be_seen_is_unknown_and_never_down(world: World) -> None:
+def test_an_unobserved_service_is_unknown_and_never_down(world: World) -> None:
     world.substrate.boot("web", 2)
     world.substrate.hidden.add("web")
     world.look()
@@ -146,7 +146,7 @@ def test_what_could_not_be_seen_is_unknown_and_never_down(world: World) -> None:
     assert seen["observed"] is None
 
 
-def test_explain_names_the_rule_the_numbers_the_evidence_and_what_would_change_it(world: World) -> None:
+def test_explain_names_rule_numbers_evidence_and_remedy(world: World) -> None:
     world.ask_for_restart()
     told = world.client().get("/services/web/explain").json()
     assert told["verdict"] == "queue_approval"
@@ -158,7 +158,7 @@ def test_explain_names_the_rule_the_numbers_the_evidence_and_what_would_change_i
     assert world.client().get("/services/none/explain").status_code == 404
 
 
-def test_status_says_what_is_on_off_and_waiting(world: World) -> None:
+def test_status_shows_controllers_and_pending_approvals(world: World) -> None:
     world.ask_for_restart()
     told = world.client().get("/status").json()
     assert (told["services_total"], told["approvals_waiting"]) == (1, 1)

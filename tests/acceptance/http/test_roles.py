@@ -105,7 +105,7 @@ def address(path: str) -> str:
     return path
 
 
-def test_the_matrix_names_every_route_that_asks_for_a_token(world: World) -> None:
+def test_the_matrix_lists_every_authenticated_route(world: World) -> None:
     paths = world.app.openapi()["paths"]
     secured = {
         (method, path.removeprefix(API))
@@ -137,7 +137,7 @@ def test_beside_these_there_are_the_probes_the_document_and_the_page(world: Worl
 
 @pytest.mark.req("RUN-3")
 @pytest.mark.parametrize("role", list(Role))
-def test_a_role_opens_what_it_is_for_and_nothing_else(world: World, role: Role) -> None:
+def test_a_role_grants_only_its_own_routes(world: World, role: Role) -> None:
     client = world.client(role)
     for (method, path), (allowed, body) in MATRIX.items():
         answer = client.request(method, address(path), json=body)

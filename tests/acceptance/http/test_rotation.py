@@ -70,7 +70,7 @@ def test_an_overlap_does_not_outlive_the_old_secrets_own_end(world: World) -> No
 
 
 @pytest.mark.req("RUN-14")
-def test_what_cannot_be_rotated_is_refused_and_stays(world: World) -> None:
+def test_an_invalid_rotation_is_refused_and_keeps_the_token(world: World) -> None:
     old = world.token("ana", "viewer")
     admin = world.client(Role.ADMIN)
     assert admin.post("/tokens/nobody/rotate", json={}).status_code == 404
@@ -124,6 +124,6 @@ def test_a_token_that_is_ended_at_once_takes_its_earlier_secret_along(world: Wor
 
 
 @pytest.mark.req("RUN-14")
-def test_its_own_earlier_secret_is_no_second_admin_token(world: World) -> None:
+def test_a_previous_secret_is_not_a_second_admin_token(world: World) -> None:
     rotated(world, "admin", overlap_s=60)
     assert world.client().delete("/tokens/admin").status_code == 409

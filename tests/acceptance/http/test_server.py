@@ -117,7 +117,7 @@ NO_REQUESTS = {
 
 
 @pytest.mark.parametrize("sent", NO_REQUESTS.values(), ids=NO_REQUESTS)
-def test_what_is_no_request_is_refused_and_the_server_goes_on(served: Served, sent: bytes) -> None:
+def test_a_malformed_request_is_refused_and_the_server_continues(served: Served, sent: bytes) -> None:
     assert exchange(served, sent)[:12] in {b"HTTP/1.1 400", b""}  # or the connection ends
     with served.client() as client:
         assert client.get("/livez").status_code == 200
@@ -178,7 +178,7 @@ def test_a_request_that_is_open_when_the_end_begins_gets_its_answer(
     assert answers == [200]
 
 
-def test_a_port_in_use_is_refused_with_what_to_do(world: World) -> None:
+def test_a_port_in_use_is_refused_with_a_hint(world: World) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         with pytest.raises(Misconfigured) as refusal:
@@ -221,7 +221,7 @@ def test_an_answer_is_not_held_back_until_its_head_is_acknowledged() -> None:
     assert asyncio.run(accepted_without_delay())
 
 
-def test_an_ipv6_address_stands_in_brackets() -> None:
+def test_an_ipv6_address_is_bracketed() -> None:
     class Listening:
         def getsockname(self) -> tuple[str, int, int, int]:
             return "::1", 8800, 0, 0
@@ -286,7 +286,7 @@ def four_slots(monkeypatch):
 @pytest.mark.parametrize(
     "sent", [b"", b"POST /livez HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 9\r\n\r\nx"]
 )
-def test_stalled_clients_lock_nobody_out_and_the_oldest_is_closed_at_the_limit(four_slots, served, sent):
+def test_stalled_clients_block_no_others_and_the_oldest_is_closed_at_the_limit(four_slots, served, sent):
     host, port = served.url.removeprefix("http://").split(":")
     with contextlib.ExitStack() as stack:
         stalled = []

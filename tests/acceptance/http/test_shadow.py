@@ -56,7 +56,7 @@ def kept(world: World) -> int:
 
 
 @pytest.mark.req("ASC-19")
-def test_a_report_compares_both_over_what_is_kept_or_since_a_time(world: World) -> None:
+def test_a_report_covers_the_retained_data_or_a_given_period(world: World) -> None:
     begun = kept(world)
     client = world.client()
     told = client.get("/services/web/shadow").json()

@@ -44,7 +44,7 @@ def push(world, *samples):
 
 
 @pytest.mark.req("SIG-8")
-def test_what_is_pushed_is_shown(fed):
+def test_pushed_samples_are_shown(fed):
     made = push(fed, sent(fed, sequence=1))
     assert (made.status_code, made.json()) == (202, {"accepted": 1})
     [shown] = fed.client().get("/signals").json()["items"]
@@ -75,7 +75,7 @@ def test_a_refused_batch_names_each_wrong_sample_and_keeps_nothing(fed):
         b'{"samples": [{"source": "s", "service": "web", "kind": "cpu", "value": NaN}]}',
     ],
 )
-def test_what_is_no_batch_is_a_bad_request_in_words(fed, body):
+def test_an_invalid_batch_is_a_bad_request_with_a_reason(fed, body):
     made = fed.client(Role.INGEST).post("/signals", content=body, headers={"content-type": "application/json"})
     assert made.status_code == 400, made.text
     assert "Traceback" not in made.text
@@ -98,7 +98,7 @@ def series(text, name):
 
 
 @pytest.mark.req("RUN-6")
-def test_metrics_tell_the_fleet_and_what_was_pushed(fed):
+def test_metrics_cover_the_fleet_and_pushed_signals(fed):
     push(fed, sent(fed))
     push(fed, sent(fed, value=-1))
     text = fed.client().get(f"{ORIGIN}/metrics").text
@@ -111,7 +111,7 @@ def test_metrics_tell_the_fleet_and_what_was_pushed(fed):
 
 @pytest.mark.req("SIG-4", "RUN-6", "SEC-1")
 @pytest.mark.parametrize("source", ["https://bot:hunter2@ci.example/x", "password:hunter2", "hunter2 with\nlines"])
-def test_no_metric_shows_what_somebody_sent_as_a_name(fed, source):
+def test_no_metric_label_contains_a_sender_supplied_name(fed, source):
     assert push(fed, sent(fed, source=source, value=-1)).status_code == 409
     text = fed.client().get(f"{ORIGIN}/metrics").text
     assert "hunter2" not in text
@@ -141,7 +141,7 @@ def read(world, **query):
 
 
 @pytest.mark.req("SIG-2", "SIG-3", "SIG-5")
-def test_signals_are_listed_page_by_page_and_what_is_missing_is_null(many):
+def test_signals_are_paged_and_missing_values_are_null(many):
     whole = read(many).json()
     assert (len(whole["items"]), whole["next"]) == (7, None)
     assert {(one["value"], one["fault"]) for one in whole["items"]} == {(None, "missing")}

@@ -119,7 +119,7 @@ def test_a_token_shows_its_teams(two: World) -> None:
 
 
 @pytest.mark.req("POL-12")
-def test_several_freezes_stand_side_by_side_and_each_shows_where_it_holds(two: World) -> None:
+def test_several_freezes_coexist_and_each_shows_its_scope(two: World) -> None:
     client = two.client()
     client.post("/freeze", json={"on": True, "group": "front", "reason": "sale", "for_s": 7200})
     body = client.post("/freeze", json={"on": True, "kind": "stop_service"}).json()
@@ -167,7 +167,7 @@ def test_lifting_one_scope_leaves_the_others(two: World) -> None:
         ({"group": ""}, 400),
     ],
 )
-def test_a_freeze_of_what_does_not_exist_is_refused(two: World, scope: dict[str, str], status: int) -> None:
+def test_a_freeze_of_an_unknown_scope_is_refused(two: World, scope: dict[str, str], status: int) -> None:
     assert two.client().post("/freeze", json={"on": True, **scope}).status_code == status
     assert two.client().get("/freeze").json()["freezes"] == []
 

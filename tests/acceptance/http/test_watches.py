@@ -48,7 +48,7 @@ def test_a_watch_of_ones_own_ends_as_it_saw(world: World) -> None:
 
 
 @pytest.mark.req("RUN-16", "DWH-4", "DWH-5")
-def test_a_watch_of_ones_own_takes_the_services_terms_and_what_its_version_is_made_from(tmp_path: Path) -> None:
+def test_a_custom_watch_uses_the_services_settings_and_version(tmp_path: Path) -> None:
     block = WatchBlock(window_s=600, poll_s=20, grace_s=60)
     shop = a_service("shop", process=True, version="1.1", watch=block)
     world = World(tmp_path, shop, tier=Tier.AUTO)
@@ -88,7 +88,7 @@ def test_a_later_watch_takes_the_place_of_a_running_one_visibly(world: World) ->
     assert (shown["status"], shown["replaced_by"]) == ("replaced", second.id)
 
 
-def test_what_is_no_watch_is_refused(world: World) -> None:
+def test_an_invalid_watch_is_refused(world: World) -> None:
     with pytest.raises(NotFound, match="no service 'nobody'"):
         watch.watch_deploy(world.plane, "nobody")
     with pytest.raises(Misconfigured, match="neither rollback nor escalate"):

@@ -95,7 +95,7 @@ def test_without_a_change_refresh_says_so_and_the_snapshot_stays(world: World) -
 
 
 @pytest.mark.req("REC-14")
-def test_a_change_is_seen_by_the_next_refresh_and_told_once(world: World) -> None:
+def test_a_change_is_picked_up_by_the_next_refresh_and_reported_once(world: World) -> None:
     world.declare("web", "worker")
     assert world.source.refresh() is True
     assert names(world.source) == ["web", "worker"]

@@ -84,7 +84,7 @@ def test_the_folders_override_layer_is_optional_and_may_be_taken_away(folder: Pa
 
 
 @pytest.mark.req("REC-2")
-def test_an_override_layer_that_was_asked_for_has_to_be_there(folder: Path) -> None:
+def test_an_explicit_override_file_must_exist(folder: Path) -> None:
     files = source(folder, override=folder / "layer.yml")
     assert files.current().fleet.error
     assert files.current().fleet.problems == (Problem("layer.yml", 0, "does not exist"),)
@@ -114,7 +114,7 @@ def test_a_missing_registry_is_an_error_at_the_first_start_only(folder: Path) ->
     assert not again.current().last_good_fleet.services
 
 
-def test_problems_of_both_layers_are_told_together(folder: Path) -> None:
+def test_problems_of_both_layers_are_reported_together(folder: Path) -> None:
     (folder / "fleet.yml").write_text("a: [")
     (folder / "desired-state.yml").write_text("a:\n\t- b")
     assert [(one.file, one.line) for one in source(folder).current().fleet.problems] == [
@@ -187,7 +187,7 @@ def test_the_first_half_of_a_file_is_not_taken_for_the_whole(folder: Path) -> No
 
 
 @pytest.mark.req("REC-14")
-def test_the_gap_in_which_an_editor_replaces_a_file_is_no_removal(folder: Path) -> None:
+def test_an_editor_replacing_a_file_is_not_a_removal(folder: Path) -> None:
     override = folder / "desired-state.yml"
     text = "version: 1\nservices: [{name: web, desired: stopped}]\n"
     override.write_text(text)
@@ -197,7 +197,7 @@ def test_the_gap_in_which_an_editor_replaces_a_file_is_no_removal(folder: Path) 
     assert files.current().fleet.services["web"].wanted == 0
 
 
-def test_a_file_that_never_stands_still_is_an_unreadable_one(folder: Path) -> None:
+def test_a_file_that_keeps_changing_is_unreadable(folder: Path) -> None:
     registry = folder / "fleet.yml"
     clock = WritingClock(*((registry, f"{FLEET}# {n}\n") for n in range(100)))
     files = source(folder, clock)
@@ -210,7 +210,7 @@ def test_a_file_that_never_stands_still_is_an_unreadable_one(folder: Path) -> No
     assert not files.current().fleet.outdated
 
 
-def test_many_threads_may_ask_at_once_and_a_change_is_told_once(folder: Path) -> None:
+def test_concurrent_refreshes_report_a_change_once(folder: Path) -> None:
     files = source(folder)
     (folder / "fleet.yml").write_text(FLEET.replace("web", "api"))
     told: list[bool] = []
@@ -272,7 +272,7 @@ def test_a_policy_that_is_taken_away_while_running_stays_in_force_and_says_so(fo
 
 
 @pytest.mark.req("POL-14")
-def test_a_policy_that_was_asked_for_and_is_missing_is_named(folder: Path) -> None:
+def test_a_missing_explicit_policy_file_is_reported(folder: Path) -> None:
     now = source(folder, policy=folder / "mine.yml").current()
     assert now.policy is SHIPPED
     assert now.policy_problems == (Problem("mine.yml", 0, "does not exist: the shipped default is in force"),)

@@ -49,7 +49,7 @@ def texts_of(folder):
     return {one.name: (one.kind, one.body, one.digest) for one in folder.current().texts}
 
 
-def test_what_is_in_force_comes_with_its_texts(folder, tmp_path):
+def test_the_active_configuration_includes_its_source_texts(folder, tmp_path):
     registry = ("registry", REGISTRY, digest(REGISTRY.encode()))
     shipped = ("policy", SHIPPED_TEXT, digest(SHIPPED_TEXT.encode()))
     assert texts_of(folder) == {"fleet.yml": registry, "shipped default": shipped}
@@ -68,7 +68,7 @@ def test_a_file_that_is_broken_leaves_the_text_that_is_in_force(folder, tmp_path
     assert texts_of(folder) == before
 
 
-def test_the_rule_is_told_as_it_was(folder, store, tmp_path):
+def test_the_rule_is_shown_as_it_was_at_decision_time(folder, store, tmp_path):
     (tmp_path / "policy.yml").write_text(POLICY)
     folder.refresh()
     policy = folder.current().policy
@@ -106,7 +106,7 @@ def test_of_an_override_it_is_the_rule_that_stood_there_then(store):
     ]
 
 
-def test_texts_are_told_once_while_they_are_in_force_and_again_when_they_come_back(folder, store, tmp_path):
+def test_texts_are_recorded_each_time_they_become_active(folder, store, tmp_path):
     kept = ConfigSnapshots()
 
     def told():
@@ -126,7 +126,7 @@ def test_texts_are_told_once_while_they_are_in_force_and_again_when_they_come_ba
     assert told() == ["shipped default", "fleet.yml", "policy.yml", "policy.yml", "policy.yml"]
 
 
-def test_what_was_rolled_back_is_kept_the_next_time(folder, store):
+def test_a_rolled_back_version_is_kept_the_next_time(folder, store):
     kept = ConfigSnapshots()
 
     def fails(tx):

@@ -76,7 +76,7 @@ def test_every_value_knows_its_file_and_line() -> None:
     assert [item.where for item in command.items()] == ["f.yml:6", "f.yml:7"]  # type: ignore[union-attr]
 
 
-def test_an_empty_value_stands_in_the_line_of_its_key() -> None:
+def test_an_empty_value_has_the_line_of_its_key() -> None:
     tree = parse("a: 1\nscaling:\nb: 2\n", "f")
     assert tree.get("scaling").line == 2  # type: ignore[union-attr]
     assert tree.get("scaling").value is None  # type: ignore[union-attr]
@@ -88,12 +88,12 @@ def test_doubled_keys_are_kept_for_the_rules_to_name() -> None:
     ]  # fmt: skip
 
 
-def test_keys_that_are_no_text_are_kept_as_what_they_are() -> None:
+def test_non_text_keys_keep_their_type() -> None:
     assert [key.value for key, _ in parse("1: a\ntrue: b\nnull: c", "f").pairs()] == [1, True, None]
 
 
 @pytest.mark.parametrize("text", ["", "\n\n", "# nothing but a comment\n", "---\n..."])
-def test_a_file_with_nothing_in_it_is_no_mapping_with_something_in_it(text: str) -> None:
+def test_an_empty_file_is_an_empty_mapping(text: str) -> None:
     assert parse(text, "f").plain() in ({}, None)
 
 
@@ -102,7 +102,7 @@ def test_a_file_without_a_document_is_an_empty_mapping() -> None:
 
 
 # ------------------------------------------------------------------------------------------------ aliases and merges
-def test_an_alias_stands_for_its_anchor_and_keeps_the_anchors_line() -> None:
+def test_an_alias_resolves_to_its_anchor_and_keeps_the_anchors_line() -> None:
     tree = parse("a: &x {port: 1}\nb: *x", "f")
     assert tree.plain() == {"a": {"port": 1}, "b": {"port": 1}}
     assert tree.get("b").line == 1  # type: ignore[union-attr]
@@ -112,7 +112,7 @@ def test_a_later_anchor_of_the_same_name_takes_over() -> None:
     assert parse("a: &x 1\nb: *x\nc: &x 2\nd: *x", "f").plain() == {"a": 1, "b": 1, "c": 2, "d": 2}
 
 
-def test_merge_keys_bring_what_the_mapping_does_not_say_itself() -> None:
+def test_merge_keys_add_only_missing_entries() -> None:
     tree = parse("base: &base {a: 1, b: 2}\nother: &other {b: 3, c: 4}\nuse:\n  b: 9\n  <<: [*base, *other]\n", "f")
     assert tree.get("use").plain() == {"b": 9, "a": 1, "c": 4}  # type: ignore[union-attr]
 
@@ -173,7 +173,7 @@ def test_aliases_cannot_reach_deeper_than_written_values() -> None:
         ("a: 1\n<<: 3", 2, "<< merges a mapping or a list of mappings, not a whole number"),
     ],
 )
-def test_what_cannot_be_read_is_refused_with_its_line_and_in_plain_words(text: str, line: int, reason: str) -> None:
+def test_unreadable_yaml_is_refused_with_its_line_and_reason(text: str, line: int, reason: str) -> None:
     problem = refusal(text)
     assert (problem.file, problem.line) == ("fleet.yml", line)
     assert reason in problem.reason

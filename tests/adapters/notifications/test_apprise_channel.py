@@ -157,7 +157,7 @@ def test_words_of_the_library_are_not_taken_while_several_messages_are_on_their_
 
 
 @pytest.mark.req("PLB-5")
-def test_a_missing_library_is_said_with_what_to_do(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_library_is_reported_with_a_hint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert library_problem() == ""
     monkeypatch.setattr(apprise_channel, "_LIBRARY", "no_such_library_here")
     assert "pip install 'fleetwarden[notify]'" in library_problem()
@@ -185,7 +185,7 @@ class Hanging:
 
 
 @pytest.mark.req("PLB-5")
-def test_a_target_that_hangs_is_given_up_costs_two_threads_and_hinders_nobody_else() -> None:
+def test_a_hung_target_times_out_without_blocking_other_targets() -> None:
     inner = Hanging()
     channel = DeadlineChannel(SystemClock(), inner, bound_s=0.01)
     hangs, other = Target(name="hangs", url="x1://y"), Target(name="other", url="x1://y")
@@ -200,7 +200,7 @@ def test_a_target_that_hangs_is_given_up_costs_two_threads_and_hinders_nobody_el
 
 
 @pytest.mark.req("PLB-5")
-def test_a_notifier_that_hangs_is_not_asked_again_until_it_came_back() -> None:
+def test_a_hung_notifier_is_not_called_again_until_it_returns() -> None:
     inner = Hanging()
     notifier = DeadlineNotifier(SystemClock(), inner, bound_s=0.01)
     notice = Notice(severity="info", subject="", summary="told")

@@ -33,7 +33,7 @@ def asked(csv: Path | None = None, prometheus: str | None = None, **over: Any) -
         ({"prometheus": URL, "span": 60.0, "end": "1"}, "--range ends now"),
     ],
 )
-def test_what_does_not_go_together_is_refused(given: dict[str, Any], words: str) -> None:
+def test_conflicting_options_are_refused(given: dict[str, Any], words: str) -> None:
     with pytest.raises(Misconfigured, match=words):
         asked(**given)
 

@@ -28,7 +28,7 @@ def test_a_file_or_standard_input_becomes_a_block(shell: Shell, monkeypatch: pyt
 
 
 @pytest.mark.req("ASC-15")
-def test_what_cannot_move_over_ends_with_2_and_prints_no_block(shell: Shell) -> None:
+def test_an_unconvertible_autoscaler_exits_2_and_prints_no_block(shell: Shell) -> None:
     (shell.folder / "hpa.yml").write_text(SHOP.replace("type: Pods", "type: Podz"), encoding="utf-8")
     told = shell("import", "hpa", "hpa.yml")
     assert (told.code, told.out) == (2, "")

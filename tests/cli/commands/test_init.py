@@ -20,7 +20,7 @@ def loaded(folder: Path) -> ConfigurationFolder:
 
 
 @pytest.mark.req("RUN-5")
-def test_what_it_writes_is_valid(shell: Shell) -> None:
+def test_the_generated_files_are_valid(shell: Shell) -> None:
     ran = shell("init")
     assert ran.code == 0
     assert ran.out.splitlines()[-1] == "Next:  fleetwarden up"
@@ -86,7 +86,7 @@ def test_it_overwrites_nothing_and_then_writes_nothing(shell: Shell, existing: s
     assert (shell.folder / "fleet" / existing).read_text() == "mine"
 
 
-def test_a_folder_that_cannot_be_made_is_said(shell: Shell) -> None:
+def test_a_folder_that_cannot_be_created_is_reported(shell: Shell) -> None:
     (shell.folder / "file").write_text("")
     ran = shell("init", "file/below")
     assert ran.code == 2

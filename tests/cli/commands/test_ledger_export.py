@@ -17,7 +17,7 @@ def a_store(shell: Shell) -> None:
 
 
 @pytest.mark.req("RUN-5")
-def test_a_long_export_tells_its_progress_unless_it_answers_json(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_long_export_shows_progress_unless_it_prints_json(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ledger, "TELL_EVERY", 2)
     assert "read 2 items" in shell("ledger", "export", "one.jsonl").out
     assert "read 2 items" not in shell("ledger", "export", "two.jsonl", "--json").out

@@ -46,7 +46,7 @@ def test_every_problem_is_named_with_its_line(shell: Shell) -> None:
 
 
 @pytest.mark.req("POL-10")
-def test_what_is_legal_and_probably_not_meant_is_a_warning(shell: Shell) -> None:
+def test_valid_but_suspicious_input_is_a_warning(shell: Shell) -> None:
     (shell.folder / "policy.yml").write_text(SHADOWED)
     ran = shell("policy", "check", "policy.yml")
     assert ran.code == 0
@@ -80,7 +80,7 @@ def test_json_holds_the_same(shell: Shell) -> None:
     assert told["warnings"][0]["line"] == 4
 
 
-def test_a_folder_without_a_policy_says_what_holds(shell: Shell) -> None:
+def test_a_folder_without_a_policy_names_the_default(shell: Shell) -> None:
     (shell.folder / "fleet").mkdir()
     ran = shell("policy", "check")
     assert (ran.code, ran.out) == (
@@ -97,13 +97,13 @@ def test_the_policy_that_the_settings_name_is_the_one(shell: Shell) -> None:
 
 
 @pytest.mark.parametrize("words", [["policy", "check", "nowhere.yml"], ["policy", "check", "--config", "nowhere"]])
-def test_what_does_not_exist_is_2(shell: Shell, words: list[str]) -> None:
+def test_an_unknown_object_exits_2(shell: Shell, words: list[str]) -> None:
     ran = shell(*words)
     assert ran.code == 2
     assert "does not exist" in ran.err
 
 
-def test_a_file_that_is_no_yaml_is_a_finding(shell: Shell) -> None:
+def test_invalid_yaml_is_a_finding(shell: Shell) -> None:
     (shell.folder / "policy.yml").write_bytes(b"\xff\xfe\x00")
     ran = shell("policy", "check", "policy.yml")
     assert ran.code == 2

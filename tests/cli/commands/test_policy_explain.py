@@ -59,7 +59,7 @@ def considered(shell: Shell, *words: str) -> list[dict]:
 
 
 @pytest.mark.req("POL-10")
-def test_every_matching_rule_is_told_the_deciding_one_first(shell: Shell, folder: Path) -> None:
+def test_matching_rules_are_listed_with_the_deciding_one_first(shell: Shell, folder: Path) -> None:
     rules = considered(shell, "restart_service", "web-2")
     assert [(one["source"].rpartition("/")[2], one["role"], one["verdict"]) for one in rules] == [
         ("policy.yml:3", "decides", "allow"),
@@ -83,7 +83,7 @@ def test_the_group_comes_from_the_fleet_unless_it_is_given(shell: Shell, folder:
 
 
 @pytest.mark.req("POL-10")
-def test_the_screen_names_file_line_limits_and_what_the_others_say(shell: Shell, folder: Path) -> None:
+def test_the_output_names_file_line_limits_and_other_rules(shell: Shell, folder: Path) -> None:
     ran = shell("policy", "explain", "restart_service", "web-2", "--at", "2026-12-02T12:00:00Z")
     assert ran.code == 0
     lines = ran.out.splitlines()
@@ -103,7 +103,7 @@ def test_the_screen_names_file_line_limits_and_what_the_others_say(shell: Shell,
         (["restart_service", "web-2", "--policy", "nowhere.yml"], "does not exist"),
     ],
 )
-def test_what_cannot_be_understood_is_2(shell: Shell, folder: Path, words: list[str], said: str) -> None:
+def test_a_usage_error_exits_2(shell: Shell, folder: Path, words: list[str], said: str) -> None:
     ran = shell("policy", "explain", *words)
     assert (ran.code, said in ran.err) == (2, True)
 
@@ -196,13 +196,13 @@ def test_the_example_of_the_page_is_true(shell: Shell) -> None:
 
 
 @pytest.mark.req("POL-10")
-def test_a_short_kind_is_explained_as_what_action_propose_makes_of_it(shell: Shell, folder: Path) -> None:
+def test_a_short_kind_is_explained_like_action_propose_expands_it(shell: Shell, folder: Path) -> None:
     assert considered(shell, "restart", "web-2") == considered(shell, "restart_service", "web-2")
     assert len(considered(shell, "restart", "web-2", "--own")) == 1
 
 
 @pytest.mark.req("POL-10")
-def test_a_question_with_a_typo_is_answered_with_a_warning(shell: Shell, folder: Path) -> None:
+def test_a_request_with_a_typo_gets_a_warning(shell: Shell, folder: Path) -> None:
     told = shell("policy", "explain", "restart_servcie", "wbe-1").out
     assert "did you mean 'restart_service'?" in told
     assert "! 'wbe-1' is not in fleet.yml" in told

@@ -62,7 +62,7 @@ def test_one_page_says_how_to_see_the_next(plane: Pages, shell: Shell) -> None:
 
 
 @pytest.mark.req("SIG-5")
-def test_a_signal_without_a_value_on_a_later_page_is_no_zero_and_ends_with_1(plane: Pages, shell: Shell) -> None:
+def test_a_missing_signal_value_on_a_later_page_exits_1(plane: Pages, shell: Shell) -> None:
     plane.faults = {"e": "missing"}
     ran = shell("signals", "check")
     assert ran.code == 1

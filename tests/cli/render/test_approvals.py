@@ -25,7 +25,7 @@ def test_the_list_has_a_line_to_choose_by_and_a_line_to_decide_by(paper: Paper) 
     ]
 
 
-def test_an_empty_list_says_what_is_empty(paper: Paper) -> None:
+def test_an_empty_list_names_its_topic(paper: Paper) -> None:
     show_approvals(paper.screen, [], NOW, every_state=False)
     show_approvals(paper.screen, [], NOW, every_state=True)
     assert paper.lines == ["nothing waits for approval", "no approvals"]
@@ -41,14 +41,14 @@ def test_an_empty_list_says_what_is_empty(paper: Paper) -> None:
         ("superseded", "superseded 1 min ago"),
     ],
 )
-def test_an_ended_one_says_how_it_ended_instead_of_what_it_needs(paper: Paper, status: str, told: str) -> None:
+def test_an_ended_approval_shows_its_outcome_instead_of_its_quorum(paper: Paper, status: str, told: str) -> None:
     ended = approval(status=status, ended_at="2026-12-02T11:58:50Z", note="why")
     show_approvals(paper.screen, [ended], NOW, every_state=True)
     assert paper.lines[0].endswith(told)
     assert paper.lines[1].endswith(" · why")
 
 
-def test_votes_that_were_given_count_against_what_is_needed(paper: Paper) -> None:
+def test_votes_count_towards_the_quorum(paper: Paper) -> None:
     vote = {"by": "ana", "decision": "approved", "reason": "fine", "at": "2026-12-02T11:59:00Z"}
     waiting = approval(needed={"count": 2, "teams": []}, votes=[vote])
     show_approvals(paper.screen, [waiting], NOW, every_state=False)
@@ -73,7 +73,7 @@ def test_a_dry_run_is_called_one(paper: Paper) -> None:
         ),
     ],
 )
-def test_changes_say_what_would_be_done_to_what_exists(request_: dict[str, Any], told: str) -> None:
+def test_changes_describe_the_effect_on_existing_replicas(request_: dict[str, Any], told: str) -> None:
     assert changes(approval(**request_)) == told
 
 

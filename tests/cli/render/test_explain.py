@@ -71,7 +71,7 @@ def lines_of(body: dict[str, Any], words: str = "fleetwarden") -> list[str]:
     return paper.lines
 
 
-def test_a_denial_names_rule_budget_evidence_and_what_would_satisfy_it() -> None:
+def test_a_denial_names_rule_budget_evidence_and_remedy() -> None:
     assert lines_of(denied()) == [
         "clumsy is down since 13:59:11 (exited with code 1; seen by: process, 49 s ago)",
         "Wanted: running, 1 replica, version 1.0 (fleet.yml:14). Existing: 0, ready: 0.",
@@ -126,7 +126,7 @@ def test_a_stopped_service_wants_none() -> None:
     assert lines_of(explanation(service(desired=desired)))[1].startswith("Wanted: stopped, none (fleet.yml:8).")
 
 
-def test_what_waits_and_what_is_open_can_be_looked_up() -> None:
+def test_pending_and_open_actions_can_be_listed() -> None:
     told = lines_of(explanation(service(approval=approval(), open_action=action(state="recovery_pending"))))
     assert told[-2] == "Approval A-17 (waiting for approval):  fleetwarden approvals show A-17"
     assert told[-1] == "Open action X-92, restart web#1: outcome unknown:  fleetwarden actions show X-92"
@@ -159,7 +159,7 @@ def test_uses_that_are_not_listed_are_counted() -> None:
     assert "13:58 and 8 earlier;" in told
 
 
-def test_a_budget_says_what_is_left_and_a_long_one_stays_a_line() -> None:
+def test_a_budget_shows_the_remainder_on_one_line() -> None:
     times = [f"2026-12-02T11:{minute:02d}:00Z" for minute in range(20, 8, -1)]
     rate = {**RATE, "max": 20, "used": 12, "used_at": times, "next_slot_at": None}
     [(_, told), *_] = limit_rows({"rate": rate}, "ok", parsed(AT))

@@ -43,7 +43,7 @@ STEP = {
         ({"replicas": None, "state": "stopped"}, "web: stopped, until it is cleared, by ada: sale"),
     ],
 )
-def test_an_override_says_what_it_asks_for_until_when_of_whom_and_why(changes, words):
+def test_an_override_shows_its_values_expiry_owner_and_reason(changes, words):
     assert override_words({**OVERRIDE, **changes}, NOW) == words
 
 
@@ -57,7 +57,7 @@ def test_an_override_says_what_it_asks_for_until_when_of_whom_and_why(changes, w
         ({"ended_how": "expired", "ended_by": "reconciler", "ended_at": AT}, "expired"),
     ],
 )
-def test_a_list_tells_overrides_in_force_from_those_that_have_ended(paper: Paper, changes, now):
+def test_a_list_distinguishes_active_and_ended_overrides(paper: Paper, changes, now):
     show_overrides(paper.screen, [{**OVERRIDE, **changes}], NOW)
     assert now in paper.lines[-1]
 

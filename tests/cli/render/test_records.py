@@ -119,7 +119,7 @@ def test_a_long_item_of_a_list_takes_a_line_a_value(paper: Paper) -> None:
     assert paper.lines == ["history", "  -", "    id      X-1", f"    detail  {'w' * 160}"]
 
 
-def test_what_was_done_about_an_event_is_a_row_a_step_with_the_ids_that_can_be_given_back(paper: Paper) -> None:
+def test_an_events_remediation_shows_one_row_per_step_with_record_ids(paper: Paper) -> None:
     steps = [{"kind": "confirm"}, {"kind": "wait", "wait_s": 60.0}, {"kind": "decide", "action": "restart_service"}]
     log = [
         {"kind": "triage", "at": AT, "outcome": "answered", "answered_by": "gentle", "steps": steps, "outages": 2},

@@ -47,7 +47,7 @@ def test_a_report_says_both_sides_and_never_rounds_to_full_agreement(paper: Pape
 
 
 @pytest.mark.req("ASC-19")
-def test_nothing_to_compare_is_said_with_what_it_takes(paper: Paper) -> None:
+def test_an_empty_comparison_explains_its_prerequisites(paper: Paper) -> None:
     show_report(paper.screen, {**REPORT, "runs": 0, "writer": None}, NOW)
     show_report(paper.screen, {**REPORT, "runs": 0}, NOW)
     show_report(paper.screen, {**REPORT, "agreement": None}, NOW)

@@ -16,7 +16,7 @@ def row_of(item: dict[str, object]) -> str:
     return " ".join(paper.lines[2].split())
 
 
-def test_the_first_line_says_what_is_on_and_what_waits() -> None:
+def test_the_summary_shows_controllers_and_pending_approvals() -> None:
     body = status(service(), down(), approvals_waiting=1)
     assert first_line(body) == (
         "2 services · 1 up · 1 down · acting on process · autoscaler off · last pass 0.8 s ago · nothing frozen"
@@ -56,12 +56,12 @@ def test_a_row_says_state_count_version_writer_and_why() -> None:
     assert row_of(service()) == "web up 2/2 1.0 fixed – as declared"
 
 
-def test_a_service_nobody_has_seen_has_no_count() -> None:
+def test_an_unobserved_service_has_no_count() -> None:
     unseen = service(observed=None, status="unknown", ready=0, instances=[], reason="no observation")
     assert row_of(unseen) == "web unknown – 1.0 fixed – no observation"
 
 
-def test_missing_instances_count_against_what_is_wanted() -> None:
+def test_missing_instances_count_against_the_desired_count() -> None:
     fewer = service(ready=1, observed={**service()["observed"], "total": 1, "ready": 1})
     assert row_of(fewer).startswith("web up 1/2")
 
@@ -83,7 +83,7 @@ def test_the_last_action_names_the_replica_that_its_decision_named() -> None:
         ({"ok": False, "state": "recovery_pending"}, "restart: outcome unknown 12 s ago"),
     ],
 )
-def test_what_was_not_done_is_never_called_done(changes: dict[str, object], told: str) -> None:
+def test_an_unexecuted_action_is_never_shown_as_done(changes: dict[str, object], told: str) -> None:
     assert told in row_of(service(last_action=execution(**changes)))
 
 
@@ -95,11 +95,11 @@ def test_what_was_not_done_is_never_called_done(changes: dict[str, object], told
         ("recovery_pending", "restart web#1: outcome unknown (X-92)"),
     ],
 )
-def test_an_open_action_stands_before_the_last_one(state: str, told: str) -> None:
+def test_an_open_action_takes_precedence_over_the_last_one(state: str, told: str) -> None:
     assert told in row_of(service(open_action=action(state=state), last_action=execution()))
 
 
-def test_what_waits_for_a_person_names_the_approval_once() -> None:
+def test_a_pending_approval_is_named_once() -> None:
     asked = down(approval=approval(), reason="no rule", reason_code="queued")
     assert "waiting for approval A-17: no rule" in row_of(asked)
     assert row_of(down(approval=approval(), reason="waiting for approval A-17")).count("A-17") == 1
@@ -143,7 +143,7 @@ def test_an_empty_fleet_says_so(paper: Paper) -> None:
     assert paper.lines[-1] == "no services are declared"
 
 
-def test_what_a_service_printed_cannot_drive_the_terminal() -> None:
+def test_service_output_cannot_control_the_terminal() -> None:
     assert "\\x1b[2J[bold]" in row_of(down(reason="\x1b[2J[bold]"))
 
 

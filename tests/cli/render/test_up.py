@@ -27,26 +27,26 @@ def test_the_banner_names_version_store_substrates_and_policy(paper: Paper) -> N
     ]
 
 
-def test_a_dry_run_and_a_freeze_stand_in_the_banner(paper: Paper) -> None:
+def test_the_banner_shows_a_dry_run_and_a_freeze(paper: Paper) -> None:
     show_banner(paper.screen, status(acting_on=[], freeze_file="fleet/FREEZE"))
     assert "acting on: nothing (dry run)" in paper.lines[0]
     assert paper.lines[1].startswith("! frozen: nothing acts")
 
 
-def test_a_tick_stands_before_what_this_plane_started_with_its_rule() -> None:
+def test_services_that_this_plane_started_show_a_tick_and_their_rule() -> None:
     by = decision(verdict="allow", action_id="X-91", rule="start_service *, auto", rule_source="policy.yml:6")
     item = service(last_action=execution(kind="start_service"), last_decision=by)
     assert outcome_of(item, command) == ("✓", "2 of 2 ready", "1.0", "started by policy.yml:6: start_service *, auto")
 
 
-def test_what_ran_already_is_not_claimed_as_started() -> None:
+def test_already_running_services_are_not_reported_as_started() -> None:
     assert outcome_of(service(), command) == ("✓", "2 of 2 ready", "1.0", "as declared")
     by = decision(verdict="allow", action_id="X-91")
     earlier = service(last_action=execution(at="2026-12-02T11:00:00Z"), last_decision=by)
     assert outcome_of(earlier, command, began="2026-12-02T11:30:00Z")[3] == "as declared"
 
 
-def test_what_waits_for_a_person_names_the_command_that_answers() -> None:
+def test_a_pending_approval_shows_the_grant_command() -> None:
     item = unstarted(approval=approval(kind="start_service"))
     mark, ready, _, told = outcome_of(item, command)
     assert (mark, ready) == ("?", "0 of 1 ready")
@@ -67,7 +67,7 @@ def test_what_waits_for_a_person_names_the_command_that_answers() -> None:
         (service(observed=None, ready=0, reason="no observation"), "…", "no observation"),
     ],
 )
-def test_what_is_not_ready_never_gets_a_tick(item: dict[str, Any], mark: str, told: str) -> None:
+def test_an_unready_service_never_gets_a_tick(item: dict[str, Any], mark: str, told: str) -> None:
     found = outcome_of(item, command)
     assert (found[0], found[3]) == (mark, told)
 
@@ -105,7 +105,7 @@ def test_a_line_folds_on_a_terminal() -> None:
     assert all(len(line) <= 80 for line in paper.lines)
 
 
-def test_five_things_to_try_fit_what_runs(paper: Paper) -> None:
+def test_suggested_commands_fit_the_running_fleet(paper: Paper) -> None:
     show_tries(paper.screen, [down(), service()], command)
     assert paper.lines[0].startswith("Try:  kill -9 $(fw status web --pid 0)")
     assert paper.lines[1].split()[0:3] == ["fw", "explain", "web"]

@@ -37,7 +37,7 @@ def test_json_comes_out_as_it_went_in(value: Any) -> None:
     | st.text().map(lambda one: one.encode("utf-8", "surrogatepass"))
     | st.from_regex(rb'[{}\[\]",:0-9eE.\-+ntf]*')
 )
-def test_whatever_is_sent_is_read_or_refused(body: bytes) -> None:
+def test_any_body_is_parsed_or_refused(body: bytes) -> None:
     refused = refusal_of(lambda: parsed_json(body))
     if refused is None:
         assert parsed_json(body) == json.loads(body)
@@ -69,7 +69,7 @@ def test_nesting_up_to_the_bound_is_read() -> None:
 @pytest.mark.parametrize(
     "number", [str(2**63), str(-(2**63)), "1e309", "-1e309", "9" * 5_000, "NaN", "Infinity", "-Infinity"]
 )
-def test_numbers_that_nobody_could_keep_are_refused(number: str) -> None:
+def test_numbers_that_cannot_be_stored_are_refused(number: str) -> None:
     with pytest.raises(Malformed):
         parsed_json(f'{{"n": {number}}}'.encode())
 

@@ -82,7 +82,7 @@ def test_titles_are_the_same_on_every_python() -> None:
     assert json.loads(bytes(problem(413, "too_large", "long").body))["title"] == "Content Too Large"
 
 
-def test_a_fault_of_ours_tells_nothing_of_itself() -> None:
+def test_an_internal_error_reveals_no_details() -> None:
     answer = answer_to_unexpected("GET", "/x", RuntimeError("the inside"))
     assert answer.status_code == 500
     assert b"inside" not in bytes(answer.body)

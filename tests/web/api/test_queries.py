@@ -49,7 +49,7 @@ def test_a_time_is_the_same_moment_in_every_zone(since_1971_s: int, offset_min: 
 @given(
     st.text() | st.dictionaries(st.sampled_from([*FILTERS, "since", "limit", "cursor", "x"]), st.text()).map(urlencode)
 )
-def test_whatever_is_asked_is_a_page_or_a_refusal(query: str) -> None:
+def test_any_request_gives_a_page_or_a_refusal(query: str) -> None:
     asked = page_or_refusal(quote(query, safe="=&%+"))
     if isinstance(asked, Page):
         assert 1 <= asked.limit <= 500
@@ -72,7 +72,7 @@ def test_a_route_without_parameters_takes_none(query: str) -> None:
         no_query(asking(query))
 
 
-def test_a_misspelt_one_is_told_its_name() -> None:
+def test_a_misspelt_name_gets_a_suggestion() -> None:
     with pytest.raises(Malformed) as refusal:
         page("staus=pending")
     assert refusal.value.hint == "did you mean 'status'?"
@@ -84,7 +84,7 @@ def test_two_names_of_the_state_may_agree_but_not_contradict() -> None:
         page("state=pending&status=granted")
 
 
-def test_the_document_names_exactly_what_is_read() -> None:
+def test_the_document_lists_exactly_the_parsed_fields() -> None:
     told = [one["name"] for one in query_parameters(FILTERS, STATES)["parameters"]]
     assert told == [*FILTERS, "since", "limit", "cursor"]
     for name in told:

@@ -46,12 +46,12 @@ def in_berlin(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         (86_400 * 3 + 4 * 3600, "3 d 4 h"),
     ],
 )
-def test_a_span_is_said_in_its_two_largest_units(seconds: float, said: str) -> None:
+def test_a_duration_shows_its_two_largest_units(seconds: float, said: str) -> None:
     assert spelled(seconds) == said
 
 
 @given(st.floats(0, 1e9))
-def test_every_span_can_be_said(seconds: float) -> None:
+def test_every_duration_can_be_formatted(seconds: float) -> None:
     assert spelled(seconds).split(" ")[1] in {"s", "min", "h", "d"}
 
 
@@ -98,7 +98,7 @@ def a_request(kind: str = "restart_service", *, dry_run: bool = False, **params:
         (a_request(replica=0, dry_run=True), "would restart shop#0 (dry run)"),
     ],
 )
-def test_a_request_reads_as_what_it_would_do(request_: dict[str, Any], said: str) -> None:
+def test_a_request_is_described_by_its_effect(request_: dict[str, Any], said: str) -> None:
     assert asked_for(request_) == said
 
 
@@ -144,7 +144,7 @@ def a_status(**changes: Any) -> dict[str, Any]:
     }
 
 
-def test_the_first_line_says_what_is_on_off_and_frozen() -> None:
+def test_the_summary_shows_controllers_and_freezes() -> None:
     assert " · ".join(formatting.status_facts(a_status())) == (
         "3 services · 2 up · 1 down · acting on process · autoscaler off · last pass 0.8 s ago · nothing frozen · "
         "nothing waiting for approval"
@@ -168,7 +168,7 @@ def test_the_first_line_says_what_is_on_off_and_frozen() -> None:
     ],
     ids=str,
 )
-def test_whatever_is_out_of_the_ordinary_is_in_the_first_line(change: dict[str, Any], said: str) -> None:
+def test_the_summary_shows_every_abnormal_condition(change: dict[str, Any], said: str) -> None:
     assert said in formatting.status_facts(a_status(**change))
     assert said not in formatting.status_facts(a_status())
 
@@ -186,7 +186,7 @@ def a_service(**changes: Any) -> dict[str, Any]:
     }
 
 
-def test_what_nobody_has_seen_is_not_counted_as_none() -> None:
+def test_an_unobserved_count_is_not_shown_as_zero() -> None:
     assert formatting.ready(a_service()) == "2/2"
     assert formatting.ready(a_service(observed=None, ready=0)) == "?/2"
 

@@ -60,5 +60,5 @@ def test_the_answers_of_one_turn_keep_their_order() -> None:
 
 
 @pytest.mark.parametrize(("step", "told"), [("close", "close"), ("set_protocol", "protocol")])
-def test_what_ends_or_takes_over_comes_behind_what_was_written(step: str, told: str) -> None:
+def test_terminal_control_follows_earlier_output(step: str, told: str) -> None:
     assert written(b"1", step) == [b"1", told, "turn"]
