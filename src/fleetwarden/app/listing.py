@@ -35,12 +35,12 @@ class Topic:
         prefix: str,
         rows: Callable[[Tx, Page], Sequence[Any]],
         show: Callable[[Any], Mapping[str, Any]],
-        one: Callable[[Tx, int], Any],
+        get: Callable[[Tx, int], Any],
     ) -> None:
         self.prefix = prefix
         self.rows = rows
         self.show = show
-        self.one = one
+        self.get = get
 
 
 def _first(rows: Sequence[Any], what: str) -> Any:
@@ -131,7 +131,7 @@ class Lists:
         require(caller, Role.VIEWER)
         kind = TOPICS[topic]
         seq = parse_id(kind.prefix, name)
-        record = self._store.read(lambda tx: kind.one(tx, seq))
+        record = self._store.read(lambda tx: kind.get(tx, seq))
         item = dict(kind.show(record))
         if topic == "decisions":
             item["rule_text"] = self._store.read(lambda tx: rule_text(tx, record))

@@ -113,10 +113,10 @@ def read_range(
         for number, (signal, definition) in enumerate(definitions.items()):
             done = number * share
 
-            def tell(part: float, done: float = done) -> None:
+            def report_part(part: float, done: float = done) -> None:
                 progress(done + part * share)
 
-            columns[signal], warnings = read_span(source, definition, service, span, progress=tell)
+            columns[signal], warnings = read_span(source, definition, service, span, progress=report_part)
             notes += warnings
     finally:
         source.close()

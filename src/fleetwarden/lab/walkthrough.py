@@ -155,7 +155,7 @@ class _World:
             self.round()
         self.clock.advance(left)
 
-    def look(self, what: str, expected: object, seen: object) -> None:
+    def check(self, what: str, expected: object, seen: object) -> None:
         at = (self.clock.now() - self._began) / SECOND
         step = Step(self._chapter, at, what, str(expected), str(seen))
         self.steps.append(step)
@@ -165,12 +165,12 @@ class _World:
 def _growing(world: _World) -> None:
     world.chapter("More load than the target")
     world.round()
-    world.look("3 replicas at 60 of 60 each: the count stays", "3 (deadband)", f"{world.count()} ({world.code()})")
+    world.check("3 replicas at 60 of 60 each: the count stays", "3 (deadband)", f"{world.count()} ({world.code()})")
     world.load(BUSY)
     world.round()
-    world.look("each at 90: 3 × 90 / 60 = 4.5, which is 5, and max says 4", 4, world.count())
+    world.check("each at 90: 3 × 90 / 60 = 4.5, which is 5, and max says 4", 4, world.count())
     [done] = world.executions()
-    world.look("executed once, after a decision of policy", "done, with a decision", _decided(done))
+    world.check("executed once, after a decision of policy", "done, with a decision", _decided(done))
 
 
 def _decided(done: ActionExecution) -> str:
@@ -183,14 +183,14 @@ def _cooling(world: _World) -> None:
     for _ in range(3):
         world.round()
     actual = f"{world.count()} ({world.code()})"
-    world.look("each at 40: 4 × 40 / 60 = 2.7, three samples in a row recommend 3", "4 (skip_cooldown)", actual)
+    world.check("each at 40: 4 × 40 / 60 = 2.7, three samples in a row recommend 3", "4 (skip_cooldown)", actual)
     world.until(world.scaled_at() + round(COOLDOWN_S * SECOND) - JUST_US)
     world.round(0)
     actual = f"{world.count()} ({world.code()})"
-    world.look("a hundredth of a second before the end", "4 (skip_cooldown)", actual)
+    world.check("a hundredth of a second before the end", "4 (skip_cooldown)", actual)
     world.clock.advance(JUST_US / SECOND)
     world.round(0)
-    world.look("at exactly the end it is over", 3, world.count())
+    world.check("at exactly the end it is over", 3, world.count())
 
 
 def _missing(world: _World) -> None:
@@ -200,21 +200,21 @@ def _missing(world: _World) -> None:
     world.load(10)
     world.round()
     world.round()
-    world.look(
+    world.check(
         "two samples recommend fewer; a third is required", "3 (stabilizing)", f"{world.count()} ({world.code()})"
     )
     world.signals.set_error("atlas", "load", SampleFault.MISSING, "nobody measured it")
     world.round()
-    world.look("the third is missing: nothing moves", "3 (skip_metrics)", f"{world.count()} ({world.code()})")
+    world.check("the third is missing: nothing moves", "3 (skip_metrics)", f"{world.count()} ({world.code()})")
     world.load(10)
     world.round()
     world.round()
-    world.look("and the streak starts again", "3 (stabilizing)", f"{world.count()} ({world.code()})")
+    world.check("and the streak starts again", "3 (stabilizing)", f"{world.count()} ({world.code()})")
     world.round()
-    world.look("three in a row", 2, world.count())
+    world.check("three in a row", 2, world.count())
     world.values["calm", "load"] = 0.0  # no effect: FakeSignals copied this mapping
     actual = f"{world.reading('calm')}, {world.reading('nobody')}"
-    world.look("signals keep what they were given; what has no value is missing, not 0", "60, missing", actual)
+    world.check("signals keep what they were given; what has no value is missing, not 0", "60, missing", actual)
 
 
 def _restarted(world: _World) -> None:
@@ -223,13 +223,13 @@ def _restarted(world: _World) -> None:
     world.load(BUSY)
     world.round()
     actual = f"{world.count()} ({world.code()})"
-    world.look("each at 90, and the cooldown of the plane before still runs", "2 (skip_cooldown)", actual)
+    world.check("each at 90, and the cooldown of the plane before still runs", "2 (skip_cooldown)", actual)
     world.until(end - JUST_US)
     world.round(0)
-    world.look("to the same moment", "2 (skip_cooldown)", f"{world.count()} ({world.code()})")
+    world.check("to the same moment", "2 (skip_cooldown)", f"{world.count()} ({world.code()})")
     world.clock.advance(JUST_US / SECOND)
     world.round(0)
-    world.look("2 × 90 / 60 = 3", 3, world.count())
+    world.check("2 × 90 / 60 = 3", 3, world.count())
 
 
 def _windows(world: _World) -> None:
@@ -246,10 +246,10 @@ def _windows(world: _World) -> None:
         world.round()
         for name in both:
             counts[name].append(world.count(name))
-    world.look("without a window it falls and comes back", "4 1 4 4 4", " ".join(map(str, counts["nervous"])))
-    world.look("with one it stays", "4 4 4 4 4", " ".join(map(str, counts["calm"])))
+    world.check("without a window it falls and comes back", "4 1 4 4 4", " ".join(map(str, counts["nervous"])))
+    world.check("with one it stays", "4 4 4 4 4", " ".join(map(str, counts["calm"])))
     for _ in range(12):
         for name in both:
             world.load(4 * 15 / world.count(name), name)
         world.round()
-    world.look("where the load stays low, both follow it", "1 1", f"{world.count('nervous')} {world.count('calm')}")
+    world.check("where the load stays low, both follow it", "1 1", f"{world.count('nervous')} {world.count('calm')}")

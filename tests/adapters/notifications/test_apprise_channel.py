@@ -153,7 +153,7 @@ def test_words_of_the_library_are_not_taken_while_several_messages_are_on_their_
     channel, target = AppriseChannel(tmp_path, no_plugin), Target(name="oncall", url=hook.url)
     with _Listening(apprise_channel._library()) as other, pytest.raises(Retryable) as caught:
         channel.send(target, MESSAGE)
-    assert (str(caught.value), other.told("x1://elsewhere")) == ("oncall did not accept the message", "")
+    assert (str(caught.value), other.detail("x1://elsewhere")) == ("oncall did not accept the message", "")
 
 
 @pytest.mark.req("PLB-5")

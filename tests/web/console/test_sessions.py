@@ -73,7 +73,7 @@ def test_a_message_is_shown_for_a_while(clock: FakeClock) -> None:
     session = sessions.find(sessions.open("sha256:a"))
     assert session is not None
     assert sessions.message_of(session) is None
-    sessions.tell(session, "A-1 is granted", good=True)
+    sessions.flash(session, "A-1 is granted", good=True)
     clock.advance(MESSAGE_S - 1)
     message = sessions.message_of(session)
     assert message is not None

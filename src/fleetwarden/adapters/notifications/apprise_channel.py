@@ -70,7 +70,7 @@ class AppriseChannel:
             sender = library.Apprise()
             if not sender.add(address):
                 raise Misconfigured(
-                    f"the address of {target.name} is not a URL that apprise supports{captured.told(address)}"
+                    f"the address of {target.name} is not a URL that apprise supports{captured.detail(address)}"
                 )
             done = sender.notify(
                 title=message.title,
@@ -79,7 +79,7 @@ class AppriseChannel:
                 notify_type=_TYPES.get(message.severity, "info"),
             )
             if not done:
-                raise Retryable(f"{target.name} did not accept the message{captured.told(address)}")
+                raise Retryable(f"{target.name} did not accept the message{captured.detail(address)}")
 
     def _through_plugin(self, target: Target, message: Message) -> None:
         with self._lock:
@@ -141,7 +141,7 @@ class _Listening(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         self._said.append(record.getMessage())
 
-    def told(self, address: str) -> str:
+    def detail(self, address: str) -> str:
         """Format the captured output as a message suffix, omitting anything that contains part of the URL."""
         if not self.alone:
             return ""

@@ -144,8 +144,8 @@ def _show_freezes(call: Call, body: Mapping[str, Any], now: Any) -> None:
 
 def _show_in_flight(call: Call, body: Mapping[str, Any]) -> None:
     """Print the actions that began before the freeze."""
-    running = body.get("in_flight_actions") or [{"id": one} for one in body.get("in_flight") or ()]
-    for one in running:
-        what = asked_for(one) if "kind" in one else "an action"
-        hint = call.command(f"actions show {one['id']}")
-        call.screen.line(f"  already in progress: {one['id']}, {what}:  {hint}", indent=4)
+    running = body.get("in_flight_actions") or [{"id": action} for action in body.get("in_flight") or ()]
+    for action in running:
+        what = asked_for(action) if "kind" in action else "an action"
+        hint = call.command(f"actions show {action['id']}")
+        call.screen.line(f"  already in progress: {action['id']}, {what}:  {hint}", indent=4)

@@ -20,7 +20,7 @@ def lab(call: Call) -> None:
 
     screen, chapter = call.screen, [""]
 
-    def tell(step: Step) -> None:
+    def show_step(step: Step) -> None:
         if call.as_json:
             return
         if step.chapter != chapter[0]:
@@ -36,7 +36,7 @@ def lab(call: Call) -> None:
 
     call.progress("plane, policy, ledger and autoscaler are real; clock, signals and replicas are set by hand")
     with tempfile.TemporaryDirectory(prefix="fleetwarden-lab-") as folder:
-        steps = walk(Path(folder), tell)
+        steps = walk(Path(folder), show_step)
     wrong = sum(not result.ok for result in steps)
     if call.as_json:
         call.show_json({"ok": not wrong, "steps": [{**result._asdict(), "ok": result.ok} for result in steps]})

@@ -38,7 +38,7 @@ def chosen(call: Call, path: Path | None) -> tuple[Path | None, Path | None]:
         call.config = path
     settings = call.settings
     if not settings.config_dir.is_dir():
-        raise Misconfigured(f"{settings.config_dir} does not exist", hint=f"make one: {call.command('init')}")
+        raise Misconfigured(f"{settings.config_dir} does not exist", hint=f"create it with {call.command('init')}")
     named = settings.action_policy_path
     if named is not None:
         return named, settings.config_dir

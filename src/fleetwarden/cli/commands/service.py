@@ -44,7 +44,7 @@ def scale(
     reason: Reason = REASON,
     wait: Wait = False,
 ) -> None:
-    """Set a service's replica count. It holds until `override clear`."""
+    """Set a service's replica count. It applies until `override clear`."""
     _propose(call, "scale", service, reason, wait, replicas=replicas)
 
 

@@ -77,7 +77,7 @@ def _settings(call: Call, port: int | None) -> Settings:
     if not settings.config_dir.is_dir():
         raise Misconfigured(
             f"the configuration folder {settings.config_dir} does not exist",
-            hint=f"make one: {call.command('init')}, or name one: --config DIR",
+            hint=f"run {call.command('init')}, or pass --config DIR",
         )
     return settings if port is None else settings.model_copy(update={"fleet_http_port": port})
 

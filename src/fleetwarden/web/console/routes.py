@@ -210,7 +210,7 @@ def _handle(request: Request, session: Session, form: dict[str, str], act: Act) 
         return render("login.html", 401, refusal="The token has expired or was revoked; nothing was done.")
     except FleetError as error:
         message, good = describe_error(error), False
-    sessions_of(request).tell(session, message, good=good)
+    sessions_of(request).flash(session, message, good=good)
     return _back(form.get("back", ""))
 
 

@@ -77,7 +77,7 @@ class Sessions:
         with self._lock:
             self._open.pop(secret_digest(session_id), None)
 
-    def tell(self, session: Session, text: str, *, good: bool) -> None:
+    def flash(self, session: Session, text: str, *, good: bool) -> None:
         """Set the session's flash message."""
         session.message = Message(text=text, good=good, until=self._clock.monotonic() + MESSAGE_S)
 

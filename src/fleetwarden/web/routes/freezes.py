@@ -31,9 +31,9 @@ Scope = Annotated[str | None, Field(min_length=1, max_length=200, json_schema_ex
 SCOPED = ("group", "kind", "service")
 
 
-def _both(one: str, other: str) -> dict[str, JsonValue]:
+def _both(first: str, second: str) -> dict[str, JsonValue]:
     """Return a JSON schema that matches a request with both fields."""
-    return {"required": [one, other], "properties": {one: {"type": "string"}, other: {"type": "string"}}}
+    return {"required": [first, second], "properties": {first: {"type": "string"}, second: {"type": "string"}}}
 
 
 def _every(scope: str) -> dict[str, JsonValue]:

@@ -69,7 +69,7 @@ def shut_down(
         result = plane.stopping.stop_services(caller, acting=plane.acting, reason=reason)
         return answer({"ending": False, **result}, 202)
     plane.stopping.end_plane(caller, reason=reason)
-    told_ending = answer({"ending": True, "running": [], "asked": [], "blocked": []}, 202)
+    response = answer({"ending": True, "running": [], "asked": [], "blocked": []}, 202)
     tasks.add_task(serving(request).on_shutdown)  # runs after the response is sent
-    told_ending.background = tasks
-    return told_ending
+    response.background = tasks
+    return response
