@@ -188,9 +188,9 @@ def _show(call: Call, proposed: dict[str, Any], *, own: bool) -> None:
     if proposed["held"]:
         screen.line(f"{call.words(proposed['held'])}", indent=2)
     if proposed["approval_id"] and not proposed["action_id"]:
-        screen.line(f"look:  {call.command('approvals show ' + proposed['approval_id'])}")
+        screen.line(f"details:  {call.command('approvals show ' + proposed['approval_id'])}")
     elif proposed["action_id"]:
-        screen.line(f"look:  {call.command('actions show ' + proposed['action_id'])}")
+        screen.line(f"details:  {call.command('actions show ' + proposed['action_id'])}")
     if own:
         once = "once it is granted" if proposed["approval_id"] else "right before you do it"
         screen.line(f"then:  {call.command('action claim ' + proposed['action_id'])}  {once}", indent=2)

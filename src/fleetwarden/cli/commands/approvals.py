@@ -131,6 +131,6 @@ def _answer(call: Call, numbers: list[int], decision: str, reason: str, *, sever
         for result in results or [{"message": "no approval is pending"}]:
             call.screen.line(str(result.get("message") or f"{result.get('job_id')}: {decision}"), indent=2)
         if decision == "approved" and not several:
-            call.screen.line(f"look:  {call.command(f'approvals show A-{numbers[0]}')}")
+            call.screen.line(f"details:  {call.command(f'approvals show A-{numbers[0]}')}")
     if any("error" in result for result in results):
         raise typer.Exit(1)

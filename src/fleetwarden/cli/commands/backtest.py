@@ -142,7 +142,9 @@ def backtest(
     names = wanted_signals(blocks)
     document = _document(call)
     recording, notes = _recording(call, options, service, names, document, timezone, date_order)
-    max_age_s = min((definition.max_age_s for name in names if (definition := document.definition(service, name))), default=120.0)
+    max_age_s = min(
+        (definition.max_age_s for name in names if (definition := document.definition(service, name))), default=120.0
+    )
     ticks = at_ticks(recording, every_us=None if every is None else round(every * SECOND), max_age_s=max_age_s)
     if every is not None and ticks.filled * 10 > len(ticks.times):
         notes.append(

@@ -90,7 +90,7 @@ def stop_services(call: Call, ask: Ask, clock: Clock) -> list[str]:
         if clock.monotonic() - moved_at > STALLED_AFTER_S:
             raise FleetError(
                 f"still running after {STALLED_AFTER_S:.0f} s: {', '.join(sorted(running))}",
-                hint=f"look: {call.command('actions')}",
+                hint=f"see {call.command('actions')}",
             )
         clock.wait(Event(), ASK_EVERY_S)
 

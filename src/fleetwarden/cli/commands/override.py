@@ -43,7 +43,7 @@ def set_(
         call.show_json(item)
         return
     call.screen.line(f"{item['id']}: {override_words(item, None)}", indent=2)
-    call.screen.line(f"what follows:  {call.command('plan')}")
+    call.screen.line(f"preview:  {call.command('plan')}")
     call.screen.line(f"undo it:  {call.command(f'override clear {service}')}")
 
 
