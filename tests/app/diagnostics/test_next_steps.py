@@ -112,7 +112,7 @@ def test_a_pending_scale_approval_is_reported_at_every_tick(world: World, measur
     world.plane.approving.answer(local_admin(), "A-1", decision="approved", reason="yes")
     world.run(4)
     assert last_action(world.web(), None).startswith("scaled 1→3 ")
-    assert formatting.last_action(world.web()).startswith("scaled 1→3 ")
+    assert formatting.last_action(world.web()).startswith("scaled 1→3, ")
 
 
 @pytest.mark.req("RUN-5", "RUN-11")
