@@ -42,7 +42,7 @@ types: venv-dev ## mypy --strict
 contracts: venv-dev ## the layers, as import contracts
 	@$(BIN)/lint-imports --no-cache
 
-docs: venv-dev ## regenerate the CLI and settings references
+docs: venv-dev ## regenerate the CLI, HTTP and settings references
 	@$(BIN)/python -P scripts/reference.py
 
 bench: venv-dev ## benchmarks: ratios and tables, never a pass or fail by the clock

@@ -140,7 +140,7 @@ def test_warnings_follow_and_name_scaling_blocks_that_nothing_consumes(paper: Pa
 
 def test_an_empty_fleet_says_so(paper: Paper) -> None:
     show_status(paper.screen, status())
-    assert paper.lines[-1] == "no services are declared"
+    assert paper.lines[-1] == "no services are loaded"
 
 
 def test_service_output_cannot_control_the_terminal() -> None:

@@ -272,7 +272,7 @@ def _lines(call: Call, plane: Plane, body: core.Status, wanted: Event) -> list[c
 
     names = [service["name"] for service in body["services"]]
     if not names:
-        call.progress("no services are declared")
+        call.progress("no services are loaded")
         return []
     width = max(len(name) for name in names[:LINES_MAX])
     reported: set[str] = set()

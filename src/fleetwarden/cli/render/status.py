@@ -42,7 +42,7 @@ def show_status(screen: Screen, body: core.Status) -> None:
     services = body.get("services") or []
     screen.table(HEAD, [_row(service, now) for service in services], tones=TONES)
     if not services:
-        screen.line("no services are declared")
+        screen.line("no services are loaded")
     for warning in _warnings(body):
         screen.line(f"! {localised(str(warning), now)}", indent=2, tone="warn")
 

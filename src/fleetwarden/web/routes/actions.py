@@ -55,7 +55,10 @@ class Proposal(ClosedBody):
 
 @router.post("/actions", response_model=Proposed, openapi_extra=documented(Proposal))
 def propose_action(caller: AnyCaller, plane: Plane, body: Annotated[Proposal, json_body(Proposal)]) -> Response:
-    """Propose an action for policy evaluation. The caller executes actions of a custom kind."""
+    """Propose an action.
+
+    Body: `{kind, target, params?, reason, idempotency_key?, break_glass?}`. Role: operator, `break_glass` admin.
+    """
     proposer = plane.proposing if body.kind in ACTUATED_KINDS else plane.remedies.outside
     proposed = proposer.propose(
         caller,

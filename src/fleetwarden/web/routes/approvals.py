@@ -32,11 +32,17 @@ class Answer(ClosedBody):
 
 @router.post("/approvals/grant", response_model=core.Answered, openapi_extra=documented(Answer))
 def answer_approval(caller: AnyCaller, plane: Plane, body: Annotated[Answer, json_body(Answer)]) -> Response:
-    """Vote on a pending approval with `approved` or `denied`."""
+    """Vote `approved` or `denied`. Returns `noted` while more votes are needed.
+
+    Body: `{job_id, decision, reason?}`. Role: approver.
+    """
     return answer(plane.approving.answer(caller, body.job_id, decision=body.decision, reason=body.reason))
 
 
 @router.post("/approvals/reject", response_model=core.Answered, openapi_extra=documented(Rejection))
 def reject_approval(caller: AnyCaller, plane: Plane, body: Annotated[Rejection, json_body(Rejection)]) -> Response:
-    """Reject a pending approval."""
+    """Vote `denied`.
+
+    Body: `{job_id, reason?}`. Role: approver.
+    """
     return answer(plane.approving.answer(caller, body.job_id, decision="denied", reason=body.reason))

@@ -44,11 +44,17 @@ class Release(ClosedBody):
 
 @router.get("/epochs", response_model=Epochs)
 def list_epochs(caller: AnyCaller, plane: Plane) -> Response:
-    """List the store's restores and copies, newest first."""
+    """Past restores and copies. `holds` marks one that still freezes the plane.
+
+    Role: viewer.
+    """
     return answer(plane.epochs.epochs(caller))
 
 
 @router.post("/epochs/release", response_model=Epochs, openapi_extra=documented(Release))
 def release_epoch(caller: AnyCaller, plane: Plane, body: Annotated[Release, json_body(Release)]) -> Response:
-    """Lift the freeze set by a restore."""
+    """Lift the freeze after a restore.
+
+    Body: `{reason}`. Role: admin.
+    """
     return answer(plane.epochs.release(caller, reason=body.reason))

@@ -99,13 +99,19 @@ class EventsFirst:
 
 @router.post("/events", status_code=202, response_model=Taken, openapi_extra=ANY_BODY)
 async def take_events(request: Request, plane: Plane) -> Response:
-    """Ingest events (role ingest). The format is detected from the body or given by `?source=`."""
+    """Ingest alerts. The format is detected from the body or given by `?source=`. 202 after the commit.
+
+    Role: ingest, or a signature.
+    """
     return await _taken(request, plane, "")
 
 
 @router.post("/events/{source}", status_code=202, response_model=Taken, openapi_extra=ANY_BODY)
 async def take_events_of(request: Request, plane: Plane, source: Named) -> Response:
-    """Ingest events from a named source, using its kind, mapping and keys from events.yml."""
+    """Ingest alerts from a source named in events.yml. 202 after the commit.
+
+    Role: ingest, or a signature.
+    """
     return await _taken(request, plane, source)
 
 

@@ -134,7 +134,10 @@ class GateAnswer(BaseModel):
 
 @router.get("/actions/{id}", name="get_action", response_model=core.Action | OutsideAction)
 def show_action(caller: AnyCaller, plane: Plane, id: AnyActionId) -> Response:  # noqa: A002 - path parameter
-    """Get an action by its id (`X-…`), or an external action by its decision id (`D-…`)."""
+    """Get an action by its id (`X-…`), or an external action by its decision id (`D-…`).
+
+    Role: viewer.
+    """
     if id.strip()[:1].upper() in ("D", "A"):
         return answer(plane.remedies.outside.show(caller, id))
     return answer(plane.lists.show(caller, "actions", id))
@@ -147,7 +150,10 @@ def show_action(caller: AnyCaller, plane: Plane, id: AnyActionId) -> Response:  
     dependencies=[json_body(Claim)],
 )
 def claim_action(caller: AnyCaller, plane: Plane, id: OutsideId) -> Response:  # noqa: A002
-    """Claim an authorised action, once, just before executing it. Policy is re-evaluated."""
+    """Claim an external action.
+
+    Body: `{}`. Role: operator.
+    """
     return answer(plane.remedies.outside.claim(caller, id))
 
 
@@ -158,7 +164,10 @@ def report_action(
     id: OutsideId,  # noqa: A002
     body: Annotated[Result, json_body(Result)],
 ) -> Response:
-    """Report an action's result, once. This closes its approval."""
+    """Report an external action's result and close its approval.
+
+    Body: `{ok, detail?, code?}`. Role: operator.
+    """
     outside = plane.remedies.outside
     return answer(outside.report(caller, id, ok=body.ok, detail=body.detail, code=body.code))
 
@@ -170,7 +179,10 @@ def report_action(
     openapi_extra={**documented(FlaggerHook), "security": [{"token": []}, {}]},
 )
 def ask_gate(request: Request, plane: Plane, body: Annotated[FlaggerHook, json_body(FlaggerHook)]) -> Response:
-    """Evaluate a Flagger gate. 200 lets the canary proceed; any other status blocks it."""
+    """Flagger webhook: 200 to proceed, 403 to halt.
+
+    Role: operator.
+    """
     metadata = body.metadata or {}
     given = request.headers.get("authorization", "")
     caller = caller_by(plane, given or f"Bearer {token_of(metadata)}")

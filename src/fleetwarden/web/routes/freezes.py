@@ -80,13 +80,20 @@ class Settlement(ClosedBody):
 
 @router.get("/freeze", response_model=core.FreezeStatus)
 def show_freeze(caller: AnyCaller, plane: Plane) -> Response:
-    """Get the active freezes, their owners and expiry, and the actions still in flight."""
+    """Active freezes and actions in flight.
+
+    Role: viewer.
+    """
     return answer(plane.administration.freeze_status(caller))
 
 
 @router.post("/freeze", response_model=core.FreezeStatus, openapi_extra=documented(FreezeOrder))
 def set_freeze(caller: AnyCaller, plane: Plane, body: Annotated[FreezeOrder, json_body(FreezeOrder)]) -> Response:
-    """Set or lift a freeze. Once a freeze is acknowledged, no new action in its scope starts."""
+    """Set or lift a freeze.
+
+    Add `group`, `kind` or `service` to scope it, or `all: true` to lift every freeze. `for_s` is 1 s to 366 days. Body:
+    `{on, reason?, for_s?}`. Role: operator.
+    """
     scope, value = body.scope()
     reason = body.reason or ""
     if body.all and (body.on or scope):
@@ -102,7 +109,10 @@ def set_freeze(caller: AnyCaller, plane: Plane, body: Annotated[FreezeOrder, jso
 
 @router.get("/recover", response_model=core.PageOf[core.Action])
 def list_unknown_outcomes(caller: AnyCaller, plane: Plane) -> Response:
-    """Actions whose outcome is unknown, newest first."""
+    """Actions with an unknown outcome.
+
+    Role: viewer.
+    """
     return answer(plane.administration.unknown(caller))
 
 
@@ -113,5 +123,8 @@ def settle_outcome(
     id: ActionId,  # noqa: A002 - path parameter
     body: Annotated[Settlement, json_body(Settlement)],
 ) -> Response:
-    """Settle an action whose outcome is unknown."""
+    """Settle an unknown outcome as `succeeded` or `failed`.
+
+    Body: `{as, reason}`. Role: operator.
+    """
     return answer(plane.administration.settle(caller, id, outcome=body.outcome, reason=body.reason))

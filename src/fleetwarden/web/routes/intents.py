@@ -42,5 +42,8 @@ def intent_lineage(
     plane: Plane,
     id: str = ID,  # noqa: A002 - path parameter
 ) -> Response:
-    """Get an intent's decision, approval, outbox record, executions, observations, outcome, watch and notices."""
+    """All records of an intent (`I-12` or its `intent_id`).
+
+    `outcome.status` is pending, converged, failed or overtaken. Role: viewer.
+    """
     return answer(plane.lineages.lineage(caller, id))

@@ -30,12 +30,18 @@ _CursorQuery = Annotated[
 
 @router.get("/ledger/export", response_model=core.LedgerPage)
 def export_ledger(request: Request, caller: AnyCaller, plane: Plane, cursor: _CursorQuery = None) -> Response:
-    """Export the next page of the ledger: entries, seals, the unsealed tail, texts and checkpoints."""
+    """One page of the ledger export.
+
+    Role: viewer.
+    """
     known_query(request, ("cursor",))
     return answer(plane.ledger.page(caller, cursor))
 
 
 @router.get("/ledger/texts/{digest}", response_model=core.KeptText, dependencies=[Depends(no_query)])
 def get_text(caller: AnyCaller, plane: Plane, digest: _Digest) -> Response:
-    """Get a configuration snapshot by the digest cited in decisions. Registries require role admin."""
+    """A stored configuration file, by the digest in a decision.
+
+    Role: viewer; of a registry: admin.
+    """
     return answer(plane.ledger.text(caller, digest))

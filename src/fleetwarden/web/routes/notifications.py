@@ -28,7 +28,10 @@ class TestMessage(ClosedBody):
 
 @router.get("/notify", response_model=Notify, dependencies=[Depends(no_query)])
 def show_notify(caller: AnyCaller, plane: Plane) -> Response:
-    """Get notification routes, configuration errors and message counts by state."""
+    """Notification targets, routes, errors and queues, without URLs.
+
+    Role: viewer.
+    """
     return answer(plane.messages.overview(caller))
 
 
@@ -39,5 +42,8 @@ def show_notify(caller: AnyCaller, plane: Plane) -> Response:
     openapi_extra=documented(TestMessage),
 )
 def send_test(caller: AnyCaller, plane: Plane, body: Annotated[TestMessage, json_body(TestMessage)]) -> Response:
-    """Send a test message to one target immediately, without retries (role operator)."""
+    """Send a test notification, without retries.
+
+    Body: `{target}`. Role: operator.
+    """
     return answer(plane.messages.test(caller, body.target))

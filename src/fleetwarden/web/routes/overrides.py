@@ -57,7 +57,10 @@ class ForeignOrder(ClosedBody):
 def put_service_override(
     caller: AnyCaller, plane: Plane, name: Name, body: Annotated[ServiceOverrideOrder, json_body(ServiceOverrideOrder)]
 ) -> Response:
-    """Override a service's declared replica count or state, replacing any earlier override."""
+    """Set or replace the override. `state` is running or stopped; `for_s` is 1 s to 366 days.
+
+    Body: `{replicas?, state?, for_s?, reason}`. Role: operator.
+    """
     return answer(
         plane.wishes.put_override(
             caller, name, replicas=body.replicas, state=body.state, for_s=body.for_s, reason=body.reason
@@ -67,7 +70,10 @@ def put_service_override(
 
 @router.delete("/services/{name}/override", response_model=schemas.ServiceOverride, openapi_extra=reason_parameter())
 def clear_service_override(request: Request, caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """Clear a service's override and return to its declared state."""
+    """Clear the override; 404 if none. Query: `reason`.
+
+    Role: operator.
+    """
     return answer(plane.wishes.clear_override(caller, name, reason=reason_from(request)))
 
 
@@ -80,7 +86,10 @@ def clear_service_override(request: Request, caller: AnyCaller, plane: Plane, na
 def adopt_changes(
     caller: AnyCaller, plane: Plane, name: Name, body: Annotated[ForeignOrder, json_body(ForeignOrder)]
 ) -> Response:
-    """Adopt a service's drift as its desired state."""
+    """Accept drift; 404 if none.
+
+    Body: `{reason?}`. Role: operator.
+    """
     return answer(plane.wishes.adopt(caller, name, reason=body.reason or ""))
 
 
@@ -93,7 +102,10 @@ def adopt_changes(
 def reassert_desired(
     caller: AnyCaller, plane: Plane, name: Name, body: Annotated[ForeignOrder, json_body(ForeignOrder)]
 ) -> Response:
-    """Revert a service's drift to its desired state."""
+    """Let the reconciler revert drift.
+
+    Body: `{reason?}`. Role: operator.
+    """
     return answer(plane.wishes.reassert(caller, name, reason=body.reason or ""))
 
 
@@ -106,18 +118,27 @@ def reassert_desired(
 def hand_over(
     caller: AnyCaller, plane: Plane, name: Name, body: Annotated[HandoverRequest, json_body(HandoverRequest)]
 ) -> Response:
-    """Change which controller writes a service's replica count."""
+    """Change the replica writer.
+
+    Body: `{to, reason?}`. Role: operator.
+    """
     return answer(plane.handovers.hand_over(caller, name, to=body.to, reason=body.reason or ""))
 
 
 @router.get("/services/{name}/history", response_model=schemas.History, openapi_extra=history_parameters())
 def show_history(request: Request, caller: AnyCaller, plane: Plane, name: KeptName) -> Response:
-    """Get a service's history, newest first."""
+    """Paged timeline of decisions, executions, approvals, overrides, drift and notifications.
+
+    Role: viewer.
+    """
     since, limit, cursor = history_from(request)
     return answer(plane.history.of(caller, name, since=since, limit=limit, cursor=cursor))
 
 
 @router.get("/plan", response_model=schemas.Plan, dependencies=[Depends(no_query)])
 def show_plan(caller: AnyCaller, plane: Plane) -> Response:
-    """Preview the next reconcile pass without side effects."""
+    """Preview the next pass. A step's `would` is act, ask, wait, deny, later or hold.
+
+    Role: viewer.
+    """
     return answer(plane.planning.plan(caller))

@@ -44,14 +44,20 @@ class ShutdownOrder(ClosedBody):
 
 @router.get("/health", response_model=core.Health, responses={503: {"model": core.Health}})
 def get_health(_: AnyCaller, plane: Plane) -> Response:
-    """The fleet.health.v1 envelope; 503 unless it is healthy."""
+    """Dependency health (`fleet.health.v1`); 503 unless healthy.
+
+    Role: any token.
+    """
     envelope, healthy = plane.fleet.health()
     return answer(envelope, 200 if healthy else 503)
 
 
 @router.get("/doctor", response_model=Diagnosis)
 def examine(caller: AnyCaller, plane: Plane) -> Response:
-    """Diagnose the plane and its store, with suggested fixes."""
+    """Diagnostic findings and hints.
+
+    Role: viewer.
+    """
     return answer(plane.diagnosis.examine(caller, examine_services(plane.fleet, caller)))
 
 
@@ -63,7 +69,11 @@ def shut_down(
     plane: Plane,
     body: Annotated[ShutdownOrder, json_body(ShutdownOrder)],
 ) -> Response:
-    """Stop the services or the plane. To stop both, repeat with `services` true until nothing runs, then send false."""
+    """Begin a shutdown; 202.
+
+    `services: false` stops the plane. `true` instead proposes stopping all services; repeat until `running` is empty.
+    `refused` names those that cannot be stopped, with the reason. Body: `{services, reason?}`. Role: admin.
+    """
     reason = body.reason or ""
     if body.services:
         result = plane.stopping.stop_services(caller, acting=plane.acting, reason=reason)

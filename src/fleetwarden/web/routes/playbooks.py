@@ -38,5 +38,8 @@ class PlaybookList(BaseModel):
 
 @router.get("/playbooks", response_model=PlaybookList)
 def list_playbooks(caller: AnyCaller, plane: Plane) -> Response:
-    """List the active playbooks in matching order."""
+    """Playbooks and their configuration errors.
+
+    Role: viewer.
+    """
     return answer(plane.remedies.playbooks.listed(caller))

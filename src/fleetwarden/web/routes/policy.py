@@ -69,13 +69,19 @@ _ABOUT = frozenset({"rule", "rule_json", "active", "type", "scope"})  # envelope
 
 @router.get("/policy", response_model=core.Policy)
 def get_policy(caller: AnyCaller, plane: Plane) -> Response:
-    """Get the active policy."""
+    """The active policy, its overrides and any load errors.
+
+    Role: viewer.
+    """
     return answer(plane.fleet.policy(caller))
 
 
 @router.get("/policy/overrides/{id}", response_model=core.Override)
 def get_override(caller: AnyCaller, plane: Plane, id: Name) -> Response:  # noqa: A002 - path parameter
-    """Get a runtime policy rule."""
+    """One runtime rule.
+
+    Role: viewer.
+    """
     name = _override_id(id)
     found = [override for override in plane.administration.overrides(caller) if override["id"] == name]
     if not found:
@@ -90,13 +96,19 @@ def put_override(
     id: Name,  # noqa: A002 - path parameter
     body: Annotated[OverrideOrder, json_body(OverrideOrder)],
 ) -> Response:
-    """Create or replace a runtime rule, which takes precedence over the policy file."""
+    """Set a runtime rule.
+
+    Body: `{rule, active?}`. Role: admin.
+    """
     return answer(plane.administration.put_override(caller, _override_id(id), body.written(), active=body.active))
 
 
 @router.delete("/policy/overrides/{id}", status_code=204)
 def delete_override(caller: AnyCaller, plane: Plane, id: Name) -> Response:  # noqa: A002 - path parameter
-    """Delete a runtime policy rule."""
+    """Delete a runtime rule; 204.
+
+    Role: admin.
+    """
     plane.administration.delete_override(caller, _override_id(id))
     return Response(status_code=204)
 

@@ -32,5 +32,8 @@ class Cleared(BaseModel):
 def clear_quarantine(
     caller: AnyCaller, plane: Plane, name: Name, body: Annotated[QuarantineClear, json_body(QuarantineClear)]
 ) -> Response:
-    """Clear every quarantine of a service: its versions may be deployed again."""
+    """Make quarantined versions deployable; 404 if none.
+
+    Body: `{reason}`. Role: operator.
+    """
     return answer(plane.remedies.quarantining.clear(caller, name, reason=body.reason))

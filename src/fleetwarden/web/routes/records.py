@@ -59,6 +59,21 @@ LISTED = (
     Listed("journal", core.Journal, core.Journal, ("target", "kind"), None),
 )
 
+_ABOUT = {
+    "approvals": "Approvals; the filter `status` is an alias of `state`.",
+    "intents": "Scale intents; `kind` is scale, rollback or override.",
+    "decisions": "Decisions; a single one includes the historical `rule_text`.",
+    "work": "Work items.",
+    "events": "Events; `target` is the service and `kind` the source.",
+    "reports": "Reports of passes that acted or refused.",
+    "freezes": "Current and past freezes.",
+    "service_overrides": "Overrides; `ended_how` is cleared, expired or replaced.",
+    "foreign": "Drift; `kind` is replicas, version or state.",
+    "quarantines": "Versions that failed their watch.",
+    "messages": "Notifications; `target` is the recipient.",
+    "journal": "Administrative changes and notifications; `target` is the subject and `kind` the topic.",
+}
+
 router = APIRouter(tags=["ledger"])
 
 
@@ -82,12 +97,16 @@ def _single_of(listed: Listed) -> Callable[..., Response]:
 def _add(listed: Listed) -> None:
     singular = {"watches": "watch"}.get(listed.topic, listed.topic.removesuffix("s"))
     page_model: Any = core.PageOf[listed.item]  # type: ignore[name-defined]
+    states = f" ({', '.join(listed.state_names)})" if listed.states else ""
+    filters = ", ".join(f"`{name}`{states if name == 'state' else ''}" for name in listed.filters)
+    about = _ABOUT.get(listed.topic, f"{listed.topic.capitalize()}.") + (f" Filters: {filters}." if filters else "")
     router.add_api_route(
         f"/{listed.topic}",
         _page_of(listed),
         methods=["GET"],
         name=f"list_{listed.topic}",
         summary=f"List {listed.topic}",
+        description=f"{about} Role: viewer.",
         response_model=page_model,
         openapi_extra=query_parameters(listed.filters, listed.state_names),
     )
@@ -99,6 +118,7 @@ def _add(listed: Listed) -> None:
         methods=["GET"],
         name=f"get_{singular}",
         summary=f"One record of {listed.topic}, by the id that was printed",
+        description="One record of that list. Role: viewer.",
         response_model=listed.single,
         dependencies=[Depends(no_query)],
     )

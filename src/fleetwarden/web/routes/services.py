@@ -18,23 +18,35 @@ router = APIRouter(tags=["fleet"])
 
 @router.get("/services", response_model=core.Services, dependencies=[Depends(no_query)])
 def list_services(caller: AnyCaller, plane: Plane) -> Response:
-    """List all services by name."""
+    """All services, by name.
+
+    Role: viewer.
+    """
     return answer(plane.fleet.services(caller))
 
 
 @router.get("/services/{name}", response_model=core.Service, dependencies=[Depends(no_query)])
 def get_service(caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """Get a service."""
+    """A service's desired and observed state.
+
+    Role: viewer.
+    """
     return answer(plane.fleet.service(caller, name))
 
 
 @router.get("/services/{name}/explain", response_model=core.Explanation, dependencies=[Depends(no_query)])
 def explain_service(caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """Explain a service's status: the rule, budgets, evidence and what would change the verdict."""
+    """The reasons for a service's state, and suggested next steps.
+
+    Role: viewer.
+    """
     return answer(plane.explaining.explain(caller, name))
 
 
 @router.get("/status", response_model=core.Status, dependencies=[Depends(no_query)])
 def get_status(caller: AnyCaller, plane: Plane) -> Response:
-    """Get fleet status: enabled controllers, freezes, dry-run mode, warnings and all services."""
+    """Plane status, warnings and all services.
+
+    Role: viewer.
+    """
     return answer(plane.fleet.status(caller))

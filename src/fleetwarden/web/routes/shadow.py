@@ -73,11 +73,17 @@ class ShadowReportPage(BaseModel):
 
 @router.get("/services/{name}/shadow", response_model=ShadowReport, openapi_extra=SINCE)
 def shadow_of_service(request: Request, caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """Get a service's shadow recommendations, compared with the actual replica counts."""
+    """Shadow report. Query: `since`.
+
+    Role: viewer.
+    """
     return answer(plane.shadows.report(caller, name, since_from(request)))
 
 
 @router.get("/shadow", response_model=ShadowReportPage, openapi_extra=query_parameters((), ()))
 def list_shadow(request: Request, caller: AnyCaller, plane: Plane) -> Response:
-    """List the shadow reports of all services, by name."""
+    """Shadow reports for all services.
+
+    Role: viewer.
+    """
     return answer(plane.shadows.reports(caller, page_from(request, (), ())))

@@ -105,7 +105,10 @@ class SignalReadings(BaseModel):
 
 @router.get("/signals", response_model=SignalReadings, openapi_extra=signal_page_parameters())
 def check_signals(request: Request, caller: AnyCaller, plane: Plane) -> Response:
-    """Query the current values of all scaling signals, paginated."""
+    """Query all signals now.
+
+    `limit` is up to 1,000, default 500. 409 `snapshot_changed` if definitions change between pages. Role: viewer.
+    """
     limit, cursor = signal_page_from(request)
     return answer(plane.signals.readings(caller, limit=limit, cursor=cursor))
 
@@ -119,7 +122,10 @@ def check_signals(request: Request, caller: AnyCaller, plane: Plane) -> Response
     openapi_extra=documented(PushedBatch),
 )
 def push_signals(caller: AnyCaller, plane: Plane, body: Annotated[PushedBatch, json_body(PushedBatch)]) -> Response:
-    """Push samples (role ingest): the newest of each source, service, unit and kind is kept."""
+    """Push samples. 202, or 409 with `errors`.
+
+    Body: `{samples}`. Role: ingest.
+    """
     refused: list[dict[str, object]] = []
     samples: list[SentSample] = []
     for index, item in enumerate(body.samples):

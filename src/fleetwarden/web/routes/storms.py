@@ -45,11 +45,17 @@ class StormClear(ClosedBody):
 
 @router.get("/storm", response_model=StormStatus)
 def show_storm(caller: AnyCaller, plane: Plane) -> Response:
-    """List open circuit breakers. Controller requests in their scope are denied."""
+    """Open circuit breakers.
+
+    Role: viewer.
+    """
     return answer(plane.remedies.storms.status(caller))
 
 
 @router.post("/storm/clear", response_model=StormStatus, openapi_extra=documented(StormClear))
 def clear_storm(caller: AnyCaller, plane: Plane, body: Annotated[StormClear, json_body(StormClear)]) -> Response:
-    """Close all open circuit breakers. Currently unhealthy services count again only after they have recovered."""
+    """Close all circuit breakers.
+
+    Body: `{reason}`. Role: operator.
+    """
     return answer(plane.remedies.storms.clear(caller, reason=body.reason))

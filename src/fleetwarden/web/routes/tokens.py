@@ -53,13 +53,19 @@ class TokenOrder(ClosedBody):
 
 @router.get("/tokens", response_model=core.PageOf[core.Token])
 def list_tokens(caller: AnyCaller, plane: Plane) -> Response:
-    """List tokens, newest first, including revoked ones.  Secrets are omitted."""
+    """All tokens, including revoked ones, without secrets.
+
+    Role: admin.
+    """
     return answer(plane.administration.tokens(caller))
 
 
 @router.post("/tokens", response_model=core.TokenWithSecret, status_code=201, openapi_extra=documented(TokenOrder))
 def create_token(caller: AnyCaller, plane: Plane, body: Annotated[TokenOrder, json_body(TokenOrder)]) -> Response:
-    """Create a token. The response contains its secret."""
+    """Create a token. 201 with the `secret`, shown only once.
+
+    Body: `{name, roles, teams?, person?, for_s?}`. Role: admin.
+    """
     token = plane.administration.create_token(
         caller,
         name=_token_name(body.name),
@@ -90,14 +96,20 @@ class RotatedToken(core.TokenWithSecret):
 def rotate_token(
     caller: AnyCaller, plane: Plane, name: Name, body: Annotated[Rotation, json_body(Rotation)]
 ) -> Response:
-    """Rotate a token's secret. The response contains the new one."""
+    """Issue a new `secret`. The old one remains as `NAME.old` until `old_expires_at`.
+
+    Body: `{overlap_s?, for_s?}`. Role: admin.
+    """
     token = plane.administration.rotate_token(caller, _printable(name), overlap_s=body.overlap_s, for_s=body.for_s)
     return answer(token)
 
 
 @router.delete("/tokens/{name}", response_model=core.Token)
 def revoke_token(caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """Revoke a token immediately, along with its console sessions."""
+    """Revoke a token; 409 for the last admin token.
+
+    Role: admin.
+    """
     return answer(plane.administration.revoke_token(caller, _printable(name)))
 
 

@@ -50,7 +50,10 @@ class Versions(BaseModel):
 
 @router.get("/services/{name}/versions", response_model=Versions, dependencies=[Depends(no_query)])
 def show_versions(caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """Versions of one service, with their history, newest first."""
+    """Declared, running and deployable versions, and the last 100 changes.
+
+    Role: viewer.
+    """
     return answer(plane.versions.of(caller, name))
 
 
@@ -81,5 +84,8 @@ class Output(BaseModel):
 
 @router.get("/services/{name}/logs", response_model=Output, dependencies=[Depends(no_query)])
 def show_logs(caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """Get each replica's log tail: at most 100 lines and 16 KiB, with secrets redacted."""
+    """Redacted output per replica, up to 100 lines and 16 KiB. 409: `other_host`, `no_output`.
+
+    Role: viewer.
+    """
     return answer(plane.logs.of(caller, name))
