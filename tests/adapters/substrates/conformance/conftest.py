@@ -29,19 +29,9 @@ MARKS = {
 }
 
 
-def marks_of(test, name, kind):
-    """Real engines are slow: below full depth, most tests cover a count and an image."""
-    sampled = kind in ("scale_service", "deploy_service") or test.__name__ == "test_an_outcome_is_ok_and_true"
-    return [MARKS[name], pytest.mark.deep] if name in MARKS and not sampled else MARKS.get(name, ())
-
-
 def pytest_generate_tests(metafunc):
     if "kind" in metafunc.fixturenames:
-        cases = [
-            pytest.param(name, kind, marks=marks_of(metafunc.function, name, kind))
-            for name in KINDS
-            for kind in sorted(KINDS[name])
-        ]
+        cases = [pytest.param(name, kind, marks=MARKS.get(name, ())) for name in KINDS for kind in sorted(KINDS[name])]
         metafunc.parametrize(("bench", "kind"), cases, indirect=["bench"])
     elif "bench" in metafunc.fixturenames:
         metafunc.parametrize("bench", [pytest.param(name, marks=MARKS.get(name, ())) for name in KINDS], indirect=True)
