@@ -19,12 +19,8 @@ def all_stages():
 
 
 def pytest_generate_tests(metafunc):
-    def marks(stage):
-        quick = stage.quick is None or metafunc.function.__name__ in stage.quick
-        return stage.marks if quick else (*stage.marks, pytest.mark.deep)
-
     if "scenario" in metafunc.fixturenames:
-        cases = [pytest.param(stage, id=name, marks=marks(stage)) for name, stage in all_stages().items()]
+        cases = [pytest.param(stage, id=name, marks=stage.marks) for name, stage in all_stages().items()]
         metafunc.parametrize("scenario", cases, indirect=True)
 
 

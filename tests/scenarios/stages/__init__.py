@@ -10,7 +10,6 @@ class Stage:
     name = ""  # in test ids
     actuator = ""  # FLEET_ACTUATOR
     marks = ()
-    quick = None  # the scenarios that run below full depth; None for all
     reverts = False  # a failed deploy restores the old replica itself, so no rollback follows
     self_healing = False  # the substrate replaces crashed replicas, so the plane need not act
 

@@ -23,7 +23,6 @@ def image(rig, release):
 class DockerStage(Stage):
     actuator = "docker"
     marks = (pytest.mark.needs("docker"),)
-    quick = ("test_a_bad_release", "test_overload")
     label = ""  # holds the service's name
 
     def __init__(self, request, world):

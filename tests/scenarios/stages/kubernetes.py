@@ -17,7 +17,6 @@ trap 'exit 0' TERM; echo $VERSION >/tmp/index.html; httpd -f -p 8080 -h /tmp & w
 class KubernetesStage(Stage):
     name = actuator = "kubernetes"
     marks = (pytest.mark.needs("kubernetes"),)
-    quick = ("test_a_crash", "test_a_rolling_restart", "test_a_bad_release")
     self_healing = True
 
     def __init__(self, request, world):
