@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
+from fleetwarden.adapters.substrates.docker.compose_files import lost_setting
 from fleetwarden.adapters.substrates.docker.container import Container
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.replicas import Replica
@@ -43,6 +44,11 @@ def check_containers(request: ActionRequest, spec: DockerSpec, endpoint: Endpoin
         ):
             reason = f"{users[0]} uses the network of {replica.name}; recreate them together with docker compose up"
             raise Refused(reason, code="unsupported")
+    clones = kind in ROLLOUTS or int(request.params.get("replicas", 0)) > len(replicas)
+    settled = replicas and all(replica.leftover is None for replica in replicas)
+    if clones and settled and (setting := lost_setting(replicas[0].container.labels)):
+        reason = f"a new container of {spec.selector} would lack {setting}, which only Compose applies"
+        raise Refused(f"{reason}; use a config file or the entrypoint, or docker compose up", code="unsupported")
     if kind == Kind.RESTART and request.source not in (Source.OPERATOR, Source.API):
         check_other_healer(endpoint, [replica for replica in replicas if replica.container.health == "unhealthy"])
 
