@@ -28,6 +28,13 @@ def test_a_process_that_gains_its_marker_after_it_was_indexed_is_found(yard):
     assert index.services() == frozenset()
 
 
+def test_a_process_whose_session_leader_is_outside_the_pid_namespace_is_found(monkeypatch):
+    monkeypatch.setattr(proc, "listing", lambda: {"50": 7})
+    monkeypatch.setattr(proc, "stat_of", lambda _: proc.Stat(50, 1, 1, 0, 0, "S", 1))
+    monkeypatch.setattr(proc, "marker_of", lambda *_: proc.Marker("f", "web", 0, "key"))
+    assert marked_pids(ProcessIndex("f")) == [50]
+
+
 def test_a_reused_pid_is_read_again(monkeypatch):
     stat, marker, inode = proc.Stat(50, 1, 1, 50, 50, "S", 1), proc.Marker("f", "web", 0, "key"), 7
     monkeypatch.setattr(proc, "listing", lambda: {"50": inode})

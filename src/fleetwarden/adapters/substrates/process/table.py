@@ -138,9 +138,7 @@ class ProcessIndex:
 
     def _read(self, pid: int) -> None:
         stat = proc.stat_of(pid)
-        marker = None
-        if stat is not None and stat.lives and stat.session:  # kernel threads have no session
-            marker = proc.marker_of(pid, self._fleet)
+        marker = proc.marker_of(pid, self._fleet) if stat is not None and stat.lives else None
         if marker is not None and stat is not None:
             again = proc.stat_of(pid)  # the pid may have been reused between the two reads
             stat = again if again is not None and again.id == stat.id else None
