@@ -38,6 +38,7 @@ log = structlog.get_logger(__name__)
 CADENCE = "action_executor"
 SHARD = "0"
 COMMIT_TWO_TRIES = 5
+PAGE_MAX = 500
 WAIT_S = 1.0  # retry delay for a record that could not start
 
 Runner = Callable[[Callable[[], None]], None]
@@ -61,7 +62,8 @@ class ExecutorLimits(msgspec.Struct, frozen=True, kw_only=True):
 class Executor:
     """Executes prepared records through `runner`, which is a thread pool, or inline in a simulation.
 
-    It takes only records of `host` or of no host; "" takes all.
+    It takes only records of `host` or of no host ("" takes all), and of those only the ones that `accepts` passes.
+    `workers` is the number of concurrent calls, which may be changed at any time.
     """
 
     def __init__(
@@ -80,6 +82,7 @@ class Executor:
         limits: ExecutorLimits,
         host: str = "",
         capturing: CaptureCollector | None = None,
+        accepts: Callable[[OutboxRecord], bool] = lambda _: True,
     ) -> None:
         self._clock = clock
         self._store = store
@@ -95,6 +98,8 @@ class Executor:
         self._host = host
         self.only_stops = False  # set during `down --services`, since another plane may still request starts
         self._limits = limits
+        self._accepts = accepts
+        self.workers = limits.parallel_max
         self._lock = Lock()
         self._busy: set[int] = set()
         self._not_before: dict[int, float] = {}  # monotonic retry time of each deferred record
@@ -134,7 +139,7 @@ class Executor:
         chosen = []
         with self._lock:
             for record in ready:
-                full = len(self._busy) >= self._limits.parallel_max
+                full = len(self._busy) >= self.workers
                 if not full and record.seq not in self._busy and record.seq not in self._not_before:
                     self._busy.add(record.seq)
                     chosen.append(record)
@@ -147,17 +152,19 @@ class Executor:
     def _next(self, tx: Tx, taken: set[int]) -> list[OutboxRecord]:
         """Return the oldest records not in `taken`, up to one more than the number of slots."""
         ready: list[OutboxRecord] = []
-        after, limit = 0, self._limits.parallel_max + 1 + len(taken)
+        after, limit = 0, self.workers + 1 + len(taken)
         while True:
             page = tx.outbox.prepared(self._host, after=after, limit=limit)
             ready += [
                 record
                 for record in page
-                if record.seq not in taken and (record.request.kind == Kind.STOP or not self.only_stops)
+                if record.seq not in taken
+                and (record.request.kind == Kind.STOP or not self.only_stops)
+                and self._accepts(record)
             ]
-            if len(page) < limit or len(ready) > self._limits.parallel_max:
+            if len(page) < limit or len(ready) > self.workers:
                 return ready
-            after = page[-1].seq
+            after, limit = page[-1].seq, min(2 * limit, max(limit, PAGE_MAX))
 
     def _wake_reconciler(self, *, news: bool) -> None:
         """Wake the reconciler once per backlog. A fleet pass after each action would starve the queued ones."""
@@ -182,7 +189,7 @@ class Executor:
             log.exception("action stopped", action=record.id)
         finally:
             with self._lock:
-                was_full = len(self._busy) >= self._limits.parallel_max
+                was_full = len(self._busy) >= self.workers
                 self._busy.discard(record.seq)
                 if waits:
                     self._not_before[record.seq] = self._clock.monotonic() + WAIT_S
