@@ -45,10 +45,11 @@ contracts: venv-dev ## the layers, as import contracts
 docs: venv-dev ## regenerate the CLI, HTTP and settings references
 	@$(BIN)/python -P scripts/reference.py
 
-bench: venv-dev ## benchmarks: ratios and tables, never a pass or fail by the clock
-	@$(BIN)/python -m pytest benchmarks --benchmark-only $(ARGS)
+bench: bench-deps ## the tables of the performance page, also written to .benchmarks/ (ARGS="-k words" selects)
+	@$(BIN)/python scripts/components.py ensure
+	@env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m pytest benchmarks --benchmark-quiet --durations-min=60 $(ARGS)
 
-bench-deps: venv-dev ## the peers that `make bench` compares against; `make clean` removes them
+bench-deps: venv-dev ## only install the peers that the benchmarks compare against
 	@$(BIN)/python -m pip --quiet --disable-pip-version-check install --require-hashes --requirement requirements-bench.lock
 
 lock: ## resolve what pyproject.toml asks for (needs uv; LOCK=--upgrade for the newest): hashes, no addresses
