@@ -10,19 +10,9 @@ import msgspec
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses.autoscaling import Intent
-from fleetwarden.domain.contract.lifecycle import (
-    ExecutionPhase,
-    IntentOperation,
-    ObservedOutcome,
-    OutcomeEvidence,
-    OutcomeStatus,
-    RollbackEvidence,
-    ScaleDecision,
-    ScaleExecution,
-)
+from fleetwarden.controllers.state.intent_chain import chain_of, outcome_status
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.identifiers import JsonValue, parse_id, plain, rfc3339, show_id
-from fleetwarden.domain.lifecycles import IntentState, OutboxState
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import JournalEntry, Page, Store, Tx, WorkItem
 
@@ -32,21 +22,6 @@ T = TypeVar("T", WorkItem, JournalEntry)
 
 LIMIT = 500
 _DIGEST_PREFIX = "sha256:"
-_PHASES = {
-    OutboxState.PREPARED: ExecutionPhase.PREPARED,
-    OutboxState.RUNNING: ExecutionPhase.STARTED,
-    OutboxState.SUCCEEDED: ExecutionPhase.SUCCEEDED,
-    OutboxState.FAILED: ExecutionPhase.FAILED,
-    OutboxState.SIMULATED: ExecutionPhase.SIMULATED,
-    OutboxState.RECOVERY_PENDING: ExecutionPhase.RECOVERY_PENDING,
-}
-_OUTCOMES = {
-    IntentState.EXECUTED: OutcomeStatus.PENDING,
-    IntentState.OBSERVED: OutcomeStatus.PENDING,
-    IntentState.VERIFIED: OutcomeStatus.CONVERGED,
-    IntentState.FAILED: OutcomeStatus.FAILED,
-}
-_FAILURES = {"not_called": "not_called", "exception": "exception", "timed_out": "timed_out", "conflict": "conflict"}
 
 
 def intent_view(row: IntentRow) -> Intent:
@@ -108,6 +83,8 @@ class Lineages:
         executions = [] if record is None else tx.executions.of_action(record.seq)
         watch = None if record is None else _watch(tx, record.id, row.intent.service)
         notices = _notices(tx, row, "" if record is None else record.id)
+        chain = plain(chain_of(row, decision, record))
+        problems = list(chain.pop("problems"))
         return {
             "id": row.id,
             "at": rfc3339(row.moved_at),
@@ -120,7 +97,8 @@ class Lineages:
             "outcome": _outcome(row),
             "watch": watch,
             "notifications": notices,
-            "contract": _contract(tx, row),
+            "contract": chain,
+            "problems": problems,
         }
 
 
@@ -142,13 +120,8 @@ def _overtaken_by(row: IntentRow) -> str | None:
     return None if newer is None else show_id("I", newer)
 
 
-def _status(row: IntentRow) -> OutcomeStatus | None:
-    """Map the intent's state to the contract's outcome status. An overtaken intent stays `pending`."""
-    return OutcomeStatus.PENDING if row.convergence.overtaken_by is not None else _OUTCOMES.get(row.state)
-
-
 def _outcome(row: IntentRow) -> JsonValue:
-    status = _status(row)
+    status = outcome_status(row)
     if status is None or row.action_seq is None:
         return None
     if (newer := _overtaken_by(row)) is not None:
@@ -180,68 +153,3 @@ def _all(ask: Callable[[Page], Sequence[T]], page: Page) -> Iterator[T]:
         if len(found) < page.limit:
             return
         page = msgspec.structs.replace(page, before=found[-1].seq)
-
-
-def _contract(tx: Tx, row: IntentRow) -> dict[str, JsonValue]:
-    """Return the lineage as scaling contract records, with the intent's original fence."""
-    intent = row.intent
-    view: dict[str, JsonValue] = {"intent": plain(intent), "decision": None, "execution": None, "outcome": None}
-    if row.decision_seq is not None:
-        decision = tx.decisions.get(row.decision_seq)
-        view["decision"] = plain(
-            ScaleDecision(
-                intent_id=intent.intent_id,
-                revision=intent.revision,
-                verdict=decision.verdict,
-                decision_id=decision.id,
-                fence=intent.fence,
-            )
-        )
-    record = None if row.action_seq is None else tx.outbox.get(row.action_seq)
-    if record is None or record.state not in _PHASES:
-        return view
-    phase = _PHASES[record.state]
-    ended = phase in (ExecutionPhase.SUCCEEDED, ExecutionPhase.FAILED)
-    code = "" if record.outcome is None else record.outcome.code
-    rolls_back = intent.operation is IntentOperation.ROLLBACK
-    failed = phase in (ExecutionPhase.FAILED, ExecutionPhase.RECOVERY_PENDING)
-    view["execution"] = plain(
-        ScaleExecution(
-            intent_id=intent.intent_id,
-            revision=intent.revision,
-            phase=phase,
-            outbox_key=record.key,
-            fence=intent.fence,
-            operation=intent.operation,
-            target_replicas=intent.desired_replicas if rolls_back else None,
-            completed_at=record.finished_at if ended else None,
-            failure_code=_failure(phase, code) if failed else "",
-        )
-    )
-    if (status := _status(row)) is not None:
-        view["outcome"] = plain(
-            ObservedOutcome(
-                intent_id=intent.intent_id,
-                revision=intent.revision,
-                status=status,
-                fence=intent.fence,
-                evidence=_outcome_evidence(row),
-                rollback=RollbackEvidence(from_replicas=intent.observed_replicas, to_replicas=intent.desired_replicas)
-                if rolls_back
-                else None,
-            )
-        )
-    return view
-
-
-def _failure(phase: ExecutionPhase, code: str) -> str:
-    if phase is ExecutionPhase.RECOVERY_PENDING:
-        return "unknown"
-    return _FAILURES.get(code, "refused")
-
-
-def _outcome_evidence(row: IntentRow) -> tuple[OutcomeEvidence, ...]:
-    known = row.convergence
-    count, source = row.intent.desired_replicas, str(known.evidence.get("seen_by", ""))
-    times = [at for at in (known.observed_at, known.verified_at) if at is not None]
-    return tuple(OutcomeEvidence(observed_at=at, ready=count, total=count, source=source) for at in times)

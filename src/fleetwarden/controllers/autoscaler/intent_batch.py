@@ -16,6 +16,7 @@ from fleetwarden.controllers.admission.evaluation import evaluate_policy
 from fleetwarden.controllers.admission.gate import draft_of, repeated_denial, request_approval
 from fleetwarden.controllers.state.capacity import CapacityCache, unit_refusal
 from fleetwarden.controllers.state.intent_approvals import rate_limited_until
+from fleetwarden.controllers.state.intent_chain import with_revision
 from fleetwarden.controllers.state.intents import supersede, under_way
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionRequest, LeaseFence, Verdict
 from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity
@@ -180,7 +181,7 @@ class IntentBatch:
         if blocked is not None:
             return blocked
         request = msgspec.structs.replace(
-            proposal.request,
+            with_revision(proposal.request, proposal.expected_revision + 1, self._fence),
             key=intent_id(
                 proposal.service.name, NATIVE, proposal.expected_revision, proposal.operation.value, proposal.desired
             ),

@@ -22,6 +22,7 @@ from fleetwarden.controllers.admission.intent_validation import (
     end_intent,
     validate_intent,
 )
+from fleetwarden.controllers.state.intent_chain import report_inconsistency
 from fleetwarden.controllers.state.intents import reject
 from fleetwarden.controllers.state.overrides import pin_override
 from fleetwarden.controllers.state.watch_start import retry_follow_up
@@ -185,8 +186,11 @@ def _intent_again(
         limits=limits,
     )
     if found.fate is ValidationResult.PROCEED:
+        decision = tx.decisions.get(record.decision_seq)
+        if reason := report_inconsistency(tx, row, decision, record):
+            return _void(tx, record, None, reason)
         started = _start(tx, record, request, plan, fence)
-        if tx.decisions.get(record.decision_seq).verdict is Verdict.ALLOW_NOTIFY:
+        if decision.verdict is Verdict.ALLOW_NOTIFY:
             _notify(tx, started)
         return Preflight(fate=PreflightResult.RUNNING, record=started)
     if found.fate is ValidationResult.WAIT:

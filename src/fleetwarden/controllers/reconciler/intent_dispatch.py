@@ -22,6 +22,8 @@ from fleetwarden.controllers.admission.intent_validation import (
 from fleetwarden.controllers.runtime.preview import preview_transaction
 from fleetwarden.controllers.state.capacity import CapacityCache
 from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.intent_chain import chain_of, report_inconsistency
+from fleetwarden.controllers.state.intents import reject
 from fleetwarden.domain.actions import ActionDecision, ActionRequest, Evidence, LeaseFence, OutboxRecord
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import Micros
@@ -110,8 +112,10 @@ class IntentDispatcher:
                 done.append(_deferred(row))
                 continue
             name = row.intent.service
-            assert row.decision_seq is not None
-            decision = tx.decisions.get(row.decision_seq)
+            decision = None if row.decision_seq is None else tx.decisions.get(row.decision_seq)
+            if decision is None or chain_of(row, decision, None).problems:
+                done.append(_inconsistent(tx, row, decision))
+                continue
             observed = seen.get(name)
             request = _seen_now(decision.request, observed)
             if (reason := busy_reason(tx, request) or stale_reason(tx, request)) is not None:
@@ -160,6 +164,15 @@ def _accepted(tx: Tx, services: Mapping[str, Service]) -> tuple[list[DispatchRes
         [_answer(row, ValidationResult.WAIT, busy[row.intent.service]) for row in rows if row.intent.service in busy],
         [row for row in rows if row.intent.service not in busy],
     )
+
+
+def _inconsistent(tx: Tx, row: IntentRow, decision: ActionDecision | None) -> DispatchResult:
+    """Reject an intent that disagrees with its decision, unless it has moved on since it was read."""
+    if tx.intents.get(row.seq) != row:
+        return _answer(row, ValidationResult.GONE, f"{row.id} has just changed")
+    reason = report_inconsistency(tx, row, decision, None)
+    reject(tx, row, reason)
+    return _answer(row, ValidationResult.REJECTED, reason)
 
 
 def _deferred(row: IntentRow) -> DispatchResult:

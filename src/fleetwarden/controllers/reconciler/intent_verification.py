@@ -1,7 +1,7 @@
 """Verifies executed intents: two matching observations before a deadline.
 
 Only observations made after the execution count, never the actuator's response. A contradicting observation restarts
-the count. An intent not verified by its deadline fails, with one notification.
+the count. An intent fails, with one notification, if its deadline passes or its lifecycle chain is inconsistent.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from fleetwarden.controllers.state.intent_chain import report_inconsistency
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.contract.lifecycle import IntentOperation
 from fleetwarden.domain.fleet import ObservedService
@@ -84,6 +85,11 @@ class IntentVerifier:
                 return 1
             tx.intents.note_convergence(row, seen)
             return 0
+        decision = None if row.decision_seq is None else tx.decisions.get(row.decision_seq)
+        record = None if row.action_seq is None else tx.outbox.get(row.action_seq)
+        if reason := report_inconsistency(tx, row, decision, record):
+            tx.intents.move(row, IntentState.FAILED, note=reason, convergence=seen)
+            return 1
         seen = msgspec.structs.replace(seen, verified_at=observed.observed_at)
         tx.intents.move(row, IntentState.VERIFIED, note=_describe(observed), convergence=seen)
         return 1

@@ -34,6 +34,7 @@ class Lineage(BaseModel):
     watch: Json | None
     notifications: list[Json]
     contract: Json
+    problems: list[str]
 
 
 @router.get("/intents/{id}/lineage", response_model=Lineage)
@@ -44,6 +45,6 @@ def intent_lineage(
 ) -> Response:
     """All records of an intent (`I-12` or its `intent_id`).
 
-    `outcome.status` is pending, converged, failed or overtaken. Role: viewer.
+    `outcome.status` is pending, converged, failed or overtaken. `problems` lists where they disagree. Role: viewer.
     """
     return answer(plane.lineages.lineage(caller, id))
