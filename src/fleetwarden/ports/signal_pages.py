@@ -5,13 +5,15 @@ A source returns bounded pages in a stable order, each tagged with its query and
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Protocol
 
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.attestation import SentSample
+from fleetwarden.domain.signals.model import Definition, Pair, Reading
 from fleetwarden.domain.signals.query import SignalQuery
 
-__all__ = ["SignalPageSource", "SourcePage"]
+__all__ = ["ResponseValidator", "SignalPageSource", "SourcePage"]
 
 
 class SourcePage(Record):
@@ -42,3 +44,13 @@ class SignalPageSource(Protocol):
         Each measuring source's samples are in sequence order. The page carries the digest of the query as the source
         parsed it, and a snapshot id shared by all pages of a read. Raises Retryable if the source is unavailable.
         """
+
+
+class ResponseValidator(Protocol):
+    """Validates the responses of a source that answers a definition's query in one piece."""
+
+    def digest(self, definition: Definition) -> str:
+        """Return the digest of this read's query, for the server to echo."""
+
+    def validated(self, definition: Definition, digest: str, readings: Mapping[Pair, Reading]) -> dict[Pair, Reading]:
+        """Return the readings with each rejected sample replaced by its reason. `digest` is the one echoed."""

@@ -297,7 +297,7 @@ def test_of_many_queries_all_signals_of_a_service_meet_in_some_batch(
         for kind in ("a", "z")
     }
     asked: list[list[str]] = []
-    monkeypatch.setattr(source, "_asking", lambda one: lambda: asked[-1].append(one.name))
+    monkeypatch.setattr(source, "_asking", lambda one, _: lambda: asked[-1].append(one.name))
     met: set[int] = set()
     for _ in range(2 * services):
         asked.append([])

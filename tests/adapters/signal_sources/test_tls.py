@@ -151,7 +151,9 @@ def test_only_a_server_of_the_declared_authority_is_believed(server: Server, key
     assert reading.value == 7
     for other in ("stranger.pem", ""):
         source = PrometheusSource(SourceSpec(name="main", url=server.url, ca_file=other), keys)
-        assert "cannot be queried" in why(ask(source))
+        rejected = ask(source)
+        assert "cannot be queried" in why(rejected)
+        assert rejected.code == "attestation"
         source.close()
     trusting.close()
 

@@ -2,7 +2,8 @@
 
 An instant query is dated by its evaluation, not by the scrape. Each query therefore also selects `timestamp()` of the
 underlying series, and the oldest dates the sample. Empty, NaN and oversized results, and those with warnings, count as
-no data. Only declared queries are run.
+no data. Only declared queries are run. The server echoes the query's digest in a label, which exposes a response that
+a cache replayed or mixed up.
 """
 
 from __future__ import annotations
@@ -26,8 +27,10 @@ from fleetwarden.adapters.signal_sources.workers import SLOTS, QueryWorkers
 from fleetwarden.domain.autoscaling.parser import SIGNALS_MAX
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.signals.attestation import Rejection
 from fleetwarden.domain.signals.model import Aggregation, Definition, NoSample, Pair, Reading, Sample, SampleFault
 from fleetwarden.domain.signals.parser import SourceSpec
+from fleetwarden.ports.signal_pages import ResponseValidator
 
 __all__ = ["BATCH_S", "QUERIES_MAX", "PrometheusSource", "expression", "read_all"]
 
@@ -40,6 +43,8 @@ VECTOR_SERIES_MAX = 50_000
 ANSWER_BYTES_MAX = 64 * 1024 * 1024
 TIME_MAX_S = 1e11  # later scrape times are invalid
 MARK = "fleetwarden_part"  # label that distinguishes values from timestamps in a result
+DIGEST = "fleetwarden_query"  # label of the timestamps, with the end of the query's digest
+_DIGEST_LENGTH = 12
 _STRING = r""""(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|`[^`]*`"""
 _MATCHERS = rf"""\{{(?:{_STRING}|[^}}"'`])*\}}"""
 _TOKEN = re.compile(  # matches selectors, and constructs whose names are not selectors
@@ -72,41 +77,47 @@ _ANSWER = msgspec.json.Decoder(_Response)
 class _PendingBatch:
     """One source's pending batch: its queries, their futures and the readings known so far."""
 
-    def __init__(self, wanted: Mapping[str, tuple[Definition, list[Pair]]]) -> None:
+    def __init__(
+        self, wanted: Mapping[str, tuple[Definition, list[Pair]]], validator: ResponseValidator | None
+    ) -> None:
         self.wanted = wanted
+        self.validator = validator
         self.futures: dict[str, Future[_Response]] = {}
         self.answers: dict[Pair, Reading] = {}
 
 
 def read_all(
-    asked: Sequence[tuple[PrometheusSource, Mapping[Pair, Definition]]], *, within_s: float = BATCH_S
+    asked: Sequence[tuple[PrometheusSource, Mapping[Pair, Definition]]],
+    *,
+    within_s: float = BATCH_S,
+    validator: ResponseValidator | None = None,
 ) -> list[tuple[dict[Pair, Reading], str]]:
     """Read several sources concurrently, within `within_s` seconds (at most BATCH_S) in total.
 
     Results are as from `PrometheusSource.read`. All queries start before any wait, so a hung source does not delay
-    others.
+    others. Without a `validator` the samples are returned unchecked.
     """
     until = time.monotonic() + min(within_s, BATCH_S)
-    batches = [source.begin(pairs) for source, pairs in asked]
+    batches = [source.begin(pairs, validator) for source, pairs in asked]
     return [source.collect(batch, until) for (source, _), batch in zip(asked, batches, strict=True)]
 
 
-def expression(definition: Definition, *, counted: bool = False) -> str:
+def expression(definition: Definition, *, counted: bool = False, digest: str = "") -> str:
     """Build one query for a definition's value and scrape time.
 
-    `counted` adds the series count, which aggregation hides.
+    `counted` adds the series count, which aggregation hides. `digest` is echoed with the scrape times.
     """
     selector = definition.age_of or definition.query
     by = f" by ({definition.by})" if definition.by else ""
     times = f"min{by} (timestamp({selector}))"
     end = "\n" if "#" in definition.query else ""  # a comment must not swallow what follows the query
-    parts = [(definition.query + end, "value"), (times, "at")]
+    parts = [(definition.query + end, "value"), (_echoing(times, digest), "at")]
     if counted:
         parts.append((f"count{by} ({selector})", "count"))
     return _marked(parts)
 
 
-def _live_expression(definition: Definition) -> str | None:
+def _live_expression(definition: Definition, digest: str = "") -> str | None:
     """`expression` without series that have ended, or None if the query does not read the metric that dates it.
 
     A series without a staleness marker keeps answering for the whole lookback period.
@@ -121,9 +132,18 @@ def _live_expression(definition: Definition) -> str | None:
         return f"({token[0]} and timestamp({token[0]}) {fresh})" if instant else token[0]
 
     times = f"by ({definition.by}) (timestamp({selector}) {fresh})"
-    return _marked(
-        [(_TOKEN.sub(filtered, definition.query) + "\n", "value"), (f"min {times}", "at"), (f"count {times}", "count")]
-    )
+    value = _TOKEN.sub(filtered, definition.query) + "\n"
+    return _marked([(value, "value"), (_echoing(f"min {times}", digest), "at"), (f"count {times}", "count")])
+
+
+def _echoing(query: str, digest: str) -> str:
+    return f'label_replace({query}, "{DIGEST}", "{digest[-_DIGEST_LENGTH:]}", "", "")' if digest else query
+
+
+def _echoed(response: _Response, digest: str) -> str:
+    """Return another query's digest if the response carries one, else `digest`."""
+    labels = {series.metric.get(DIGEST) for series in response.data.result} - {digest[-_DIGEST_LENGTH:]}
+    return next(filter(None, labels), digest)
 
 
 def _marked(parts: Iterable[tuple[str, str]]) -> str:
@@ -158,12 +178,12 @@ class PrometheusSource:
         """Read these pairs within BATCH_S seconds. Also return the source-level error, or ""."""
         return read_all([(self, pairs)])[0]
 
-    def begin(self, pairs: Mapping[Pair, Definition]) -> _PendingBatch:
+    def begin(self, pairs: Mapping[Pair, Definition], validator: ResponseValidator | None = None) -> _PendingBatch:
         """Start the queries without waiting."""
         wanted: dict[str, tuple[Definition, list[Pair]]] = {}
         for pair, definition in pairs.items():
             wanted.setdefault(definition.name, (definition, []))[1].append(pair)
-        batch = _PendingBatch(wanted)
+        batch = _PendingBatch(wanted, validator)
         names = sorted(wanted, key=lambda name: (min(pair.service for pair in wanted[name][1]), name))
         chosen = self._rotated(names)
         for name in names:
@@ -173,7 +193,7 @@ class PrometheusSource:
                 )
                 none = {pair: _none(pair, SampleFault.NOT_ASKED, reason, self.name) for pair in wanted[name][1]}
                 batch.answers |= none
-        calls = self._askers.ask([self._asking(wanted[name][0]) for name in chosen])
+        calls = self._askers.ask([self._asking(wanted[name][0], validator) for name in chosen])
         batch.futures = dict(zip(chosen, calls, strict=True))
         return batch
 
@@ -183,7 +203,7 @@ class PrometheusSource:
         readings, faults = dict(begun.answers), []
         for name, future in begun.futures.items():
             definition, pairs = begun.wanted[name]
-            found, fault = self._judge(definition, pairs, future)
+            found, fault = self._judge(definition, pairs, future, begun.validator)
             readings |= found
             faults.append(fault)
         failed = [fault for fault in faults if fault]
@@ -210,13 +230,14 @@ class PrometheusSource:
             self._turn = first + max(1, self._queries - SIGNALS_MAX)
         return [names[(first + n) % len(names)] for n in range(self._queries)]
 
-    def _asking(self, definition: Definition) -> Callable[[], _Response]:
+    def _asking(self, definition: Definition, validator: ResponseValidator | None) -> Callable[[], _Response]:
+        digest = "" if validator is None else validator.digest(definition)
         counted = definition.aggregation is Aggregation.PER_REPLICA or not definition.series_vary
 
         def ask() -> _Response:
-            response = self._query(expression(definition, counted=counted))
+            response = self._query(expression(definition, counted=counted, digest=digest))
             stale = {series.metric.get(definition.by) for series in response.data.result if _stale(series, definition)}
-            if not stale or (live := _live_expression(definition)) is None:
+            if not stale or (live := _live_expression(definition, digest)) is None:
                 return response
             retry = self._query(live)
             stale &= {
@@ -260,7 +281,10 @@ class PrometheusSource:
         except httpx2.TimeoutException as error:
             raise Retryable(late, code="timed_out") from error
         except (httpx2.HTTPError, httpx2.InvalidURL, OSError, ValueError) as error:
-            raise Retryable(f"{self.name} cannot be queried: {type(error).__name__}: {error}"[:300]) from error
+            message = f"{self.name} cannot be queried: {type(error).__name__}: {error}"[:300]
+            if "CERTIFICATE_VERIFY_FAILED" in str(error):  # the client wraps the ssl error
+                raise Retryable(message, code=Rejection.ATTESTATION.value) from error
+            raise Retryable(message) from error
 
     def _decoded(self, status: int, body: bytes) -> _Response:
         try:
@@ -307,7 +331,11 @@ class PrometheusSource:
         return self._folder / name if name else None
 
     def _judge(
-        self, definition: Definition, pairs: Sequence[Pair], future: Future[_Response]
+        self,
+        definition: Definition,
+        pairs: Sequence[Pair],
+        future: Future[_Response],
+        validator: ResponseValidator | None,
     ) -> tuple[dict[Pair, Reading], str]:
         """The readings of one query, and why it failed as a whole."""
         if not future.done():
@@ -316,10 +344,13 @@ class PrometheusSource:
             return {pair: _none(pair, SampleFault.TIMED_OUT, reason, self.name) for pair in pairs}, reason
         error = future.exception()
         if error is not None:
-            timed_out = isinstance(error, Retryable) and error.code == "timed_out"
-            fault = SampleFault.TIMED_OUT if timed_out else SampleFault.SOURCE_FAILED
-            return {pair: _none(pair, fault, str(error), self.name) for pair in pairs}, str(error)
+            code = error.code if isinstance(error, Retryable) else ""
+            fault = SampleFault.TIMED_OUT if code == "timed_out" else SampleFault.SOURCE_FAILED
+            rejection = code if code == Rejection.ATTESTATION else ""
+            return {pair: _none(pair, fault, str(error), self.name, rejection) for pair in pairs}, str(error)
         found = _readings(definition, pairs, future.result(), self.name)
+        if validator is not None:
+            found = validator.validated(definition, _echoed(future.result(), validator.digest(definition)), found)
         return found, _unusable(found.values())
 
 
@@ -394,13 +425,17 @@ def _reading(
     source: str,
 ) -> Reading:
     found = values.get(key)
+    if not found and values.keys() == {""}:
+        message = f"no series in the response has the label {definition.by}: keep it in the query's aggregation"
+        return _none(pair, SampleFault.MISSING, message, source, Rejection.SCOPE.value)
     if not found:
         message = (
             (f"the response has no series with {definition.by}={key}") if definition.by else "the query has no result"
         )
         return _none(pair, SampleFault.MISSING, message, source)
     if key not in times or math.isnan(times[key]):
-        return _none(pair, SampleFault.STALE, "the scrape time of its source metric is unknown", source)
+        message = "the scrape time of its source metric is unknown"
+        return _none(pair, SampleFault.STALE, message, source, Rejection.MISSING_TIMESTAMP.value)
     mean = definition.aggregation is Aggregation.PER_REPLICA
     value = sum(found) / len(found) if mean else sum(found)
     if (lowest := min(found)) < 0:  # a negative value must not lower a sum unnoticed
@@ -420,5 +455,5 @@ def _reading(
     )
 
 
-def _none(pair: Pair, fault: SampleFault, reason: str, source: str) -> NoSample:
-    return NoSample(service=pair.service, signal=pair.signal, fault=fault, reason=reason, source=source)
+def _none(pair: Pair, fault: SampleFault, reason: str, source: str, code: str = "") -> NoSample:
+    return NoSample(service=pair.service, signal=pair.signal, fault=fault, reason=reason, source=source, code=code)

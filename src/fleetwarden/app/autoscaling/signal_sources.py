@@ -7,6 +7,7 @@ failover.
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from threading import Lock
@@ -21,12 +22,13 @@ from fleetwarden.adapters.signal_sources.usage import UsageSignals
 from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.signals.gauges import QueueGauges
 from fleetwarden.controllers.signals.pushed import PushedSignals
+from fleetwarden.controllers.signals.queried import QueriedSamples
 from fleetwarden.domain.errors import Retryable, StoreUnavailable
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.builtin import USAGE, shipped_signals, with_shipped
 from fleetwarden.domain.signals.model import Definition, NoSample, Pair, Reading, SampleFault
 from fleetwarden.domain.signals.parser import LOCAL, PUSHED, SignalsDocument
-from fleetwarden.domain.signals.query import SignalFault
+from fleetwarden.domain.signals.query import SignalCaps, SignalFault
 from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider
 from fleetwarden.ports.stores import Store
 
@@ -57,6 +59,9 @@ class DefinedSignals:
         self._lock = Lock()
         self._known: dict[str, PrometheusSource] = {}
         self._digest = ""
+        self._store = store
+        self._resume: dict[str, str] = {}
+        self._rejections: Counter[tuple[str, str]] = Counter()
 
     def signal_values(self, pairs: Sequence[Pair], at: Micros) -> Mapping[Pair, Reading]:
         """See ScalingSignalProvider. Raises Retryable only if every queried source failed."""
@@ -78,7 +83,7 @@ class DefinedSignals:
             (self._source(document, name), definitions) for name, definitions in by_source.items() if name not in OWN
         ]
         failed: list[str] = []
-        for found, failure in read_all(servers, within_s=document.caps.timeout_s):
+        for found, failure in self._read_servers(servers, document.caps) if servers else ():
             readings |= found
             failed += [failure] if failure else []
         if PUSHED in by_source:
@@ -92,6 +97,26 @@ class DefinedSignals:
         if failed and len(failed) == len(by_source):
             raise Retryable("; ".join(failed))
         return readings
+
+    def rejections(self) -> Counter[tuple[str, str]]:
+        """Count the rejected samples of Prometheus sources since the start, by source and code."""
+        with self._lock:
+            return self._rejections.copy()
+
+    def _read_servers(
+        self, servers: Sequence[tuple[PrometheusSource, Mapping[Pair, Definition]]], caps: SignalCaps
+    ) -> list[tuple[dict[Pair, Reading], str]]:
+        validator = QueriedSamples(self._store.read(lambda tx: tx.now()), caps, time.monotonic, self._resume)
+        results = read_all(servers, within_s=caps.timeout_s, validator=validator)
+        rejections = Counter(
+            (reading.source, reading.code)
+            for found, _ in results
+            for reading in found.values()
+            if isinstance(reading, NoSample) and reading.code
+        )
+        with self._lock:
+            self._rejections += rejections
+        return results
 
     def _read_pushed(self, pairs: Mapping[Pair, Definition]) -> tuple[dict[Pair, Reading], str]:
         """Return pushed readings and any error message.

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.autoscaling.signal_sources import DefinedSignals
 from fleetwarden.controllers.signals.ingest import Rejected, SignalIntake
 from fleetwarden.domain.errors import Misconfigured, Refused, Retryable
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest, rfc3339, seconds
@@ -83,8 +84,11 @@ class Signals:
         return self._intake.take(samples)
 
     def counts(self) -> tuple[int, dict[tuple[str, str], int]]:
-        """Samples taken, and rejections by source and code, since this plane started."""
-        return self._intake.accepted, dict(self._intake.rejections)
+        """Pushed samples taken, and all rejections by source and code, since this plane started."""
+        rejections = self._intake.rejections.copy()
+        if isinstance(self._provider, DefinedSignals):
+            rejections += self._provider.rejections()
+        return self._intake.accepted, dict(rejections)
 
 
 def _with_target(item: dict[str, JsonValue], configuration: Configuration) -> dict[str, JsonValue]:

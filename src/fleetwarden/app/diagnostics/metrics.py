@@ -203,7 +203,7 @@ class Metrics:
             "fleetwarden_signal_samples_accepted", "Pushed samples that were accepted.", value=accepted
         )
         refused = CounterMetricFamily(
-            "fleetwarden_signal_samples_rejected", "Pushed samples that were refused.", labels=["source", "code"]
+            "fleetwarden_signal_samples_rejected", "Samples that were rejected.", labels=["source", "code"]
         )
         for (source, code), number in sorted(rejected.items()):
             refused.add_metric([source, code], number)

@@ -26,7 +26,7 @@ from fleetwarden.domain.signals.query import GLOBAL_CAPS, SignalCaps, SignalQuer
 from fleetwarden.ports.attestation import SignalAuthenticator
 from fleetwarden.ports.signal_pages import SignalPageSource
 
-__all__ = ["PagedSignals", "answers_of", "query_for"]
+__all__ = ["PagedSignals", "answers_of", "query_for", "rejected"]
 
 _FAULTS: Mapping[Rejection, SampleFault] = {
     Rejection.STALE: SampleFault.STALE,
@@ -194,12 +194,23 @@ def _answer(
             series=0 if averaged and len(fresh) == 1 else len(fresh),  # a lone sender reports the whole mean
             confidence=min(other.confidence for other in fresh),
         )
-    fault, reason, age, source = SampleFault.MISSING, f"no sample of kind {definition.kind.value}", None, name
     if refused is not None:
-        fault, reason = _FAULTS.get(refused.code, SampleFault.MISMATCH), refused.reason
-        source = source_label(refused.refused.source)
-        if refused.refused.sampled_at is not None:
-            age = seconds(now - refused.refused.sampled_at)
-    elif cut:
+        return rejected(pair, refused, now)
+    fault, reason = SampleFault.MISSING, f"no sample of kind {definition.kind.value}"
+    if cut:
         fault, reason = SampleFault.NOT_ASKED, "the read reached its sample limit before finding one"
-    return NoSample(service=pair.service, signal=pair.signal, fault=fault, reason=reason, age_s=age, source=source)
+    return NoSample(service=pair.service, signal=pair.signal, fault=fault, reason=reason, source=name)
+
+
+def rejected(pair: Pair, rejection: PageRejection, now: Micros) -> NoSample:
+    """Convert a rejection into the pair's reading."""
+    sample = rejection.refused
+    return NoSample(
+        service=pair.service,
+        signal=pair.signal,
+        fault=_FAULTS.get(rejection.code, SampleFault.MISMATCH),
+        reason=rejection.reason,
+        age_s=None if sample.sampled_at is None else seconds(now - sample.sampled_at),
+        source=source_label(sample.source),
+        code=rejection.code.value,
+    )

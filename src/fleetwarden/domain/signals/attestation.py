@@ -6,7 +6,6 @@ a number. Signatures cover the canonical form of all fields except the attestati
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Container
 from enum import StrEnum
@@ -14,10 +13,10 @@ from functools import lru_cache
 
 import msgspec
 
-from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, canonical_json, name_problem, rfc3339, seconds
+from fleetwarden.domain.identifiers import JsonValue, Micros, canonical_json, name_problem, rfc3339
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.signals.model import AGE_MAX_S, SKEW_MAX_S, Aggregation, SignalKind
-from fleetwarden.domain.signals.validation import VALUE_MAX
+from fleetwarden.domain.signals.model import AGE_MAX_S, Aggregation, SignalKind
+from fleetwarden.domain.signals.validation import age_problem, value_problem
 
 __all__ = [
     "EVIDENCE_MAX",
@@ -104,26 +103,18 @@ def judge(sample: SentSample, now: Micros, services: Container[str]) -> tuple[Re
     """Validate a sample's content and return any rejection. Attestation and sequence are checked elsewhere."""
     if (reason := _malformed(sample)) is not None:
         return Rejection.MALFORMED, reason
-    if not math.isfinite(sample.value):
-        return Rejection.NOT_FINITE, "value is not a finite number"
-    if sample.value < 0:
-        return Rejection.NEGATIVE, f"value is {sample.value:g}, below 0"
-    if sample.value > VALUE_MAX:
-        return Rejection.TOO_LARGE, f"value is above {VALUE_MAX:g}"
+    if (invalid := value_problem(sample.value)) is not None:
+        return Rejection(invalid[0]), invalid[1]
     if not _opaque(sample.source) or (sample.evidence and not all(map(_opaque, sample.evidence))):
         return Rejection.CREDENTIALS, "source or evidence looks like a credential: give opaque references"
     if sample.sampled_at is None:
         return Rejection.MISSING_TIMESTAMP, "sampled_at is missing: a sample needs a timestamp"
     if sample.service not in services:
         return Rejection.SCOPE, f"no service {sample.service!r} is declared"
-    age = now - sample.sampled_at
-    max_age = sample.freshness_s  # at most AGE_MAX_S, or it is malformed
-    if age > int(max_age * SECOND):
-        return Rejection.STALE, f"it is {seconds(age):.1f} s old, {max_age:g} s are allowed"
-    ahead = max(-age, (sample.event_at or sample.sampled_at) - now)
-    if ahead > int(SKEW_MAX_S * SECOND):
-        return Rejection.FUTURE, f"it is dated {seconds(ahead):.1f} s ahead, {SKEW_MAX_S:g} s are allowed"
-    return None
+    invalid = age_problem(now - sample.sampled_at, sample.freshness_s)
+    if invalid is None and sample.event_at is not None and sample.event_at > now:
+        invalid = age_problem(now - sample.event_at, sample.freshness_s)
+    return None if invalid is None else (Rejection(invalid[0]), invalid[1])
 
 
 @lru_cache(maxsize=4096)  # few sources send many samples

@@ -108,7 +108,10 @@ class SampleFault(StrEnum):
 
 
 class NoSample(Record):
-    """The fault and reason for a missing sample, with the rejected sample's age if there was one."""
+    """The fault and reason for a missing sample, with the rejected sample's age if there was one.
+
+    `code` is the `Rejection` or `SignalFault` with which the signal boundary rejected it, which is finer than `fault`.
+    """
 
     service: str
     signal: str
@@ -116,6 +119,7 @@ class NoSample(Record):
     reason: str
     age_s: float | None = None
     source: str = ""
+    code: str = ""
 
 
 Reading = Sample | NoSample

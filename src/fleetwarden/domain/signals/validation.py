@@ -27,11 +27,13 @@ __all__ = [
     "UTILISATION",
     "VALUE_MAX",
     "Use",
+    "age_problem",
     "check",
     "declared_problem",
     "looks_like_a_fraction",
     "looks_like_percent",
     "use_of",
+    "value_problem",
 ]
 
 
@@ -57,7 +59,6 @@ def use_of(measured_at: Micros, last_used: Micros, *, averaged: bool, spent: boo
 
 
 VALUE_MAX = 1e15  # larger values mean a runaway counter or wrong unit
-_AGE_MAX_US: Micros = int(AGE_MAX_S * SECOND)
 _SKEW_MAX_US: Micros = int(SKEW_MAX_S * SECOND)
 
 
@@ -78,27 +79,36 @@ def check(
     if reading.service != pair.service or reading.signal != pair.signal:
         message = f"the sample is for {reading.signal} of {reading.service}"
         return _none(pair, SampleFault.MISMATCH, message, reading, now)
-    value = reading.value
-    if not math.isfinite(value):
-        return _none(pair, SampleFault.NOT_FINITE, f"its value is {value}", reading, now)
-    if value < 0:
-        return _none(pair, SampleFault.NEGATIVE, f"its value is {value:g}, below 0", reading, now)
-    if value > VALUE_MAX:
-        return _none(pair, SampleFault.TOO_LARGE, f"its value is {value:g}, above {VALUE_MAX:g}", reading, now)
+    if (invalid := value_problem(reading.value)) is not None:
+        return _none(pair, *invalid, reading, now)
     if definition is not None and (problem := _mismatch(reading, definition)) is not None:
         return _none(pair, SampleFault.MISMATCH, problem, reading, now)
-    max_age = _AGE_MAX_US if definition is None else min(_AGE_MAX_US, int(definition.max_age_s * SECOND))
-    age = now - reading.observed_at
-    if age > max_age:
-        return _none(
-            pair, SampleFault.STALE, f"it is {seconds(age):.1f} s old, {seconds(max_age):g} s are allowed", reading, now
-        )
-    if -age > _SKEW_MAX_US:
-        message = f"it is dated {seconds(-age):.1f} s ahead, {SKEW_MAX_S:g} s are allowed"
-        return _none(pair, SampleFault.FUTURE, message, reading, now)
+    max_age_s = AGE_MAX_S if definition is None else min(AGE_MAX_S, definition.max_age_s)
+    if (invalid := age_problem(now - reading.observed_at, max_age_s)) is not None:
+        return _none(pair, *invalid, reading, now)
     if reading.observed_at < last_used:
         return _none(pair, SampleFault.REPLAYED, "it is older than the last one that was used", reading, now)
     return reading
+
+
+def value_problem(value: float) -> tuple[SampleFault, str] | None:
+    """Return why a sample's value is invalid, or None."""
+    if not math.isfinite(value):
+        return SampleFault.NOT_FINITE, f"its value is {value}"
+    if value < 0:
+        return SampleFault.NEGATIVE, f"its value is {value:g}, below 0"
+    if value > VALUE_MAX:
+        return SampleFault.TOO_LARGE, f"its value is {value:g}, above {VALUE_MAX:g}"
+    return None
+
+
+def age_problem(age: Micros, max_age_s: float) -> tuple[SampleFault, str] | None:
+    """Return why a sample of this age is stale or dated too far ahead, or None."""
+    if age > int(max_age_s * SECOND):
+        return SampleFault.STALE, f"it is {seconds(age):.1f} s old, {max_age_s:g} s are allowed"
+    if -age > _SKEW_MAX_US:
+        return SampleFault.FUTURE, f"it is dated {seconds(-age):.1f} s ahead, {SKEW_MAX_S:g} s are allowed"
+    return None
 
 
 def _no_sample(reading: object) -> str | None:
