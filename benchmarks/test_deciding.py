@@ -1,23 +1,22 @@
-"""How long one decision takes, with its full explanation, at 10 to 10,000 rules: 80 % exact, 15 % prefix, 5 % globs.
+"""The time of one policy decision with its explanation, beside cedarpy and casbin on the same rules and requests.
 
-Beside it, on the same rules and requests, cedarpy and casbin where they are installed (`make bench-deps`).  They answer
-yes or no and weigh no budgets, windows or sources, so the figures are orders of magnitude and not a race.
+The peers answer yes or no and evaluate no budgets, windows or sources.  Parsing the policy is not timed for any engine.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from random import Random
+from statistics import median
+from timeit import repeat
 from typing import Any
 
 import pytest
-from pytest_benchmark.fixture import BenchmarkFixture
 
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.policy.engine import Situation, Verdict, decide, read_policy
 
-SIZES = [10, 100, 1_000, 10_000]
 GENERAL_MAX = 50  # general globs, however many rules
 KIND = "restart_service"
 NOW = 1_796_212_800_000_000
@@ -58,14 +57,13 @@ def patterns(count: int) -> list[tuple[str, str]]:
     return found
 
 
-def asked(count: int) -> list[str]:
-    chance = Random(count)
-    return [chance.choice(patterns(count))[1] for _ in range(ASKED)]
+def microseconds_each(allowed: Callable[[], int], requests: int) -> float:
+    """`allowed` decides all requests and counts those that it allows."""
+    assert allowed() == requests
+    return 1e6 * median(repeat(allowed, number=1, repeat=5)) / requests
 
 
-@pytest.mark.benchmark(group="deciding 200 requests")
-@pytest.mark.parametrize("count", SIZES)
-def test_policy(benchmark: BenchmarkFixture, count: int) -> None:
+def fleetwarden_us(count: int, targets: list[str]) -> float:
     rules = [
         {"kind": KIND, "target": pattern, "tier": "auto", "rate_limit": {"max": 3, "window_s": 600}}
         for pattern, _ in patterns(count)
@@ -73,27 +71,25 @@ def test_policy(benchmark: BenchmarkFixture, count: int) -> None:
     policy = read_policy(located({"version": 1, "rules": rules}, "policy.yml"), text_digest="sha256:bench")
     requests = [
         ActionRequest(kind=KIND, target=target, source="reconciler", requested_by="reconciler", key="k")
-        for target in asked(count)
+        for target in targets
     ]
     ledger, situation = Empty(), Situation()
 
     def run() -> int:
         return sum(decide(policy, (), request, ledger, situation, NOW).verdict is Verdict.ALLOW for request in requests)
 
-    assert benchmark.pedantic(run, rounds=30, warmup_rounds=2) == ASKED
+    return microseconds_each(run, len(targets))
 
 
-@pytest.mark.benchmark(group="deciding 200 requests")
-@pytest.mark.parametrize("count", SIZES)
-def test_cedarpy(benchmark: BenchmarkFixture, count: int) -> None:
+def cedarpy_us(count: int, targets: list[str]) -> float:
     cedarpy = pytest.importorskip("cedarpy", reason="cedarpy is not installed: make bench-deps")
     text = "\n".join(
         f'permit(principal, action == Action::"{KIND}", resource == Service::"{pattern}");'
         if "*" not in pattern
         else f'permit(principal, action == Action::"{KIND}", resource) when {{ context.target like "{pattern}" }};'
         for pattern, _ in patterns(count)
-        if "?" not in pattern  # its `like` knows the star only
-    )
+    ).replace("?", "*")  # its `like` has no single-character wildcard
+    policies = cedarpy.PolicySet.from_str(text)
     requests = [
         {
             "principal": 'User::"reconciler"',
@@ -101,24 +97,25 @@ def test_cedarpy(benchmark: BenchmarkFixture, count: int) -> None:
             "resource": f'Service::"{target}"',
             "context": {"target": target},
         }
-        for target in asked(count)
+        for target in targets
     ]
-    _few(benchmark, lambda: cedarpy.is_authorized_batch(requests, text, []), count)
+    return microseconds_each(
+        lambda: sum(answer.allowed for answer in cedarpy.is_authorized_batch(requests, policies, [])), len(targets)
+    )
 
 
-@pytest.mark.benchmark(group="deciding 200 requests")
-@pytest.mark.parametrize("count", SIZES)
-def test_casbin(benchmark: BenchmarkFixture, count: int) -> None:
+def casbin_us(count: int, targets: list[str]) -> float:
     casbin = pytest.importorskip("casbin", reason="casbin is not installed: make bench-deps")
     model = casbin.Model()
     model.load_model_from_text(CASBIN_MODEL)
     enforcer = casbin.Enforcer(model)
     enforcer.add_policies([[KIND, pattern] for pattern, _ in patterns(count)])
-    targets = asked(count)[: max(1, ASKED // (count // 10))]  # the whole of it would take minutes
-    benchmark.extra_info["requests"] = len(targets)
-    _few(benchmark, lambda: [enforcer.enforce(KIND, target) for target in targets], count)
+    return microseconds_each(lambda: sum(enforcer.enforce(KIND, target) for target in targets), len(targets))
 
 
-def _few(benchmark: BenchmarkFixture, run: Callable[[], Any], count: int) -> None:
-    benchmark.extra_info["rules"] = count
-    assert benchmark.pedantic(run, rounds=3)
+@pytest.mark.parametrize("count", [10, 10_000])
+def test_a_decision(figures, count: int) -> None:
+    targets = [target for _, target in Random(count).choices(patterns(count), k=ASKED)]
+    few = targets if count < 1_000 else targets[:5]  # the peers take time in proportion to the rules
+    row = {"Rules": count, "fleetwarden, µs": fleetwarden_us(count, targets)}
+    figures("Policy decisions", row | {"cedarpy, µs": cedarpy_us(count, few), "casbin, µs": casbin_us(count, few)})

@@ -1,4 +1,4 @@
-"""The Docker substrate beside plain SDK code on one private engine, at 20 and 200 containers.  See `extra_info`."""
+"""The Docker substrate beside plain SDK code on one private engine, at 20 and 200 containers."""
 
 import json
 import statistics
@@ -12,12 +12,11 @@ from contextlib import closing
 import docker
 import pytest
 
-from scripts.components import COMPONENTS
 from tests.acceptance.cli.world import SETTINGS, eventually, world_in
 from tests.docker_rig import IMAGE, private_engine
 
-pytestmark = pytest.mark.skipif(COMPONENTS["docker"].find() is None, reason="needs the Docker rig")
-ROUNDS, POLL_S = 7, 5
+pytestmark = pytest.mark.needs("docker")
+ROUNDS, POLL_S = 5, 5
 PASSES = {
     "sdk": """
 import docker
@@ -42,67 +41,82 @@ print(statistics.median(cpu_ms() for _ in range(100)), psutil.Process().memory_i
 """
 
 
+@pytest.fixture(scope="module")
+def rig():
+    with private_engine() as running:
+        yield running
+
+
 @pytest.fixture(scope="module", params=[20, 200])
-def engine(request):
-    """The first containers have health checks: even ones are the plane's to heal, odd ones the polling loop's."""
-    with private_engine() as rig, closing(docker.DockerClient(rig.address)) as client:
+def engine(request, rig):
+    """Adds containers up to the size.  The first ones have health checks: half for the plane, half for the SDK loop."""
+    with closing(docker.DockerClient(rig.address)) as client:
 
         def run(number):
-            probe = {"test": "test -e /tmp/index.html", "interval": 3 * 10**9, "retries": 1}
-            options = {"healthcheck": probe, "labels": {"polled": str(number % 2)}} if number < 2 * ROUNDS else {}
+            probe = {"test": "test -e /tmp/index.html", "interval": 2 * 10**9, "retries": 1}
+            options = {"healthcheck": probe} if number < 2 * ROUNDS else {}
             client.containers.run(IMAGE, name=f"c{number}", network_mode="none", detach=True, **options)
 
         with ThreadPoolExecutor(4) as pool:
-            list(pool.map(run, range(request.param)))
+            list(pool.map(run, range(len(client.api.containers(all=True)), request.param)))
         eventually(lambda: len(client.api.containers(filters={"health": "healthy"})) == 2 * ROUNDS)
-        yield rig, client.api, request.param
+        yield client.api, request.param
 
 
-def test_cost_of_a_pass(benchmark, engine):
-    rig, _, size = engine
-
-    def measure():
-        for name, setup in PASSES.items():
-            script = f"address, size = {rig.address!r}, {size}\n{setup}{MEASURE}"
-            cpu_ms, rss_mb = map(float, subprocess.check_output([sys.executable, "-c", script]).split())
-            benchmark.extra_info[name] = {"cpu_ms": round(cpu_ms, 2), "rss_mb": round(rss_mb)}
-
-    benchmark.pedantic(measure, rounds=1)
+def report(figures, measure, size, ours, baseline):
+    row = {"Measure": measure, "Containers": size, "fleetwarden": ours, "SDK": baseline, "Ratio": ours / baseline}
+    figures("Docker", row)
 
 
-def test_unhealthy_to_restart_begun(benchmark, engine, tmp_path):
+def test_cost_of_a_pass(figures, rig, engine):
+    _, size = engine
+
+    def measure(name):
+        script = f"address, size = {rig.address!r}, {size}\n{PASSES[name]}{MEASURE}"
+        return map(float, subprocess.check_output([sys.executable, "-c", script]).split())
+
+    for name, *values in zip(("CPU per pass, ms", "Memory, MB"), measure("fleetwarden"), measure("sdk"), strict=True):
+        report(figures, name, size, *values)
+
+
+def test_unhealthy_to_restart_begun(figures, rig, engine, tmp_path):
     """Both times are the engine's own: its unhealthy event, and the kill event of the restart."""
-    rig, client, size = engine
-    stop, times = threading.Event(), {}
+    client, size = engine
+    times, names = {}, [f"c{number}" for number in range(size)]
+    ours, polled = names[:ROUNDS], names[ROUNDS : 2 * ROUNDS]
     events = client.events(decode=True, filters={"event": ["health_status", "kill"]})
 
     def record():
         for event in events:
             times[event["Actor"]["Attributes"]["name"], event["Action"]] = event["timeNano"] / 1e6
 
-    def poll():
-        while not stop.wait(POLL_S):
-            for container in client.containers(filters={"health": "unhealthy", "label": "polled=1"}):
-                client.restart(container["Id"])
+    def fail_over_one_period():
+        for name in polled:
+            rig.make_unhealthy(name)
+            time.sleep(POLL_S / ROUNDS)
 
-    def measure():
-        for number in range(2 * ROUNDS):
-            rig.make_unhealthy(f"c{number}")
-            eventually(lambda number=number: (f"c{number}", "kill") in times)
-            time.sleep(number * POLL_S / (2 * ROUNDS))  # spreads the failures over the polling period
+    def median_delay(some):
+        return statistics.median(times[name, "kill"] - times[name, "health_status: unhealthy"] for name in some)
 
-    modes = ["observe" if number % 2 else "live" for number in range(size)]
-    entries = [{"name": f"c{n}", "mode": mode, "docker": {"container": f"c{n}"}} for n, mode in enumerate(modes)]
-    with world_in(tmp_path) as world, closing(events):
-        world.write(".env", SETTINGS.replace("=process", "=docker").replace("=0.3", "=10"))
-        world.write("fleet.yml", json.dumps({"version": 1, "services": entries}))
-        world.up(DOCKER_HOST=rig.address)
-        for job in (record, poll):
-            threading.Thread(target=job, daemon=True).start()
-        try:
-            benchmark.pedantic(measure, rounds=1)
-        finally:
-            stop.set()
-    delays = [times[f"c{n}", "kill"] - times[f"c{n}", "health_status: unhealthy"] for n in range(2 * ROUNDS)]
-    for name, values in (("fleetwarden", delays[::2]), ("polling", delays[1::2])):
-        benchmark.extra_info[name] = {"median_ms": round(statistics.median(values)), "max_ms": round(max(values))}
+    entries = [{"name": n, "mode": "observe" if n in polled else "live", "docker": {"container": n}} for n in names]
+    with closing(events), ThreadPoolExecutor(ROUNDS + 1) as pool:
+        threading.Thread(target=record, daemon=True).start()
+        with world_in(tmp_path) as world:
+            settings = SETTINGS.replace("=process", "=docker").replace("=0.3", "=10")
+            world.write(".env", f"{settings}FLEET_STORM_MIN=1000\n")
+            world.write("fleet.yml", json.dumps({"version": 1, "services": entries}))
+            world.up(DOCKER_HOST=rig.address)
+            for name in ours:
+                rig.make_unhealthy(name)
+                eventually(lambda name=name: (name, "kill") in times)
+            jobs, waiting = [pool.submit(fail_over_one_period)], set(polled)
+            for _ in range(12):
+                time.sleep(POLL_S)
+                unhealthy = {one["Names"][0][1:] for one in client.containers(filters={"health": "unhealthy"})}
+                jobs += [pool.submit(client.restart, name) for name in unhealthy & waiting]
+                if not (waiting := waiting - unhealthy):
+                    break
+            for job in jobs:
+                job.result()
+            eventually(lambda: all((name, "kill") in times for name in polled))
+    report(figures, "Unhealthy to restart begun, ms", size, median_delay(ours), median_delay(polled))

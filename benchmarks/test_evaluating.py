@@ -1,7 +1,6 @@
-"""How long one evaluation of a whole fleet takes: ten thousand services, and a million, in columns.
+"""One in-memory autoscaler evaluation of a whole fleet, with values that change at every tick.
 
-The baseline is the least that any evaluation does to these columns: one pass of the published equation, in numpy, with
-nothing held, damped, remembered or explained.  `evaluate` is asked every tick with values that move.
+The baseline is the bare scaling formula in numpy, without tolerance, stabilization, history or reasons.
 """
 
 from __future__ import annotations
@@ -10,8 +9,8 @@ from itertools import cycle
 
 import numpy as np
 import pytest
-from pytest_benchmark.fixture import BenchmarkFixture
 
+from benchmarks.fleets import cpu_s, report
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Seen, Words, compile_blocks
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
@@ -37,27 +36,17 @@ def fleet(rows: int) -> tuple[BlockTable, Seen, list[np.ndarray[tuple[int], np.d
     return table, seen, loads
 
 
-@pytest.mark.benchmark(group="evaluating a fleet")
 @pytest.mark.parametrize("rows", SIZES)
-def test_the_equation_alone(benchmark: BenchmarkFixture, rows: int) -> None:
-    table, seen, loads = fleet(rows)
-    ticks = cycle(loads)
-
-    def run() -> int:
-        wanted = np.ceil(next(ticks) / table.pair_target)
-        return int(np.count_nonzero(np.clip(wanted, table.low, table.high) != seen.current))
-
-    assert benchmark.pedantic(run, rounds=10, warmup_rounds=3) > 0
-
-
-@pytest.mark.benchmark(group="evaluating a fleet")
-@pytest.mark.parametrize("rows", SIZES)
-def test_evaluate(benchmark: BenchmarkFixture, rows: int) -> None:
+def test_evaluate(figures, rows: int) -> None:
     table, seen, loads = fleet(rows)
     memory, ticks, now = new_memory(table), cycle(loads), iter(range(0, 2**62, STEP_US))
 
-    def run() -> int:
-        seen.value[:] = next(ticks)
-        return len(evaluate(table, seen, memory, next(now)).moving())
+    def formula() -> None:
+        wanted = np.ceil(next(ticks) / table.pair_target)
+        assert np.count_nonzero(np.clip(wanted, table.low, table.high) != seen.current)
 
-    assert benchmark.pedantic(run, rounds=10, warmup_rounds=3) > 0
+    def run() -> None:
+        seen.value[:] = next(ticks)
+        assert len(evaluate(table, seen, memory, next(now)).moving())
+
+    report(figures, "In-memory evaluation, 40% changing", rows, cpu_s(run, 9), "bare formula", cpu_s(formula, 9))

@@ -1,4 +1,4 @@
-"""Kubernetes: listing against the official Python client (`make bench-deps`), quiet passes, and scaling latency.
+"""Kubernetes: listing against the official Python client, quiet passes, and scaling latency.
 
 Each listing runs in a new process.  CPU time excludes imports and a warm-up request; memory is the process's peak.
 """
@@ -8,18 +8,19 @@ import statistics
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, nullcontext
+from timeit import repeat
 
 import pytest
 
-from scripts.components import COMPONENTS
 from tests.adapters.substrates.kubernetes.bench import KubernetesBench
 from tests.adapters.substrates.kubernetes.test_observer import observed
-from tests.kubernetes_rig.cluster import run, running_cluster, until, workload_spec
+from tests.kubernetes_rig.cluster import Namespace, run, running_cluster, until, workload_spec
 from tests.kubernetes_rig.plane import SCALING, plane_for
 from tests.kubernetes_rig.proxy import proxied
 
-pytestmark = pytest.mark.skipif(COMPONENTS["kubernetes"].find() is None, reason=COMPONENTS["kubernetes"].how_to_get)
+pytestmark = pytest.mark.needs("kubernetes")
+ROUNDS = 3
 HPA_PERIOD_S = 15
 CLIENTS = {
     "fleetwarden": """
@@ -51,60 +52,62 @@ print([count, cpu_s, peak_kb / 1024])
 """
 
 
+@pytest.fixture(scope="module")
+def namespace(tmp_path_factory):
+    """A namespace and the names of its Deployments.  A private cluster is discarded without deleting them."""
+    with running_cluster() as cluster:
+        folder = tmp_path_factory.mktemp("fleet")
+        with nullcontext(Namespace(cluster, folder)) if cluster.private else cluster.namespace(folder) as kube:
+            kube.create(replicas=1)
+            yield kube, ["web"]
+
+
 @pytest.fixture(scope="module", params=[500, 5_000])
-def fleet(request, tmp_path_factory):
-    """Paused Deployments without replicas, so that the cluster has little to do."""
-    names = [f"web-{number}" for number in range(request.param)]
-    with running_cluster() as cluster, cluster.namespace(tmp_path_factory.mktemp("fleet")) as kube:
-        with ThreadPoolExecutor(4) as pool:
-            list(
-                pool.map(
-                    lambda name: kube.apply("Deployment", name, spec=workload_spec(name, 0) | {"paused": True}), names
-                )
-            )
-        kube.settle(names[-1])
-        yield kube, names
+def fleet(request, namespace):
+    """Adds Deployments up to the size.  They are paused and have no replicas, so that the cluster has little to do."""
+    kube, names = namespace
+    added = [f"web-{number}" for number in range(len(names), request.param)]
+
+    def create(name):
+        kube.apply("Deployment", name, spec=workload_spec(name, 0) | {"paused": True})
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(create, added))
+    names += added
+    kube.settle(names[-1])
+    return kube, names
 
 
-def report(benchmark, size, **figures):
-    benchmark.extra_info.update(figures)
-    print(f"\n{size} Deployments:", {name: round(value, 3) for name, value in figures.items()})
+def report(figures, measure, size, ours, baseline_name, baseline):
+    row = {"Measure": measure, "Deployments": size, "fleetwarden": ours, "Baseline": baseline_name}
+    figures("Kubernetes", row | {"Its figure": baseline, "Ratio": ours / baseline})
 
 
-def test_listing(benchmark, fleet):
+def test_listing_and_observing(figures, fleet, tmp_path):
     pytest.importorskip("kubernetes", reason="run make bench-deps")
-    (kube, names), results = fleet, {name: [] for name in CLIENTS}
-    kube.write_kubeconfig()
-
-    def both():
-        for name, client in CLIENTS.items():
-            output = run(sys.executable, "-c", f"import sys, time{client}{MEASURE}", kube.kubeconfig, kube.name)
-            results[name].append(json.loads(output))
-
-    benchmark.pedantic(both, rounds=3)
-    ours, peer = ([statistics.median(column) for column in zip(*rows, strict=True)] for rows in results.values())
-    assert ours[0] == peer[0] >= len(names)
-    report(benchmark, len(names), cpu_s=ours[1], official_cpu_s=peer[1], cpu_ratio=ours[1] / peer[1])
-    report(benchmark, len(names), peak_mb=ours[2], official_peak_mb=peer[2], memory_ratio=ours[2] / peer[2])
-
-
-def test_quiet_pass(benchmark, fleet, tmp_path):
     kube, names = fleet
+    kube.write_kubeconfig()
+    ours, peer = (
+        json.loads(run(sys.executable, "-c", f"import sys, time{client}{MEASURE}", kube.kubeconfig, kube.name))
+        for client in CLIENTS.values()
+    )
+    assert ours[0] == peer[0] == len(names)
+    report(figures, "Listing, CPU ms", len(names), 1000 * ours[1], "official client", 1000 * peer[1])
+    report(figures, "Listing, peak MB", len(names), ours[2], "official client", peer[2])
     with proxied(kube) as proxy, closing(KubernetesBench(tmp_path, kube)) as bench:
         services = [bench.declare(name) for name in names]
         until(lambda: len(observed(bench, services)) == len(names))
         proxy.requests.clear()
-        benchmark.pedantic(bench.see_all, services, rounds=10)
-        requests = [path for path in proxy.requests if "watch=" not in path and "keda.sh" not in path]
-    assert requests == []
-    report(benchmark, len(names), pass_s=benchmark.stats["median"], requests=len(requests))
+        pass_s = statistics.median(repeat(lambda: bench.see_all(*services), timer=time.process_time, number=1))
+        assert [path for path in proxy.requests if "watch=" not in path and "keda.sh" not in path] == []
+    report(figures, "Observing, CPU ms", len(names), 1000 * pass_s, "official client's listing", 1000 * peer[1])
 
 
-def test_pushed_signal_to_changed_replicas(benchmark, fleet, tmp_path):
+def test_pushed_signal_to_changed_replicas(figures, fleet, tmp_path):
     """With default intervals.  Pushes are far enough apart that the 5 s pacing of triggered ticks does not apply."""
     kube, names = fleet
     kube.write_kubeconfig()
-    kube.create(replicas=1)
+    kube.patch({"spec": {"replicas": 1}})
     with plane_for(kube, tmp_path) as plane:
         web = {"name": "web", "kubernetes": kube.block(), "scaling": {**SCALING, "max": 10}}
         plane.declare(web, *({"name": name, "replicas": 0, "kubernetes": kube.block(name)} for name in names[1:]))
@@ -117,18 +120,17 @@ def test_pushed_signal_to_changed_replicas(benchmark, fleet, tmp_path):
         )
         until(lambda: "Console " in plane.planes[-1].text, lambda: plane.planes[-1].text, patience_s=600)
 
-        def rest():
-            count = kube.settle()["spec"]["replicas"]
-            time.sleep(12)
-            return (count + 1,), {}
-
-        def scale(count):
+        delays = []
+        for count in range(2, 2 + ROUNDS):
+            time.sleep(6)
+            kube.settle()
+            until(lambda: plane.web()["open_action"] is None)
+            began = time.monotonic()
             plane.push(100 * count)
-            deadline = time.monotonic() + 180
             while kube.replicas() != count:
-                assert time.monotonic() < deadline, plane.run("explain", "web").out
+                assert time.monotonic() < began + 180, plane.run("explain", "web").out
                 time.sleep(0.02)
-
-        benchmark.pedantic(scale, setup=rest, rounds=5)
-    median = benchmark.stats["median"]
-    report(benchmark, len(names), median_s=median, max_s=benchmark.stats["max"], of_hpa_period=median / HPA_PERIOD_S)
+            delays.append(1000 * (time.monotonic() - began))
+    print(delays)
+    median = statistics.median(delays)
+    report(figures, "Sample to scale, ms", len(names), median, "HPA's default period", 1000 * HPA_PERIOD_S)

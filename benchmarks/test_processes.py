@@ -1,6 +1,6 @@
 """Supervising real processes, beside supervisord: start time, idle CPU and time to repair.
 
-Each supervisor runs as its own command with its default logging, and is measured from outside through /proc.
+Each supervisor runs as its own command with its default logging, and is measured from outside.
 """
 
 import contextlib
@@ -14,8 +14,8 @@ import time
 import psutil
 import pytest
 
-IDLE_S = 30.0
-KILLS = 9
+IDLE_S = 15.0  # a multiple of the reconciler's interval
+KILLS = 5
 WATCH_S = 5
 POLICY = """version: 1
 defaults: {rate_limit: {max: 1000, window_s: 60}, blast_radius: {max_targets: 100000, window_s: 60}}
@@ -58,10 +58,10 @@ class Supervised:
 
     def __init__(self, configure, folder, size):
         folder.mkdir()
-        self._started = folder / "started"
+        self._started, self._output = folder / "started", folder / "output"
         self._started.touch()
         command = configure(folder, [f"echo $$ >> {self._started}; exec sleep 900"] * size)
-        with (folder / "output").open("w") as output:
+        with self._output.open("w") as output:
             self.process = psutil.Popen(command, cwd=folder, stdout=output, stderr=subprocess.STDOUT)
 
     def pids(self):
@@ -75,7 +75,15 @@ class Supervised:
             time.sleep(step_s)
 
     def cpu_s(self):
-        return sum(self.process.cpu_times()[:2])
+        """Reads the process's CPU clock, as clock_getcpuclockid names it; /proc would round to 10 ms."""
+        return time.clock_gettime(~self.process.pid << 3 | 2)
+
+    def wait_until_quiet(self, quiet_s):
+        """Wait until it has logged nothing for that long, so that the work that follows the starts is over."""
+        deadline = time.monotonic() + 600
+        while time.time() - self._output.stat().st_mtime < quiet_s:
+            assert time.monotonic() < deadline
+            time.sleep(0.1)
 
     def close(self):
         children = self.process.children()
@@ -90,11 +98,12 @@ def measure(configure, folder, size):
     began = time.monotonic()
     with contextlib.closing(Supervised(configure, folder, size)) as fleet:
         fleet.wait_for_starts(size, 0.02)
-        figures = {"start_s": time.monotonic() - began, "start_cpu_s": fleet.cpu_s()}
-        time.sleep(3 * WATCH_S)  # the watches of the starts end
+        results = {"Start them all, s": time.monotonic() - began, "The same, CPU s": fleet.cpu_s()}
+        fleet.wait_until_quiet(WATCH_S + 1 if configure is fleetwarden else 2)
         before = fleet.cpu_s()
         time.sleep(IDLE_S)
-        figures["idle_percent"] = 100 * (fleet.cpu_s() - before) / IDLE_S
+        results["Idle, % of a core"] = 100 * (fleet.cpu_s() - before) / IDLE_S
+        results["Memory, MB"] = fleet.process.memory_info().rss / 1e6
         assert len(fleet.pids()) == size
         repairs = []
         for number, pid in enumerate(fleet.pids()[:KILLS], start=1):
@@ -102,17 +111,14 @@ def measure(configure, folder, size):
             os.kill(pid, signal.SIGKILL)
             fleet.wait_for_starts(size + number, 0.001)
             repairs.append(1000 * (time.monotonic() - killed))
-            time.sleep(0.7)
-        figures["repair_ms"] = statistics.median(repairs)
-    return {name: round(value, 2) for name, value in figures.items()}
+            time.sleep(0.3)
+    return results | {"Repair, ms": statistics.median(repairs)}
 
 
 @pytest.mark.parametrize("size", [100, 1_000])
-def test_real_processes(benchmark, tmp_path, size):
+def test_real_processes(figures, tmp_path, size):
     pytest.importorskip("supervisor", reason="run `make bench-deps`")
-
-    def compare():
-        return {peer.__name__: measure(peer, tmp_path / peer.__name__, size) for peer in (fleetwarden, supervisord)}
-
-    benchmark.extra_info.update(benchmark.pedantic(compare, rounds=1))
-    print(size, benchmark.extra_info)
+    ours, peer = (measure(configure, tmp_path / configure.__name__, size) for configure in (fleetwarden, supervisord))
+    for name, value in ours.items():
+        row = {"Measure": name, "Processes": size, "fleetwarden": value, "supervisord": peer[name]}
+        figures("Real processes", row | {"Ratio": value / peer[name]})

@@ -1,32 +1,25 @@
-"""A pass of the reconciler over ten thousand services with nothing to do.
+"""A reconciler pass with nothing to do.
 
-SQLite, processor time only.  The observer makes one record for each service and its instance, as every real one must,
-and nothing else.  The baseline is that look alone, in the same run.
+The observer only builds a record for each service and its instance, as every real one must.  That is the baseline.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from statistics import median
-from time import process_time
 
 import pytest
-from pytest_benchmark.fixture import BenchmarkFixture
 
-from benchmarks.fleets import at_rest
+from benchmarks.fleets import at_rest, cpu_s, report
 from fleetwarden.controllers.reconciler.controller import CADENCE
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros
 
-SERVICES = 10_000
-ROUNDS = 15
 
-
-class Looking:
+class HealthyObserver:
     """Everything runs as it is declared."""
 
-    name = "looking"
+    name = "healthy"
     substrates = frozenset({""})
 
     def observe(self, services: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
@@ -46,37 +39,18 @@ class Looking:
         }
 
 
-@pytest.mark.benchmark(group="a pass over 10,000 services with nothing to do, SQLite")
-def test_a_quiet_pass(benchmark: BenchmarkFixture, tmp_path: Path) -> None:
-    with at_rest(tmp_path, SERVICES) as bench:
-        bench.sightings.observers = (Looking(),)
+@pytest.mark.parametrize("size", [1_000, 10_000])
+def test_a_quiet_pass(figures, tmp_path: Path, size: int) -> None:
+    with at_rest(tmp_path, size) as bench:
+        observer = HealthyObserver()
+        bench.sightings.observers = (observer,)
         services = list(bench.files.current().fleet.services.values())
         bench.look()
 
-        def run() -> float:
+        def run() -> None:
             bench.clock.advance(5)
-            fence = bench.fence(CADENCE)
-            began = process_time()
-            report = bench.reconciler.run(fence)
-            took = process_time() - began
-            assert (report.status, report.services, report.proposed) == ("ok", SERVICES, 0)
-            return took
+            result = bench.reconciler.run(bench.fence(CADENCE))
+            assert (result.status, result.services, result.proposed) == ("ok", size, 0)
 
-        def look() -> float:
-            began = process_time()
-            Looking().observe(services, 1)
-            return process_time() - began
-
-        took, alone = list[float](), list[float]()
-
-        def both() -> None:
-            took.append(run())
-            alone.append(look())
-
-        benchmark.pedantic(both, rounds=ROUNDS)
-    benchmark.extra_info["processor ms, median"] = round(1000 * median(took))
-    benchmark.extra_info["the quickest"] = round(1000 * min(took))
-    benchmark.extra_info["the look alone, median"] = round(1000 * median(alone))
-    benchmark.extra_info["the quickest look"] = round(1000 * min(alone))
-    benchmark.extra_info["ratio of the quickest"] = round(min(took) / min(alone), 1)
-    print(f"\n{benchmark.extra_info}")
+        ours_s, baseline_s = cpu_s(run, 9), cpu_s(lambda: observer.observe(services, 1), 9)
+    report(figures, "Reconciler pass, no changes", size, ours_s, "observation alone", baseline_s)
