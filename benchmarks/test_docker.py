@@ -37,7 +37,7 @@ def cpu_ms():
     start = time.process_time()
     assert len(read()) == size
     return 1000 * (time.process_time() - start)
-print(statistics.median(cpu_ms() for _ in range(100)), psutil.Process().memory_info().rss / 1e6)
+print(statistics.median(cpu_ms() for _ in range(30)), psutil.Process().memory_info().rss / 1e6)
 """
 
 

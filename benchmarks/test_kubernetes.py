@@ -122,7 +122,7 @@ def test_pushed_signal_to_changed_replicas(figures, fleet, tmp_path):
 
         delays = []
         for count in range(2, 2 + ROUNDS):
-            time.sleep(6)
+            time.sleep(12 if delays else 6)  # a scale triggers a second tick, so two pacing periods must pass
             kube.settle()
             until(lambda: plane.web()["open_action"] is None)
             began = time.monotonic()
@@ -131,6 +131,5 @@ def test_pushed_signal_to_changed_replicas(figures, fleet, tmp_path):
                 assert time.monotonic() < began + 180, plane.run("explain", "web").out
                 time.sleep(0.02)
             delays.append(1000 * (time.monotonic() - began))
-    print(delays)
     median = statistics.median(delays)
     report(figures, "Sample to scale, ms", len(names), median, "HPA's default period", 1000 * HPA_PERIOD_S)
