@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import StrEnum
+from functools import lru_cache
 from typing import ClassVar, Protocol, Self
 
 import msgspec
@@ -161,7 +162,7 @@ class ProcessSpec(Record):
 
     def definition(self, version: str) -> str:
         """Probes and the stop grace are left out: they also apply to replicas that already run."""
-        return digest([self.command_of(version), self.cwd, self.env, self.port])[:23]
+        return _definition(tuple(self.command_of(version)), self.cwd, tuple(self.env.items()), self.port)
 
     def with_host(self, host: str) -> Self:
         return msgspec.structs.replace(self, host=host)
@@ -170,6 +171,11 @@ class ProcessSpec(Record):
         """The version's own command if it has one, else the block's."""
         listed = self.versions.get(version)
         return listed.command if listed is not None and listed.command else self.command
+
+
+@lru_cache(maxsize=16_384)  # every reconciler pass compares each replica's definition with the declared one
+def _definition(command: tuple[str, ...], cwd: str, env: tuple[tuple[str, str], ...], port: int | None) -> str:
+    return digest([command, cwd, dict(env), port])[:23]
 
 
 class ScalingError(Record):

@@ -261,3 +261,11 @@ services:
     process: {command: [sleep, "1000"]}
     scaling: {min: 1, max: 3, signal: jobs, target: 10}
 """
+
+
+def test_up_lists_thirty_services_and_summarises_the_rest(world: World) -> None:
+    entries = "".join(f"  - {{name: s{number}, process: {{command: [sleep, '1000']}}}}\n" for number in range(32))
+    world.write("fleet.yml", f"version: 1\nservices:\n{entries}")
+    screen = world.up().text
+    assert sum(" of 1 ready" in line or "not observed" in line for line in screen.splitlines()) >= 30
+    assert "and 2 more services" in screen

@@ -6,11 +6,12 @@ second exits immediately, which is safe because recovery does not depend on a cl
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 import sys
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from threading import Event, Thread
 from types import FrameType
 from typing import TYPE_CHECKING, Annotated, Any, Self
@@ -107,11 +108,23 @@ class _Ending:
         self.wanted.set()
 
 
-def _run(call: Call, settings: Settings, ending: _Ending) -> int:
-    from fleetwarden.app.bootstrap import Plane
-    from fleetwarden.app.storage.data_dir import Announcement
+@contextmanager
+def _loading() -> Iterator[None]:
+    """Suspend garbage collection while modules load, then exempt them from it: they live as long as the process."""
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
 
-    plane = Plane(settings)
+
+def _run(call: Call, settings: Settings, ending: _Ending) -> int:
+    with _loading():
+        from fleetwarden.app.bootstrap import Plane
+        from fleetwarden.app.storage.data_dir import Announcement
+
+        plane = Plane(settings)
     announcement = Announcement(settings, plane.store, plane.clock)
     try:
         with _Serving(plane, settings, ending.wanted) as serving:
@@ -172,8 +185,9 @@ class _Serving:
         self._thread = Thread(target=self._serve, name="http", daemon=True)
 
     def __enter__(self) -> Self:
-        self._thread.start()
-        self._known.wait()
+        with _loading():
+            self._thread.start()
+            self._known.wait()
         if self.error is not None:
             raise self.error
         return self
@@ -280,6 +294,9 @@ def _lines(call: Call, plane: Plane, body: core.Status, wanted: Event) -> list[c
     moves = body["reconciler"] == "on"
     pause_s = POLL_S if len(names) <= LINES_MAX else LARGE_POLL_S
     for late in _rounds(plane, wanted, within_s=READY_WITHIN_S if moves else 0.0, pause_s=pause_s):
+        only_summary_left = len(reported) == LINES_MAX and not late
+        if only_summary_left and plane.store.read(lambda tx: tx.outbox.prepared("", after=0, limit=1)):
+            continue  # actions are still queued, and the status of a large fleet would slow them down
         fresh = _status(plane)
         services = list(fresh["services"])
         if fresh["last_pass_s"] is None and not late:

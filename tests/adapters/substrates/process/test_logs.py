@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -115,3 +116,25 @@ def test_twenty_thousand_lines_survive_rotation_under_writing(tmp_path: Path) ->
         assert len(numbers) >= 20_000 - 100 * turns
     finally:
         yard.close()
+
+
+def test_among_many_files_a_growing_one_is_checked_every_round_and_a_silent_one_at_the_next_sweep(tmp_path):
+    rotated = []
+
+    def rounds():
+        write(made.path("growing", 0), "x")
+        yield False
+        for name in ("growing", "silent"):
+            write(made.path(name, 0), "x" * 5000)
+        for _ in range(4):
+            yield False
+            rotated.append(sorted(path.name.partition("-")[0] for path in tmp_path.glob("*.log.1")))
+        yield True
+
+    script = rounds()
+    made = Logs(SimpleNamespace(wait=lambda *_: next(script)), tmp_path, bytes_max=4096, kept=3)
+    for index in range(101):
+        made.path("silent", index).touch()
+    made.watch()
+    made._thread.join()
+    assert rotated == [["growing"], ["growing"], ["growing"], ["growing", "silent"]]

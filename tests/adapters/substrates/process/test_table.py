@@ -7,7 +7,7 @@ import subprocess
 from fleetwarden.adapters.substrates.process import proc, slots
 from fleetwarden.adapters.substrates.process.table import ProcessIndex
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.fleet import ServiceStatus
+from fleetwarden.domain.fleet import HealthCheck, HealthKind, ServiceStatus
 from tests.adapters.substrates.process.yard import eventually, pid_of
 
 
@@ -86,3 +86,15 @@ def test_a_cached_inventory_notices_an_exit_a_duplicate_and_an_edited_file(yard,
 
     os.kill(pid_of(yard.see(web)), signal.SIGKILL)
     eventually(lambda: yard.see(web).status is ServiceStatus.DOWN, "the exit is found")
+
+
+def test_an_unchanged_service_is_observed_at_the_new_time_and_under_its_new_declaration(yard, monkeypatch):
+    monkeypatch.setattr(slots, "_SETTLED_NS", -(10**9))
+    web = yard.service()
+    assert yard.act(Kind.START, web).ok
+    eventually(lambda: yard.see(web).instances is yard.see(web).instances, "the description is reused")
+
+    assert yard.see(web).observed_at == yard.at
+    failing = HealthCheck(kind=HealthKind.COMMAND, command=("false",), start_grace_s=3600)
+    assert yard.see(yard.service(health=failing)).ready == 0
+    assert yard.see(web).ready == 1

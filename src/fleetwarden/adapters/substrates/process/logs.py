@@ -24,7 +24,8 @@ __all__ = ["Logs", "log_name"]
 
 log = structlog.get_logger(__name__)
 _CATCH_UP_ROUNDS_MAX = 10
-_RECOVER_EVERY = 5  # rounds of rotation
+_SWEEP_EVERY = 5  # rounds of rotation
+_FEW_FILES = 100  # up to this many are all checked in every round
 _CHUNK_BYTES = 1 << 20
 
 
@@ -36,7 +37,8 @@ class Logs:
     """Log files named `<service>-<index>.log` in one folder, with `.1` as the latest backup.
 
     A file over `bytes_max` (at least 1024) is rotated. Sizes are checked every `interval_s`, so a fast writer can
-    overshoot. `kept` (1 to 100) is the number of backups per instance.
+    overshoot. Among more than 100 files, those that had not grown at the last sweep wait for the next, every fifth
+    round. `kept` (1 to 100) is the number of backups per instance.
     """
 
     def __init__(
@@ -63,6 +65,8 @@ class Logs:
         self._closing = Event()
         self._lock = Lock()
         self._failing: set[str] = set()
+        self._sizes: dict[str, int] = {}  # by file name, at the last sweep
+        self._growing: list[str] = []
         self._thread: Thread | None = None
 
     def path(self, service: str, index: int) -> Path:
@@ -89,23 +93,33 @@ class Logs:
 
     def rotate(self) -> int:
         """Rotate oversized files and return the count. A failure is logged once and the file is skipped."""
-        rotated = 0
         try:
-            with os.scandir(self.folder) as entries:
-                files = [entry for entry in entries if entry.name.endswith(".log")]
+            names = [name for name in os.listdir(self.folder) if name.endswith(".log")]  # noqa: PTH208 - Path is slower
         except OSError:  # no folder yet, or descriptors are exhausted
             return 0
-        for file in files:
+        before, sizes = self._sizes, self._check(names)
+        oversized = {name for name, size in sizes.items() if size > self._bytes_max}
+        self._growing = [name for name, size in sizes.items() if size != before.get(name, 0) or name in oversized]
+        self._sizes = sizes
+        return len(oversized)
+
+    def _check(self, names: Iterable[str]) -> dict[str, int]:
+        """Rotate these files if they are oversized. Return the sizes that they had, omitting failures."""
+        sizes, folder = {}, str(self.folder)
+        for name in names:
             try:
-                if file.stat().st_size > self._bytes_max:
-                    self._rotate(Path(file))
-                    rotated += 1
-                self._failing.discard(file.name)
+                size = os.stat(f"{folder}/{name}").st_size  # noqa: PTH116 - Path would triple the cost of this loop
+                if size > self._bytes_max:
+                    self._rotate(self.folder / name)
+                sizes[name] = size
+                self._failing.discard(name)
+            except FileNotFoundError:
+                continue
             except OSError as error:
-                if file.name not in self._failing:
-                    log.warning("log not rotated", file=file.name, error=str(error))
-                self._failing.add(file.name)
-        return rotated
+                if name not in self._failing:
+                    log.warning("log not rotated", file=name, error=str(error))
+                self._failing.add(name)
+        return sizes
 
     def recover_deleted(self) -> None:
         """Move output out of deleted log files, which would grow unseen for as long as their process runs."""
@@ -125,9 +139,13 @@ class Logs:
         rounds = 0
         while not self._clock.wait(self._closing, self._interval_s):
             rounds += 1
-            if rounds % _RECOVER_EVERY == 0:
+            sweep = rounds % _SWEEP_EVERY == 0
+            if sweep:
                 self.recover_deleted()
-            self.rotate()
+            if sweep or len(self._sizes) <= _FEW_FILES:
+                self.rotate()
+            else:
+                self._check(self._growing)
 
     def _rotate(self, path: Path) -> None:
         """Install the backup before truncating, so that a crash duplicates lines instead of losing them."""

@@ -70,6 +70,7 @@ class ProcessObserver:
         self._lock = Lock()
         self._memories: dict[ProcessId, ProbeHistory] = {}
         self._asked: dict[ProcessId, _Asked] = {}
+        self._steady: dict[str, tuple[Inventory, Service, ObservedService]] = {}
         self._since: dict[str, tuple[ServiceStatus, Micros, Micros | None]] = {}
 
     def close(self) -> None:
@@ -87,7 +88,7 @@ class ProcessObserver:
         taken = [(service, spec, inventories[service.name]) for service, spec in local]
         pending = [probe for service, spec, inventory in taken for probe in self._ask_all(service, spec, inventory, at)]
         self._await(pending)
-        return {service.name: self._answer(service, spec, inventory, at) for service, spec, inventory in taken}
+        return {service.name: self._observed(service, spec, inventory, at) for service, spec, inventory in taken}
 
     def _is_here(self, spec: ProcessSpec) -> bool:
         return spec.host in ("", self._supervisor.host)
@@ -133,6 +134,20 @@ class ProcessObserver:
         self._memories[process] = self._memories.pop(process, ProbeHistory()).after(probed, asked.at)
         while len(self._memories) > _MEMORIES_MAX:
             self._memories.pop(next(iter(self._memories)))
+
+    def _observed(self, service: Service, spec: ProcessSpec, inventory: Inventory, at: Micros) -> ObservedService:
+        """Describe a service, reusing the last description if the inventory just taken and the declaration are equal.
+
+        Only a service without probes and dead slots is described by those two alone.
+        """
+        steady = self._steady.get(service.name)
+        if steady is not None and steady[0] is inventory and (steady[1] is service or steady[1] == service):
+            since = self._status_since(service.name, steady[2].status, at)
+            return msgspec.structs.replace(steady[2], observed_at=at, since=since)
+        observed = self._answer(service, spec, inventory, at)
+        if spec.health.kind is HealthKind.ALIVE and all(slot.leader for slot in inventory.slots):
+            self._steady[service.name] = inventory, service, observed
+        return observed
 
     def _answer(self, service: Service, spec: ProcessSpec, inventory: Inventory, at: Micros) -> ObservedService:
         first: list[ObservedInstance] = []

@@ -30,6 +30,7 @@ _FORMAT = 1
 _EMPTIED = "emptied.json"
 _HELD_S = 10.0  # writing a few small files takes milliseconds
 _HELD_STEP_S = 0.005
+_LOCKS = 64  # striped by service, so that one service's fsync does not delay the others
 _SETTLED_NS = 2_000_000_000  # timestamps are coarse, so a younger file could change again without a new one
 _Stamp = tuple[int, int, int]  # change time, inode and size
 R = TypeVar("R", bound="SlotRecord | Emptied")
@@ -123,7 +124,7 @@ class SlotFiles:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self._lock = Lock()
+        self._locks = [Lock() for _ in range(_LOCKS)]
         self._cache: dict[str, tuple[list[str], list[_Stamp | None], ServiceFiles]] = {}
 
     def services(self) -> tuple[str, ...]:
@@ -221,7 +222,7 @@ class SlotFiles:
     def _alone(self, service: str) -> Iterator[None]:
         """Lock the service's folder for writing, and sync it afterwards."""
         folder = self.folder / service
-        with self._lock:
+        with self._locks[hash(service) % _LOCKS]:
             try:
                 if not folder.is_dir():
                     folder.mkdir(mode=0o750, parents=True, exist_ok=True)
