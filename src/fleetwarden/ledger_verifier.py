@@ -22,6 +22,7 @@ import sqlite3
 import sys
 import zlib
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -73,18 +74,27 @@ def archive_name(number: int, seal_digest: str) -> str:
     return f"ledger-{number:012d}-{seal_digest[-12:]}.jsonl.gz"
 
 
-def _archived_items(folder: Path, newest: str) -> Iterator[Item]:
-    """The items of the archive up to the file `newest`, oldest first. Each file names the one that it follows."""
-    names: dict[str, None] = {}
+def _archive_files(folder: Path, newest: str) -> list[Path]:
+    """The files of the archive up to `newest`, oldest first. Each names the one that it follows."""
+    files: dict[Path, None] = {}
     name: str | None = newest
-    while name is not None and name not in names:
-        names[name] = None
-        with gzip.open(folder / Path(name).name) as file:
-            name = json.loads(file.readline())["follows"]
-    for name in reversed(names):
-        with gzip.open(folder / Path(name).name) as file:
-            file.readline()
-            yield from map(json.loads, file)
+    while name is not None and (file := folder / Path(name).name) not in files:
+        files[file] = None
+        with _reading(file) as items:
+            name = next(items)["follows"]
+    return list(reversed(files))
+
+
+@contextmanager
+def _reading(file: Path) -> Iterator[Iterator[Item]]:
+    """Yield an archive file's items. Raises ValueError, naming the file, if it or one of them is unreadable."""
+    try:
+        with gzip.open(file) as lines:
+            yield map(json.loads, lines)
+    except FileNotFoundError as error:
+        raise ValueError(f"{error}; name its folder with --archive") from error
+    except (OSError, EOFError, StopIteration, KeyError, TypeError, ValueError, zlib.error) as error:
+        raise ValueError(f"{file} is damaged ({str(error) or 'it is empty'}); restore it from a backup") from error
 
 
 class Report:
@@ -94,6 +104,7 @@ class Report:
         self.sealed = self.seals = self.texts = self.checkpoints = self.unsigned = self.faults = 0
         self.archived = self.unchecked = 0
         self.told: list[str] = []
+        self.damaged: list[str] = []  # archive files in which faults were found
         self.tail: list[tuple[str, int]] = []
         self.newest = ""
 
@@ -111,7 +122,7 @@ class Report:
         tail = [{"kind": kind, "number": ref} for kind, ref in self.tail]
         counted = {name: getattr(self, name) for name in ("sealed", "seals", "texts", "checkpoints", "unsigned")}
         if self.archived:
-            counted |= {"archived": self.archived, "unchecked": self.unchecked}
+            counted |= {"archived": self.archived, "unchecked": self.unchecked, "damaged": self.damaged}
         return {"sound": self.sound, **counted, "newest": self.newest, "tail": tail, "faults": self.told}
 
     def words(self) -> list[str]:
@@ -121,6 +132,8 @@ class Report:
         lines += [f"  {fault}" for fault in self.told]
         if self.faults > len(self.told):
             lines.append(f"  and {self.faults - len(self.told)} more")
+        if self.damaged:
+            lines.append(f"archive files with faults: {', '.join(self.damaged)}")
         if self.archived:
             lines.append(f"{self.archived} rows are archived" + (" and were not checked" if self.unchecked else ""))
         unsigned = f", {self.unsigned} of them without a signature check: no key" if self.unsigned else ""
@@ -195,8 +208,7 @@ class Verifier:
         problem = "" if self._without_archive else self._read_archive(item)
         if problem:
             self._report.fault(
-                f"the archive of positions 1 to {item['last']} {problem}; "
-                "name its folder with --archive, or skip it with --without-archive"
+                f"the archive of positions 1 to {item['last']} {problem}, or skip it with --without-archive"
             )
         if problem or self._without_archive:
             self._report.unchecked, self._unchecked_seals = item["last"], item["number"] - 1
@@ -208,20 +220,29 @@ class Verifier:
     def _read_archive(self, last: Item) -> str:
         """Verify the archived entries and seals. Return why that was impossible, if it was."""
         if self._archive is None:
-            return "was not given"
+            return "was not given; name its folder with --archive"
         try:
-            for item in _archived_items(self._archive, archive_name(last["number"], last["digest"])):
-                if item["type"] == "seal":
-                    self._take_seal(item)
-                    continue
-                self._take_entry(item, remember=False)
-                if self._retained.get(item["position"]) == self._leaves[-1]:
-                    del self._retained[item["position"]]
-        except (OSError, EOFError, KeyError, TypeError, ValueError, zlib.error) as error:
+            for file in _archive_files(self._archive, archive_name(last["number"], last["digest"])):
+                faults = self._report.faults
+                with _reading(file) as items:
+                    next(items)
+                    for item in items:
+                        self._archived_item(item)
+                if self._report.faults > faults:
+                    self._report.damaged.append(file.name)
+        except (TypeError, ValueError) as error:
             return f"cannot be read: {error}"
         if self._leaves or self._seal != {**last, "type": "seal"}:
             self._report.fault(f"the archive does not end with seal {last['number']} of the store")
         return ""
+
+    def _archived_item(self, item: Item) -> None:
+        if item["type"] == "seal":
+            self._take_seal(item)
+            return
+        self._take_entry(item, remember=False)
+        if self._retained.get(item["position"]) == self._leaves[-1]:
+            del self._retained[item["position"]]
 
     def _take_entry(self, item: Item, *, remember: bool = True) -> None:
         position, kind, ref, recorded_digest = item["position"], item["kind"], item["ref"], item["digest"]

@@ -33,6 +33,12 @@ class Retention(Protocol):
     def delete(self, table: str, before: Micros, ids: Sequence[int]) -> int:
         """Delete those of the rows that are still expired, with their dependent rows, and return their number."""
 
+    def sweep(self, before: Micros, *, limit: int) -> int:
+        """Delete up to `limit` each of stale pushed samples and replaced registry texts, and return their number.
+
+        The caller holds the admission lock, under which texts are stored.
+        """
+
 
 class LedgerArchive(Protocol):
     """Durable storage for sealed ranges, outside the store."""

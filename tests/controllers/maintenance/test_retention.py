@@ -7,17 +7,24 @@ import subprocess
 import sys
 import time
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
 
 from fleetwarden import ledger_verifier
+from fleetwarden.adapters.files.archive import ArchiveFolder
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings
+from fleetwarden.app.storage.operations import Storage
+from fleetwarden.controllers.maintenance.retention import DAY, RetentionController
 from fleetwarden.controllers.state import versions, watch_start
+from fleetwarden.controllers.state.config_snapshots import file_fact, last_good_registry
 from fleetwarden.domain.errors import Conflict
+from fleetwarden.domain.signals.attestation import SentSample
+from fleetwarden.domain.signals.model import Aggregation, SignalKind
 from fleetwarden.ports.stores import Page
 from fleetwarden.store import schema
 from fleetwarden.store.backup.postgresql import load
@@ -25,6 +32,7 @@ from fleetwarden.store.repositories.audit.retention import HISTORY_KEPT
 from fleetwarden.store.sql.statements import Statement
 from fleetwarden.testing import FakeClock, FakeIds, FakeSignals, FakeSubstrate
 from tests.conftest import DEPTH
+from tests.controllers.scaling import Scaling, scaled
 
 DEMO = Path(__file__).parents[3] / "examples" / "01-quickstart"
 DAY_S = 86_400
@@ -230,7 +238,158 @@ def test_a_missing_archive_is_a_fault_unless_it_is_skipped(archived):
 def test_a_changed_archive_is_detected(archived):
     [file] = (archived.data / "archive").iterdir()
     file.write_bytes(gzip.compress(gzip.decompress(file.read_bytes()).replace(b'"clumsy"', b'"nimble"', 1)))
-    assert "was changed" in archived.verify().told[0]
+    report = archived.verify()
+    assert "was changed" in report.told[0]
+    assert file.name in "\n".join(report.words())
+
+
+DAMAGE = {
+    "truncated": lambda content: content[: len(content) // 2],
+    "without its checksum": lambda content: content[:-4],
+    "empty": lambda _: b"",
+    "not compressed": gzip.decompress,
+    "without its last seal": lambda content: without(content, -1),
+    "without a row": lambda content: without(content, 2),
+    "without its header": lambda content: without(content, 0),
+}
+
+
+def without(content, number):
+    lines = gzip.decompress(content).splitlines(keepends=True)
+    del lines[number]
+    return gzip.compress(b"".join(lines))
+
+
+def test_any_damage_to_any_archive_file_is_a_fault(archived):
+    archived.clock.advance(8 * DAY_S)
+    archived.tick("retention")
+    files = sorted((archived.data / "archive").iterdir())
+    assert len(files) == 2
+    for file in files:
+        content = file.read_bytes()
+        for name, damage in DAMAGE.items():
+            file.write_bytes(damage(content))
+            report = archived.verify()
+            assert not report.sound, name
+            assert name == "without its last seal" or file.name in "\n".join(report.words()), name
+        file.write_bytes(content)
+    assert archived.verify().told == []
+
+
+def test_the_partial_file_of_a_crash_is_removed(archived):
+    leftover = archived.data / "archive" / ".ledger-000000000001-0123456789ab.jsonl.gz.7"
+    leftover.touch()
+    archived.clock.advance(8 * DAY_S)
+    archived.tick("retention")
+    assert not leftover.exists()
+
+
+@pytest.mark.parametrize("database", ["sqlite", pytest.param("postgresql", marks=pytest.mark.needs("postgresql"))])
+def test_a_pruned_store_is_backed_up_and_restored_with_its_archive(tmp_path, request, database):
+    clock = FakeClock(int(time.time() - 60 * DAY_S) * 1_000_000)
+    with closing(Demo(tmp_path, clock=clock)) as demo:
+        demo.propose("restart_service", "load", key="once")
+        for pause_days in (9, 0):
+            demo.days(2)
+            clock.advance(pause_days * DAY_S)
+        Storage(demo.plane.settings, clock).back_up(tmp_path / "backup")
+        archived_then = demo.verify().archived
+        clock.advance(9 * DAY_S)
+        demo.days(1)  # the archive moves past the backup
+        assert demo.verify().archived > archived_then > 0
+    environment = {"FLEET_STORE_URL": f"sqlite:///{demo.data / 'fleetwarden.db'}"}
+    if database == "postgresql":
+        server = request.getfixturevalue("postgresql")
+        environment = {"FLEET_STORE_URL": server.url(server.database())}
+    Storage(load_settings(demo.config, demo.environment | environment), clock).restore(
+        tmp_path / "backup", replace=True
+    )
+    with closing(Demo(tmp_path, clock=clock, **environment)) as restored:
+        report = restored.verify()
+        assert (report.told, report.archived) == ([], archived_then)
+        restored.tick("ledger_sealer")
+        restored.tick("retention")
+        report = restored.verify()
+        assert (report.told, report.archived > archived_then) == ([], True)
+        decisions = restored.rows()["decisions"]
+        assert restored.propose("restart_service", "load", key="once")
+        assert restored.rows()["decisions"] == decisions
+
+
+def prune_all(bench, folder):
+    """Prune as if everything stored so far were older than the retention."""
+    controller = RetentionController(bench.store, bench.files, ArchiveFolder(folder), bench.wakes, kept=DAY)
+    bench.clock.advance(1)
+    bench.store.transact("seal", lambda tx: tx.ledger.seal(1000))
+    before = bench.store.read(lambda tx: tx.now()) + DAY
+    controller._cutoff = lambda _: before
+    controller.run(None)
+
+
+def test_ended_tokens_freezes_and_stale_samples_are_deleted(bench, tmp_path):
+    def fill(tx):
+        for name, person, role in [
+            ("revoked", "ci", "operator"),
+            ("admin", "ci", "admin"),
+            ("live", "ci", "viewer"),
+            ("only", "Kim", "viewer"),
+            ("newest", "ci", "viewer"),
+        ]:
+            tx.tokens.add(name=name, secret_digest=name, roles=(role,), person=person)
+        for name in ("revoked", "admin", "only"):
+            tx.tokens.revoke(name)
+        for reason, until in (("expired", tx.now() + 1), ("standing", None), ("newest", None)):
+            tx.freezes.add(owner="test", reason=reason, until=until)
+        for source, days in (("ended", 0), ("running", 2)):
+            fields = {"kind": SignalKind.QUEUE, "value": 1, "aggregation": Aggregation.FLEET_TOTAL, "unit": "jobs"}
+            tx.pushed.put(SentSample(source=source, service="web", sampled_at=tx.now() + days * DAY, **fields))
+
+    bench.store.transact("fill", fill)
+    bench.clock.advance(1)
+    bench.store.transact("notify", lambda tx: [tx.freezes.told(freeze.seq) for freeze in tx.freezes.ended()])
+    prune_all(bench, tmp_path)
+    tokens, freezes, samples = bench.store.read(
+        lambda tx: (tx.tokens.all(), tx.freezes.list(Page()), tx.pushed.page(["web"], None, 9))
+    )
+    assert [token.name for token in tokens] == ["admin", "live", "only", "newest"]
+    assert [freeze.reason for freeze in freezes] == ["newest", "standing"]
+    assert [sample.source for sample in samples] == ["running"]
+
+
+def test_only_replaced_registry_texts_are_deleted(bench, tmp_path):
+    digests = {}
+    for body in ("replaced", "reverted to", "cited", "newest"):
+        for kind in ("registry", "policy"):
+            bench.clock.advance(1)
+            keep = partial(lambda tx, **text: tx.texts.keep(**text), kind=kind, name=kind, body=f"{kind} {body}")
+            digests[f"{kind} {body}"] = bench.store.transact("keep", keep)
+
+    def refer(tx):
+        tx.facts.put(file_fact("registry", "fleet.yml"), [digests["registry reverted to"]])
+        detail = {"kind": "registry", "digest": digests["registry cited"]}
+        tx.journal.write(topic="configuration", actor="plane", subject="registry", summary="in force", detail=detail)
+
+    bench.store.transact("refer", refer)
+    prune_all(bench, tmp_path)
+    deleted = bench.store.read(lambda tx: [body for body, digest in digests.items() if tx.texts.get(digest) is None])
+    assert deleted == ["registry replaced"]
+    assert bench.store.read(lambda tx: last_good_registry(tx, "fleet.yml")) == ["registry reverted to"]
+
+
+def test_a_kept_decision_keeps_the_abandoned_record_that_it_links(bench, tmp_path):
+    world = Scaling(bench, scaled(cooldown_s=0))
+    for value in (30, 40):
+        world.load(value)
+        world.tick()
+        bench.look()
+        bench.store.transact("lapse", lambda tx: tx.outbox.abandon(tx.outbox.open_of("web").seq, "expired"))
+        bench.look()
+        bench.act()
+    assert world.count() == 4
+    prune_all(bench, tmp_path)
+    decisions = bench.decisions()
+    assert len(decisions) == 2
+    assert all(bench.store.read(lambda tx: [tx.outbox.get(decision.action_seq) for decision in decisions]))
 
 
 @pytest.mark.parametrize("with_digest", [False, True])

@@ -60,7 +60,7 @@ def migrate(*arguments, **named):
 
 revisions.migrate = migrate
 if where == "backup":
-    backups._to_disk = lambda path: end()
+    backups.fsync_path = lambda path: end()
 settings = load_settings(folder, {"FLEET_DATA_DIR": str(folder / "data"), "FLEET_STORE_URL": url})
 Storage(settings, FakeClock()).open()
 """

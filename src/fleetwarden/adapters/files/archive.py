@@ -5,9 +5,11 @@ from __future__ import annotations
 import contextlib
 import gzip
 import os
+import secrets
 from collections.abc import Iterable
 from pathlib import Path
 
+from fleetwarden._fsync import fsync_path
 from fleetwarden.domain.errors import StoreUnavailable
 from fleetwarden.domain.identifiers import canonical_json
 from fleetwarden.domain.ledger import FORMAT, Seal
@@ -25,7 +27,7 @@ class ArchiveFolder:
 
     def write(self, previous: Seal | None, last: Seal, items: Iterable[LedgerItem]) -> None:
         file = self._folder / archive_name(last.number, last.digest)
-        partial = file.with_name(f".{file.name}.{os.getpid()}")
+        partial = file.with_name(f".{file.name}.{secrets.token_hex(8)}")  # planes in containers share one pid
         follows = None if previous is None else archive_name(previous.number, previous.digest)
         try:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -37,8 +39,11 @@ class ArchiveFolder:
                 output.flush()
                 os.fsync(output.fileno())
             partial.replace(file)
-            _sync(self._folder)
-            _sync(self._folder.parent)
+            fsync_path(self._folder)
+            fsync_path(self._folder.parent)
+            for leftover in self._folder.glob(".ledger-*.jsonl.gz.*"):  # of a crash; a live writer would try again
+                with contextlib.suppress(OSError):
+                    leftover.unlink()
         except OSError as error:
             raise StoreUnavailable(
                 f"the ledger archive {file} cannot be written: {error.strerror}",
@@ -47,11 +52,3 @@ class ArchiveFolder:
         finally:
             with contextlib.suppress(OSError):
                 partial.unlink()
-
-
-def _sync(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

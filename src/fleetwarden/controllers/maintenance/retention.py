@@ -83,6 +83,11 @@ class RetentionController:
                 if len(ids) < PAGE:
                     break
                 after = ids[-1]
+        while deleted < PAGE * PAGES_MAX:
+            swept = self._store.transact("prune", partial(_sweep, fence=fence, before=before))
+            deleted += swept
+            if swept < PAGE:
+                break
         return deleted
 
 
@@ -104,6 +109,13 @@ def _mark(tx: Tx, fence: LeaseFence | None, seal: Seal) -> None:
 
 def _expired(tx: Tx, table: str, before: Micros, after: int) -> list[int]:
     return list(tx.retention.expired(table, before, after=after, limit=PAGE))
+
+
+def _sweep(tx: Tx, fence: LeaseFence | None, before: Micros) -> int:
+    tx.lock_admission(exclusive=True)
+    if fence is not None:
+        tx.leases.check(fence)
+    return tx.retention.sweep(before, limit=PAGE)
 
 
 def _delete(tx: Tx, fence: LeaseFence | None, table: str, before: Micros, ids: list[int]) -> int:

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import msgspec
 
+from fleetwarden._fsync import fsync_path
 from fleetwarden.domain.errors import Conflict, Misconfigured, StoreUnavailable
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
@@ -78,9 +79,9 @@ def _written(
             fill(target, fresh)
             target.execute("PRAGMA journal_mode = DELETE")  # no WAL or shared-memory files
             manifest = _sealed(target, file, version=version, source=source, at=at)
-        _to_disk(fresh)
+        fsync_path(fresh)
         fresh.replace(file)
-        _to_disk(file.parent)
+        fsync_path(file.parent)
     except BaseException as error:
         for path in (fresh, file):
             with suppress(OSError):
@@ -143,11 +144,3 @@ def _checked(connection: sqlite3.Connection, file: Path) -> Manifest:
     if mismatches:
         raise StoreUnavailable(f"{file} is not what was backed up: {'; '.join(mismatches)}", hint="take another backup")
     return manifest
-
-
-def _to_disk(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from pathlib import Path
 
+from fleetwarden._fsync import fsync_path
 from fleetwarden.domain.errors import Conflict, FleetError, Misconfigured, StoreUnavailable
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.system import Clock
@@ -113,7 +114,7 @@ def restore_sqlite(
             scratch.replace(database)
         finally:
             _remove(scratch)
-        _folder_to_disk(database)
+        fsync_path(database.parent)
         return manifest
     finally:
         ownership.release()
@@ -179,14 +180,6 @@ def _set_aside(database: Path, kept: Path) -> None:
 def _remove(scratch: Path) -> None:
     for path in (scratch, *(scratch.with_name(scratch.name + end) for end in _COMPANIONS), lock_path(scratch)):
         path.unlink(missing_ok=True)
-
-
-def _folder_to_disk(file: Path) -> None:
-    descriptor = os.open(file.parent, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def move_to_postgresql(

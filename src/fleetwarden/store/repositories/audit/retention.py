@@ -137,10 +137,46 @@ def _actions() -> _Rule:
         _old(_O.c.finished_at),
         one_of(_O.c.state, "succeeded", "failed", "simulated", "abandoned"),
         _superseded(_O, "target", "kind", "state"),
+        ~_superseded(_O, "decision_seq"),  # a decision links its first record, and stays as long as its last one
         _unreferenced(_O.c.seq, schema.intents.c.action_seq, _W.c.action_seq, schema.ran_versions.c.action_seq),
         _exists(own, own.c.seq == _O.c.decision_seq, _obsolete(own)),
         sa.or_(_O.c.approval_seq.is_(None), _no_needed_decision(_O.c.approval_seq, _O)),
         children=[(executions, executions.c.action_seq == _O.c.seq), _events_of(_O, "action")],
+    )
+
+
+def _tokens() -> _Rule:
+    """Admin tokens stay, or a revoked secret in the settings would be valid again. So does each person's spelling."""
+    tokens = schema.tokens
+    return _Rule(
+        tokens,
+        sa.or_(_old(tokens.c.revoked_at), _old(tokens.c.expires_at)),
+        ~_contains(tokens.c.roles, sa.literal_column("'admin'", sa.Text())),
+        _superseded(tokens, "person"),
+    )
+
+
+def _contains(column: sa.ColumnElement[str], part: sa.ColumnElement[str]) -> Condition:
+    """LIKE would need a percent sign, which the two drivers quote differently."""
+    return sa.func.replace(column, part, sa.literal_column("''")) != column
+
+
+def _sweeps() -> Sequence[Statement]:
+    """Bounded deletes for the tables without a sequence number: stale pushed samples and replaced registry texts."""
+    samples, texts, facts, journal = schema.pushed_samples, schema.texts, schema.facts, schema.journal
+    stale, text, later = samples.alias(), texts.alias(), texts.alias()
+    key = [column.name for column in samples.primary_key]
+    stale_keys = sa.select(*(stale.c[name] for name in key)).where(_old(stale.c.sampled_at)).limit(param("limit"))
+    replaced = sa.select(text.c.digest).where(
+        one_of(text.c.kind, "registry"),
+        _exists(later, later.c.name == text.c.name, later.c.at > text.c.at, _old(later.c.at)),
+        ~_exists(facts, _contains(facts.c.value, text.c.digest)),  # in force, or the fallback for an invalid file
+        ~_exists(journal, one_of(journal.c.topic, "configuration"), _contains(journal.c.detail, text.c.digest)),
+    )
+    stale_samples = sa.tuple_(*samples.primary_key).in_(stale_keys), _old(samples.c.sampled_at)
+    return (
+        Statement(sa.delete(samples).where(*stale_samples).returning(samples.c.source)),
+        Statement(sa.delete(texts).where(texts.c.digest.in_(replaced.limit(param("limit")))).returning(texts.c.digest)),
     )
 
 
@@ -152,7 +188,12 @@ def _rules() -> Sequence[_Rule]:
     return (
         _ended(schema.reports, "at"),
         _ended(work, "updated_at", also=[one_of(work.c.state, "done", "dead")]),
-        _ended(freezes, "lifted_at", also=[_unreferenced(freezes.c.seq, schema.epochs.c.freeze_seq)]),
+        _Rule(
+            freezes,
+            sa.or_(_old(freezes.c.lifted_at), _old(freezes.c.told_at)),  # lifted, or expired and notified
+            _unreferenced(freezes.c.seq, schema.epochs.c.freeze_seq),
+        ),
+        _tokens(),
         _ended(schema.service_overrides, "ended_at", "service"),
         _ended(
             schema.foreign_changes,
@@ -186,6 +227,7 @@ def _rules() -> Sequence[_Rule]:
 
 
 _RULES = {rule.table.name: rule for rule in _rules()}
+_SWEEPS = _sweeps()
 _SEAL_AT = Statement(sa.select(*_S.c).where(_S.c.last == param("last")))
 _FIRST_SINCE = Statement(
     sa.select(*_S.c).where(_S.c.last > param("after"), _S.c.at >= param("at")).order_by(_S.c.last).limit(_number(1))
@@ -229,3 +271,6 @@ class StoredRetention:
         for statement in rule.deletes:
             session.change(statement, ids=session.array([str(seq) for (seq,) in confirmed]))
         return len(confirmed)
+
+    def sweep(self, before: Micros, *, limit: int) -> int:
+        return sum(len(self._session.change(statement, before=before, limit=limit)) for statement in _SWEEPS)
