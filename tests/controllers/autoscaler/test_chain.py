@@ -12,7 +12,7 @@ from fleetwarden.app.autoscaling.intents import Lineages
 from fleetwarden.ports.stores import Page
 from fleetwarden.store.sql.statements import Statement
 from tests.controllers.conftest import Bench
-from tests.controllers.scaling import Scaling
+from tests.controllers.scaling import Scaling, scaled
 
 REVISION = "evidence.facts.scaling.intent"
 DECISION_EDITS = [
@@ -51,7 +51,7 @@ def edit(bench: Bench, table: str, column: str, path: str, value: object) -> Non
 
 
 def scaled_until(bench: Bench, stage: str) -> Scaling:
-    world = Scaling(bench)
+    world = Scaling(bench, scaled(cooldown_s=0))
     world.load(45)
     for step in (world.tick, bench.look, bench.act)[: STAGES.index(stage) + 1]:
         step()
@@ -98,7 +98,7 @@ def test_a_new_revision_follows_a_rejected_chain(bench: Bench) -> None:
     world = scaled_until(bench, "prepared")
     edit(bench, "intents", "intent", "fence.token", 99)
     finish(bench)
-    world.round(120)
+    world.round()
     finish(bench)
     assert (world.states(), world.count()) == (["rejected", "verified"], 5)
     assert problems(bench, world.intents()[0].id) == []
