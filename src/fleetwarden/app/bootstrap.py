@@ -7,7 +7,7 @@ Deployments and tests can inject every part.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 import structlog
@@ -24,11 +24,11 @@ from fleetwarden.app.actions.proposals import ProposalOperations
 from fleetwarden.app.assembly import substrates
 from fleetwarden.app.assembly.components import Components
 from fleetwarden.app.assembly.observe_only import OBSERVATION, ObserveOnlyMode
-from fleetwarden.app.assembly.options import executor_limits, fleet_id, plane_facts, restore_last_good
+from fleetwarden.app.assembly.options import executor_limits, fleet_id, least_workers, plane_facts, restore_last_good
 from fleetwarden.app.auth import initial_token
 from fleetwarden.app.auth.identity import Caller, authenticate, authenticate_digest
 from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
-from fleetwarden.app.cluster import cluster_peers_of
+from fleetwarden.app.cluster import cluster_peers_of, require_shardable
 from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.context import ComponentContext
 from fleetwarden.app.diagnostics.checks import Diagnosis
@@ -57,6 +57,8 @@ from fleetwarden.controllers.approvals import WORK_KIND as APPROVED_ACTION
 from fleetwarden.controllers.approvals import ApprovalService
 from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
 from fleetwarden.controllers.cluster.publisher import published_elsewhere
+from fleetwarden.controllers.cluster.worker_pool import CADENCE as TOPOLOGY
+from fleetwarden.controllers.cluster.worker_pool import WorkerPoolSizer
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.execution.executor import Executor
 from fleetwarden.controllers.execution.recovery import Recovery
@@ -80,7 +82,7 @@ from fleetwarden.controllers.runtime.readiness import Readiness
 from fleetwarden.controllers.runtime.scheduler import Loop, Subscription
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Worker
-from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence
+from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, OutboxRecord
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.health import FleetHealthEvidence
@@ -121,6 +123,7 @@ class Plane:
         ids: IdSource | None = None,
         health: Callable[[], FleetHealthEvidence] | None = None,
     ) -> None:
+        require_shardable(settings, store)
         self.settings = settings
         self._health = health
         put, self._plugin_warnings = discovery.with_installed(injected(), settings.fleet_actuator)
@@ -148,8 +151,16 @@ class Plane:
             self.configuration = SelectedConfiguration(self.configuration, self.clock, settings.client_variables)
         self._admin_token = initial_token.watched(self.store, settings)
         self.neighbours = cluster_peers_of(
-            settings, self.clock, self.store, self.configuration, self.wakes, holder=self.holder, by_hand=self._by_hand
+            settings,
+            self.clock,
+            self.store,
+            self.configuration,
+            self.wakes,
+            holder=self.holder,
+            by_hand=self._by_hand,
+            hung=self._hung,
         )
+        self.shards = None if self.neighbours is None else self.neighbours.shards
         if self.neighbours is not None:
             self.configuration = self.neighbours.configuration
         self.push: ReconcileTrigger | None = None  # not available while the substrates are built
@@ -174,6 +185,9 @@ class Plane:
         self.acting = frozenset(name for name, actuator in served.items() if not actuator.simulates)
         self._build_controllers()
         self._build_operations()
+
+    def _hung(self) -> bool:
+        return self.loop.hung()
 
     def _bounded(self, actuator: FleetActuator) -> FleetActuator:
         return actuator if self._by_hand else DeadlineActuator(self.clock, actuator)
@@ -215,6 +229,7 @@ class Plane:
             capturing=self._capturing,
             holder=self.holder,
             limits=executor_limits(settings),
+            accepts=self._executes,
             host=host,
         )
         self.recovery = Recovery(
@@ -229,6 +244,9 @@ class Plane:
             judges=self._substrates.judges,
         )
         self._build_passes()
+
+    def _executes(self, record: OutboxRecord) -> bool:
+        return self.shards is None or self.shards.executes(record)
 
     def _build_passes(self) -> None:
         """Build the controllers that use the gate and the executor."""
@@ -268,7 +286,9 @@ class Plane:
         )
         self.provider: ScalingSignalProvider = self.autoscaling.sources.provider
         self.signals, self.lineages, self.shadows = self.autoscaling.operations()
-        self.push = ReconcileTrigger(self.clock, self.reconciler, self.wakes, self._reconciler_lease)
+        self.push = ReconcileTrigger(
+            self.clock, self.reconciler, self.wakes, self._reconciler_lease, self._publish_soon
+        )
         self.remedies = Components(self._context(self.push))
         self.messages = self.remedies.telling.views
         self.events = self.remedies.events.operations
@@ -286,7 +306,7 @@ class Plane:
             self.supervision,
             self._subscriptions(),
             holder=self.holder,
-            lease_ttl_s=settings.fleet_lease_ttl_s,
+            lease_ttl_s=settings.fleet_lease_ttl_s if shared is None else shared.ttl_s,
             heartbeat=None if shared is None else shared.heartbeat,
         )
 
@@ -316,6 +336,12 @@ class Plane:
 
     def _reconciler_lease(self) -> LeaseFence | None:
         return self.loop.lease(RECONCILER)
+
+    def _publish_soon(self, names: Collection[str]) -> None:
+        """The owner of a shard learns about this host's processes only from its published observations."""
+        services = self.configuration.current().last_good_fleet.services
+        if any(name in services and services[name].host for name in names):
+            self.wakes.wake(HOST_OBSERVER)
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
         """Return why no actuator here can execute the request, or None. Services on other hosts are not checked."""
@@ -349,10 +375,13 @@ class Plane:
             every.append(
                 Subscription(name=HOST_OBSERVER, interval_s=look_every_s, run=lambda _: publisher.run(), leased=False)
             )
-        every += self.autoscaling.subscriptions(self._pausing, lambda name: self.loop.states[name].took_s)
+            every += self.neighbours.subscriptions()
+        assigned = None if self.shards is None else self.shards.fence
+        every += self._worker_pool()
+        every += self.autoscaling.subscriptions(self._pausing, lambda name: self.loop.states[name].took_s, assigned)
         if settings.fleet_reconciler:
             interval = settings.fleet_reconciler_interval
-            every.append(Subscription(name=RECONCILER, interval_s=interval, run=self._reconcile))
+            every.append(Subscription(name=RECONCILER, interval_s=interval, run=self._reconcile, assigned=assigned))
             every.append(Subscription(name=PUSH, interval_s=1.0, run=self._pushed, leased=False, vital=False))
         else:
             observe_only = ObserveOnlyMode(
@@ -360,6 +389,21 @@ class Plane:
             )
             every += observe_only.subscriptions(settings.fleet_reconciler_interval if shared is None else None)
         return every
+
+    def _worker_pool(self) -> list[Subscription]:
+        """Return the pass that sizes the executor's pool, unless its size is fixed."""
+        least, most = least_workers(self.settings), self.settings.fleet_executor_threads
+        if least == most:
+            return []
+        host = "" if self.neighbours is None else self.neighbours.host
+        sizer = WorkerPoolSizer(
+            self.store, self.executor, self.wakes, self._executes, host=host, holder=self.holder, least=least, most=most
+        )
+
+        def run(_: LeaseFence | None) -> int | None:
+            return sizer.run() if self.loop.states[EXECUTOR].leader else None
+
+        return [Subscription(name=TOPOLOGY, interval_s=1.0, run=run, leased=False, vital=False)]
 
     def _pausing(self) -> bool:
         return self._ending or self.stopping.pausing()
@@ -459,6 +503,7 @@ class Plane:
             self._substrates.unmanaged,
             lambda: [warning for component in self.remedies.all for warning in component.warnings()] + silent(),
             scaling=self.autoscaling.views,
+            shards=self.shards,
         )
         self.metrics = Metrics(
             self.clock,
@@ -470,6 +515,8 @@ class Plane:
             self.autoscaling,
             self.messages,
             self.events.admission,
+            self.executor,
+            self.shards,
         )
         self.wishes = OverrideOperations(self.store, self.configuration, self.wakes)
         scaling = settings.fleet_autoscaler and settings.fleet_reconciler
@@ -478,7 +525,14 @@ class Plane:
         )
         self.planning = PlanOperations(self.reconciler, on=settings.fleet_reconciler)
         self.diagnosis = Diagnosis(
-            self.store, self.clock, self.supervision, self.loop.states, self.loop.leased, facts.fallbacks, silent
+            self.store,
+            self.clock,
+            self.supervision,
+            self.loop.states,
+            self.loop.leased,
+            facts.fallbacks,
+            silent,
+            self.shards,
         )
         self.trends = Trends(self.clock, self.configuration, self.fleet, self.autoscaling.standing)
         self.versions = VersionViews(self.store, self.configuration, self.fleet)

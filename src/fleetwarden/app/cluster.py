@@ -1,4 +1,4 @@
-"""Wiring for several planes on one store: hosts, placements, heartbeats and wake-ups.
+"""Wiring for several planes on one store: hosts, placements, shards, heartbeats and wake-ups.
 
 Not used on SQLite, where one process owns the file.
 """
@@ -9,32 +9,44 @@ import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+import structlog
+
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.controllers.autoscaler.trigger import NEWS
+from fleetwarden.controllers.cluster import shard_placement, shards
 from fleetwarden.controllers.cluster.placement import PlacedConfiguration
 from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
 from fleetwarden.controllers.cluster.publisher import Publisher
+from fleetwarden.controllers.cluster.shard_placement import ShardPlacement
+from fleetwarden.controllers.cluster.shards import ShardMember
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.runtime.heartbeat import Heartbeat
+from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.controllers.runtime.wakeups import Wakeups
-from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, rfc3339
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.planes import Bell
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock
-from fleetwarden.store.factory import open_wakeup_channel
+from fleetwarden.store.factory import limit_stalls, open_wakeup_channel, sqlite_path
 
-__all__ = ["LOOK_EVERY_S", "ClusterPeers", "cluster_peers_of", "folder_id"]
+__all__ = ["LOOK_EVERY_S", "ClusterPeers", "cluster_peers_of", "folder_id", "require_shardable"]
 
+log = structlog.get_logger(__name__)
 FOLDER_FILE = "host.id"
 LOOK_EVERY_S = 10.0  # maximum interval between host observations
+SHARDED_LEASE_SHARE = 0.8  # of FLEET_LEASE_TTL_S; the rest is left for reassigning a lost plane's shards
+SHARD_POLLS_PER_TTL = 20
 
 
 class ClusterPeers:
-    """A plane's cluster membership. `host` and `holder` identify this plane; `by_hand` disables its threads."""
+    """A plane's cluster membership. `host` and `holder` identify this plane; `by_hand` disables its threads.
+
+    `hung` says whether its controllers are stuck.
+    """
 
     def __init__(
         self,
@@ -46,12 +58,20 @@ class ClusterPeers:
         *,
         holder: str,
         by_hand: bool,
+        hung: Callable[[], bool] = lambda: False,
     ) -> None:
         self.host = settings.fleet_host
         self.configuration = PlacedConfiguration(configuration, store, host=self.host)
         self.configuration.learn()
         self.interval_s = min(settings.fleet_reconciler_interval, LOOK_EVERY_S)
-        self.heartbeat = None if by_hand else Heartbeat(store, wakes, holder=holder, ttl_s=settings.fleet_lease_ttl_s)
+        count = settings.fleet_shards
+        self.ttl_s = ttl_s = settings.fleet_lease_ttl_s * (SHARDED_LEASE_SHARE if count > 1 else 1.0)
+        self.heartbeat = None if by_hand else Heartbeat(store, wakes, holder=holder, ttl_s=ttl_s)
+        self.shards = (
+            ShardMember(store, wakes, holder=holder, count=count, ttl_s=ttl_s, hung=hung) if count > 1 else None
+        )
+        if not by_hand:
+            limit_stalls(store, ttl_s)
         self._settings = settings
         self._store = store
         self._wakes = wakes
@@ -81,6 +101,18 @@ class ClusterPeers:
             self._store, self.configuration, sightings, self._wakes, looked, host=self.host, holder=self._holder
         )
 
+    def subscriptions(self) -> list[Subscription]:
+        """Return the passes that keep and place shards, if there are any."""
+        member = self.shards
+        if member is None:
+            return []
+        placement = ShardPlacement(self._store, self._wakes, count=member.count, ttl_s=self.ttl_s)
+        poll_s = self._settings.fleet_lease_ttl_s / SHARD_POLLS_PER_TTL
+        return [
+            Subscription(name=shards.CADENCE, interval_s=poll_s, run=lambda _: member.run(), leased=False),
+            Subscription(name=shard_placement.CADENCE, interval_s=poll_s, run=placement.run, vital=False),
+        ]
+
     def start(self, controllers: Sequence[str]) -> None:
         """Start sending and receiving wake-ups for these controllers."""
         along = {RECONCILER: (HOST_OBSERVER,)}  # reconciling after an action needs a newer observation
@@ -89,6 +121,11 @@ class ClusterPeers:
             self._bell.start(self._wakes.heard)
 
     def close(self) -> None:
+        if self.shards is not None:
+            try:
+                self.shards.leave()
+            except FleetError as error:
+                log.warning("shards not released", error=str(error))
         if self._bell is not None:
             self._bell.close()
 
@@ -119,11 +156,30 @@ def cluster_peers_of(
     *,
     holder: str,
     by_hand: bool,
+    hung: Callable[[], bool] = lambda: False,
 ) -> ClusterPeers | None:
     """Return the cluster membership for a shared store, or None for SQLite."""
     if store.health().dialect != "postgresql":
         return None
-    return ClusterPeers(settings, clock, store, configuration, wakes, holder=holder, by_hand=by_hand)
+    return ClusterPeers(settings, clock, store, configuration, wakes, holder=holder, by_hand=by_hand, hung=hung)
+
+
+def require_shardable(settings: Settings, store: Store | None) -> None:
+    """Raise Misconfigured if FLEET_SHARDS could have no effect. `store` is an injected one, if any."""
+    if settings.fleet_shards == 1:
+        return
+    address = settings.store_address
+    on_sqlite = isinstance(address, str) and sqlite_path(address) is not None
+    if on_sqlite if store is None else store.health().dialect != "postgresql":
+        raise Misconfigured(
+            f"FLEET_SHARDS is {settings.fleet_shards}, but only one plane can use a SQLite store",
+            hint="set FLEET_STORE_URL to a PostgreSQL database, or unset FLEET_SHARDS",
+        )
+    if not settings.fleet_reconciler:
+        raise Misconfigured(
+            f"FLEET_SHARDS is {settings.fleet_shards}, but the reconciler is off",
+            hint="set FLEET_RECONCILER=1, or unset FLEET_SHARDS",
+        )
 
 
 def folder_id(folder: Path, fresh: str) -> str:

@@ -44,6 +44,7 @@ from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, IntentSta
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.planner import facts, still_needed, undecidable
+from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import DecisionDraft, Store, Tx, WorkDraft, WorkItem
 from fleetwarden.ports.system import IdSource
@@ -183,7 +184,8 @@ class ApprovalService:
         read = self._store.read(
             lambda tx: (tx.now(), tx.approvals.in_state(ApprovalState.PENDING, ApprovalState.GRANTED))
         )
-        due = [approval for approval in read[1] if approval.expires_at <= read[0]]
+        covered = covered_by(fence)
+        due = [approval for approval in read[1] if approval.expires_at <= read[0] and covered(approval.request.target)]
         return sum(self._expire(approval.seq, fence) for approval in due)
 
     def _expire(self, seq: int, fence: LeaseFence | None) -> int:
@@ -217,13 +219,15 @@ class ApprovalService:
 
     def review(self, configuration: Configuration, observation: Observation, fence: LeaseFence) -> None:
         """Decide pending approvals again, and withdraw those that policy or the fleet has made obsolete."""
-        freeze_file = configuration.freeze_file
+        freeze_file, covered = configuration.freeze_file, covered_by(fence)
 
         def obsolete(tx: Tx) -> list[tuple[ActionApproval, str, bool]]:
             context, found = PolicyContext(tx, freeze_file), []
             for approval in tx.approvals.in_state(ApprovalState.PENDING):
                 request = approval.request
                 if request.kind in PROPOSALS or executed_externally(request) or approval.created_at > observation.at:
+                    continue
+                if not covered(request.target):
                     continue
                 ruling = evaluate_policy(tx, configuration, freeze_file, request, standing=context)
                 if ruling.allows and request.source in (Source.AUTOSCALER, Source.DEPLOY_WATCH):
@@ -256,6 +260,7 @@ class ApprovalService:
         granted = self._store.read(lambda tx: tx.approvals.in_state(ApprovalState.GRANTED))
         # the requester claims those
         granted = [approval for approval in granted if not executed_externally(approval.request)]
+        granted = [approval for approval in granted if covered_by(fence)(approval.request.target)]
         granted = [approval for approval in granted if unready(approval.request.target) is None]
 
         def run(tx: Tx) -> int:

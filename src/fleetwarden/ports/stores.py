@@ -372,11 +372,17 @@ class Leases(Protocol):
     def acquire(self, cadence: str, shard: str, holder: str, ttl_us: Micros) -> LeaseFence | None:
         """Acquire a free or expired lease with token + 1, or extend (never shorten) our own. None if it is taken."""
 
+    def renew(self, cadence: str, holder: str, ttl_us: Micros) -> int:
+        """Extend the holder's leases of a cadence, also expired ones that nobody took, and return their number."""
+
     def release(self, fence: LeaseFence) -> None:
         """Release the lease if we still hold it."""
 
     def check(self, fence: LeaseFence) -> Micros:
-        """Lock the row (`FOR SHARE` on PostgreSQL) and return when it expires; raises Fenced if it is lost."""
+        """Lock the row (`FOR SHARE` on PostgreSQL) and return when it expires; raises Fenced if it is lost.
+
+        A joint fence (see `domain.sharding`) is lost with any of its leases.
+        """
 
     def void_all(self) -> int:
         """End every lease (SQLite at start: the file lock proves that no other holder lives).  Tokens keep growing."""

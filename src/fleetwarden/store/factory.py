@@ -21,7 +21,15 @@ if TYPE_CHECKING:
     from fleetwarden.store.postgresql.wakeups import PostgresqlWakeupChannel
     from fleetwarden.store.sqlite.engine import SqliteStore
 
-__all__ = ["LockHolder", "lock_holder", "open_store", "open_wakeup_channel", "require_capabilities", "sqlite_path"]
+__all__ = [
+    "LockHolder",
+    "limit_stalls",
+    "lock_holder",
+    "open_store",
+    "open_wakeup_channel",
+    "require_capabilities",
+    "sqlite_path",
+]
 
 _POSTGRESQL = ("postgresql://", "postgres://")
 _SQLITE = "sqlite:///"
@@ -110,6 +118,14 @@ def _open_postgresql(url: str | Callable[[], str], clock: Clock) -> PostgresqlSt
             f"the PostgreSQL driver is not installed ({error})", hint="pip install 'fleetwarden[postgres]'"
         ) from error
     return PostgresqlStore(url, clock)
+
+
+def limit_stalls(store: object, limit_s: float) -> None:
+    """Bound the time for which a stalled plane holds locks in a PostgreSQL store; see `PostgresqlStore`."""
+    from fleetwarden.store.postgresql.engine import PostgresqlStore
+
+    if isinstance(store, PostgresqlStore):
+        store.limit_stalls(limit_s)
 
 
 def open_wakeup_channel(url: str | Callable[[], str], clock: Clock, *, plane: str) -> PostgresqlWakeupChannel | None:

@@ -16,7 +16,7 @@ from fleetwarden.domain.policy.engine import SHIPPED
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
 
-__all__ = ["executor_limits", "fleet_id", "plane_facts", "restore_last_good"]
+__all__ = ["executor_limits", "fleet_id", "least_workers", "plane_facts", "restore_last_good"]
 
 
 def plane_facts(
@@ -45,6 +45,12 @@ def executor_limits(settings: Settings) -> ExecutorLimits:
         converge_s=settings.intent_converge_s,
         intents=intent_limits(settings),
     )
+
+
+def least_workers(settings: Settings) -> int:
+    """The smallest size of the executor's worker pool."""
+    most = settings.fleet_executor_threads
+    return settings.fleet_executor_threads_min or (max(1, most // 4) if settings.fleet_shards > 1 else most)
 
 
 def fleet_id(settings: Settings, store: Store, ids: IdSource) -> str:

@@ -111,8 +111,16 @@ class Autoscaling:
         """Return the signal, lineage and shadow report operations."""
         return self.signals, self.lineages, self.shadows
 
-    def subscriptions(self, stopping: Callable[[], bool], took_s: Callable[[str], float]) -> Sequence[Subscription]:
-        """Return the periodic passes, or none unless FLEET_AUTOSCALER is on. `took_s` gives a pass's last duration."""
+    def subscriptions(
+        self,
+        stopping: Callable[[], bool],
+        took_s: Callable[[str], float],
+        assigned: Callable[[], LeaseFence | None] | None = None,
+    ) -> Sequence[Subscription]:
+        """Return the periodic passes, or none unless FLEET_AUTOSCALER is on.
+
+        `took_s` gives a pass's last duration, and `assigned` the fence of this plane's shards.
+        """
         if not self.settings.fleet_autoscaler:
             return ()
 
@@ -123,7 +131,7 @@ class Autoscaling:
 
         interval = self.settings.fleet_autoscaler_interval
         return (
-            Subscription(name=CADENCE, interval_s=interval, run=tick),
+            Subscription(name=CADENCE, interval_s=interval, run=tick, assigned=assigned),
             Subscription(
                 name=REACTIVE,
                 interval_s=1.0,

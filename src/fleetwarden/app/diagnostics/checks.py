@@ -10,6 +10,7 @@ from typing import Literal, Protocol, TypeAlias, TypeVar
 
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.auth.rotation import OLD
+from fleetwarden.controllers.cluster.shards import ShardMember
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.scheduler import TickState
 from fleetwarden.domain.errors import FleetError
@@ -208,6 +209,7 @@ class Diagnosis:
         leased: Sequence[str],
         warnings: Sequence[str],
         silent_hosts: Callable[[], Sequence[str]],
+        shards: ShardMember | None = None,
     ) -> None:
         self._store = store
         self._clock = clock
@@ -216,6 +218,7 @@ class Diagnosis:
         self._leased = leased
         self._warnings = warnings
         self._silent_hosts = silent_hosts
+        self._shards = shards
 
     def examine(self, caller: Caller, of_services: Sequence[Finding] = ()) -> dict[str, JsonValue]:
         """Return all findings for the plane and its store, including passed checks."""
@@ -224,7 +227,7 @@ class Diagnosis:
             Finding(check="settings", level="warning", told=warning, hint="in the settings or the configuration folder")
             for warning in self._warnings
         ]
-        found = [*self._passes(), *self._held(), *self._dependencies(), *self._hosts(), *settings]
+        found = [*self._passes(), *self._held(), *self._dependencies(), *self._hosts(), *self._placement(), *settings]
         return plain([*examine_store(self._store, self._clock), *found, *of_services])
 
     def stalled(self) -> list[str]:
@@ -284,6 +287,17 @@ class Diagnosis:
             return []  # the store check reports this
         hint = "start that host's plane, or correct `host:` in fleet.yml"
         return [Finding(check="host", level="error", told=message, hint=hint) for message in silent]
+
+    def _placement(self) -> list[Finding]:
+        if self._shards is None:
+            return []
+        try:
+            problems = self._shards.warnings()
+        except FleetError:
+            return []  # the store check reports this
+        hint = "'fleetwarden status' shows the planes and their shards"
+        found = [Finding(check="shards", level="error", told=problem, hint=hint) for problem in problems]
+        return found or [Finding(check="shards", level="ok", told="every shard has an owner")]
 
     def _dependencies(self) -> list[Finding]:
         found = []

@@ -16,7 +16,9 @@ from prometheus_client.registry import CollectorRegistry
 import fleetwarden
 from fleetwarden.app.autoscaling.setup import Autoscaling
 from fleetwarden.app.notifications.operations import NotificationOperations
+from fleetwarden.controllers.cluster.shards import ShardMember
 from fleetwarden.controllers.events.queue import IngestQueue
+from fleetwarden.controllers.execution.executor import Executor
 from fleetwarden.controllers.observation.circuit_breaker import known_storms
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
@@ -42,6 +44,8 @@ NAMES = (
     "fleetwarden_controller_passes",
     "fleetwarden_controller_failures",
     "fleetwarden_controller_last_pass_seconds",
+    "fleetwarden_executor_workers",
+    "fleetwarden_shards_owned",
     "fleetwarden_services",
     "fleetwarden_service_replicas",
     "fleetwarden_approvals_waiting",
@@ -76,6 +80,8 @@ class Metrics:
         autoscaling: Autoscaling,
         messages: NotificationOperations,
         admission: IngestQueue,
+        executor: Executor,
+        shards: ShardMember | None,
     ) -> None:
         self._clock = clock
         self._store = store
@@ -86,6 +92,8 @@ class Metrics:
         self._autoscaling = autoscaling
         self._messages = messages
         self._admission = admission
+        self._executor = executor
+        self._shards = shards
         self.open_to_all = autoscaling.settings.fleet_metrics_open
         self._registry = CollectorRegistry(auto_describe=False)
         self._registry.register(self)
@@ -129,6 +137,11 @@ class Metrics:
         yield passes
         yield failures
         yield since
+        yield GaugeMetricFamily(
+            "fleetwarden_executor_workers", "Size of the worker pool.", value=self._executor.workers
+        )
+        owned = 0 if self._shards is None else self._shards.owned()
+        yield GaugeMetricFamily("fleetwarden_shards_owned", "Shards of this plane; 0 without sharding.", value=owned)
 
     def _of_services(self) -> Iterable[Metric]:
         services = self._configuration.current().last_good_fleet.services

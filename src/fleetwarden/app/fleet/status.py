@@ -19,6 +19,7 @@ from fleetwarden.app.fleet.circuit_breaker import storm_warnings
 from fleetwarden.app.responses import core
 from fleetwarden.app.responses.overrides import ForeignChange
 from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
+from fleetwarden.controllers.cluster.shards import ShardMember
 from fleetwarden.controllers.observation.circuit_breaker import known_storms
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
@@ -120,10 +121,12 @@ class FleetViews:
         unmanaged: Callable[[Collection[str]], Mapping[str, int]],
         neighbours: Callable[[], Sequence[str]] = tuple,
         scaling: ScalingViews | None = None,
+        shards: ShardMember | None = None,
     ) -> None:
         """`neighbours` supplies warnings about other hosts, and `scaling` the autoscaler status."""
         self._scaling = scaling or ScalingViews()
         self._neighbours = neighbours
+        self._shards = shards
         self._unmanaged = unmanaged
         self._clock = clock
         self._store = store
@@ -238,12 +241,13 @@ class FleetViews:
             message = f"no plane of host {host} is sending heartbeats, so no action is taken"
             return ReconcileStatus(code="host_silent", reason=message)
         tick = self._ticks.get(LEADING)
-        if tick is None or tick.leader or tick.last_ended is None:
+        if tick is None or (tick.leader and self._reconciler.covers(service.name)) or tick.last_ended is None:
             return self._reconciler.standing(service.name)
         now = converge(service, seen)
         if isinstance(now, NoAction):
             return ReconcileStatus(code=now.code, reason=now.reason)
-        return ReconcileStatus(code="leader_decides", reason=f"{now.reason}: the leader decides", kind=now.kind)
+        decider = "the leader" if self._shards is None else "the owner of its shard"
+        return ReconcileStatus(code="leader_decides", reason=f"{now.reason}: {decider} decides", kind=now.kind)
 
     def seen(self, name: str, now: Micros) -> ObservedService | None:
         """Return the service's last observation, unless it is stale."""
@@ -300,7 +304,7 @@ class FleetViews:
     def _status(self, names: Sequence[str] | None) -> core.Status:
         services, rows = self._rows(names)
         items = [self._service(service, rows) for service in services.values()]
-        health = self._health()
+        health, shards = self._health(), self._shards
         if (store := health.dependencies["store"]).status is HealthStatus.UNAVAILABLE:
             raise StoreUnavailable("; ".join(store.diagnostics))
         counts = {state: sum(1 for item in items if item["status"] == state) for state in map(str, ServiceStatus)}
@@ -322,6 +326,7 @@ class FleetViews:
             "policy": self._policy(),
             "warnings": [*storm_warnings(rows.storms), *self.warnings(health)],
             "controllers": {name: self._tick(state) for name, state in self._ticks.items()},
+            "shards": None if shards is None else {"count": shards.count, "planes": shards.placement()},
             "config_dir": self.facts.config_dir,
             "data_dir": self.facts.data_dir,
             "services": items,
@@ -401,6 +406,7 @@ class FleetViews:
             warnings.append("the policy allows people to approve their own requests")
         warnings += self._scaling.warnings(fleet, reconciler_on=self.facts.reconciler_on)
         warnings += self._neighbours()
+        warnings += [] if self._shards is None else self._shards.warnings()
         warnings += [f"{name}: {state.error}" for name, state in self._ticks.items() if state.error]
         warnings += [f"{name}: {state.late}" for name, state in self._ticks.items() if state.late]
         warnings += [

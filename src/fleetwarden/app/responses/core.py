@@ -396,6 +396,13 @@ class PolicyInShort(TypedDict):
     allow_self_approval: bool
 
 
+class Shards(TypedDict):
+    """The number of shards, and those of each live plane (`host:pid:id`)."""
+
+    count: int
+    planes: dict[str, list[int]]
+
+
 class Status(TypedDict):
     """Fleet status. Fields ending in `_s` are in seconds."""
 
@@ -416,6 +423,7 @@ class Status(TypedDict):
     policy: PolicyInShort
     warnings: list[str]
     controllers: dict[str, Json]
+    shards: Shards | None
     config_dir: str
     data_dir: str
     services: list[Service]

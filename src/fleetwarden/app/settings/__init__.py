@@ -40,6 +40,7 @@ from fleetwarden.app.settings.validators import ACTUATORS, WEAK_TOKEN_CHARACTERS
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.domain.parsing.env_file import parse_env
+from fleetwarden.domain.sharding import SHARDS_MAX
 
 __all__ = ["ACTUATORS", "ALIASES", "CLIENT_VARIABLES", "ENV_FILE", "Settings", "evidence_age_s", "load_settings"]
 
@@ -202,6 +203,22 @@ class Settings(
     )
     fleet_executor_threads: int = Field(
         default=8, ge=1, le=256, alias="FLEET_EXECUTOR_THREADS", description="Maximum concurrent substrate calls."
+    )
+    fleet_executor_threads_min: int | None = Field(
+        default=None,
+        ge=1,
+        le=256,
+        alias="FLEET_EXECUTOR_THREADS_MIN",
+        description="Size the [worker pool](../how-to/scale-out.md#worker-pools) by queue depth, from this number "
+        "up to `FLEET_EXECUTOR_THREADS`. Default: a quarter of that with shards, and otherwise a fixed size.",
+    )
+    fleet_shards: int = Field(
+        default=1,
+        ge=1,
+        le=SHARDS_MAX,
+        alias="FLEET_SHARDS",
+        description="Number of [shards](../how-to/scale-out.md) that the planes on PostgreSQL divide among them. "
+        "With 1, one plane leads and the others stand by.",
     )
     fence_gap_max_s: Finite = Field(
         default=2.0,
@@ -536,6 +553,10 @@ def _contradictions(settings: Settings, written: Mapping[str, _Written]) -> Iter
     yield from _below(
         settings, written, "DEPLOY_WATCH_POLL", "DEPLOY_WATCH_WINDOW", "a watch must probe before it ends"
     )
+    if (settings.fleet_executor_threads_min or 0) > settings.fleet_executor_threads:
+        yield written["FLEET_EXECUTOR_THREADS_MIN"].problem(
+            f"FLEET_EXECUTOR_THREADS_MIN is above FLEET_EXECUTOR_THREADS ({settings.fleet_executor_threads}): lower it"
+        )
     halves = ("FLEET_HTTP_TLS_CERT_FILE", "FLEET_HTTP_TLS_KEY_FILE")
     given = [name for name in halves if getattr(settings, ALIASES[name]) is not None]
     if len(given) == 1:

@@ -35,6 +35,9 @@ def show_status(screen: Screen, body: core.Status) -> None:
     """Print the fleet's status."""
     now = parsed(body.get("at"))
     screen.line(first_line(body), indent=2)
+    if shards := body.get("shards"):
+        owned = [f"{plane.rsplit(':', 2)[0]} {len(numbers)}" for plane, numbers in shards["planes"].items()]
+        screen.line(f"  {shards['count']} shards: {', '.join(owned) or 'no plane has joined'}", indent=4)
     for freeze in body.get("freezes") or ():
         screen.line(f"  {freeze_words(freeze, shown(freeze.get('until'), now))}", indent=4, tone="warn")
     if body.get("freeze_file"):

@@ -8,7 +8,7 @@ one. Every unscaled service gets a reason, and one service's fault does not affe
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from threading import Lock
 
 import msgspec
@@ -35,6 +35,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.health import trouble
 from fleetwarden.domain.identifiers import Micros, plain
+from fleetwarden.domain.sharding import covered_by
 from fleetwarden.domain.signals.model import NoSample, Pair, Reading, Sample, SampleFault
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import ScalingSignalProvider
@@ -94,7 +95,7 @@ class Autoscaler:
         self._pairs: tuple[Pair, ...] = ()
         self._memory: TrackingState = new_memory(self._table)
         self._unbegun: set[int] = set()  # rows whose window has not been seeded
-        self._token = 0  # fencing token under which the tracking state was built
+        self._shard, self._token = "0", 0  # of the fence under which the tracking state was built
         self._after = ""  # round-robin cursor: the last service handled
         self._since: Micros = 0  # executions up to here have consumed their streaks
         self._status = ""
@@ -128,7 +129,7 @@ class Autoscaler:
             lambda tx: (effective_configuration(tx, files), rollouts_under_way(tx), rollouts_watched(tx))
         )
         self._taken_over(fence)
-        self._compile(files.fleet, effective.fleet)
+        self._compile(files.fleet, effective.fleet, covered_by(fence))
         self._desk.expire(fence, max_age_s=self._max_age_s)  # even if no service is autoscaled now
         if not len(self._table):
             return self._keep(AutoscaleEvaluation(at=envelopes.whole.generated_at), fence)
@@ -167,15 +168,16 @@ class Autoscaler:
         return self._keep(self._report(observation, inputs, verdicts, movers, results, waiting, fence), fence)
 
     def _taken_over(self, fence: LeaseFence) -> None:
-        """Discard tracking state if another plane has held the lease, since it consumed samples of its own.
+        """Discard tracking state if the shards changed, or if another plane has held the lease and consumed samples.
 
         A token that is higher by exactly one means that we reacquired our own expired lease.
         """
-        if fence.token > self._token + 1:
-            self._fleet, self._since = None, 0
+        if fence.shard != self._shard or fence.token > self._token + 1:
+            self._fleet, self._since, self._table = None, 0, compile_blocks([])
+            self._rows.told = None
             self.shadowing.forget()
             self._missing.forget()
-        self._token = fence.token
+        self._shard, self._token = fence.shard, fence.token
 
     def _begin_windows(self, inputs: TickInputs, now: Micros) -> None:
         """Seed empty stabilization windows with the current count, as HPA does.
@@ -192,7 +194,7 @@ class Autoscaler:
             self._memory.put_earlier([(now, seen)])
             self._unbegun -= seen.keys()
 
-    def _compile(self, fleet: Fleet, effective: Fleet) -> None:
+    def _compile(self, fleet: Fleet, effective: Fleet, covered: Callable[[str], bool]) -> None:
         """Compile the table for this configuration, carrying state over by service name."""
         if (fleet is self._fleet and effective.handovers == self._handovers) or fleet.error:
             return
@@ -200,7 +202,7 @@ class Autoscaler:
         chosen = [
             (name, service.scaling)
             for name, service in sorted(effective.services.items())
-            if service.scaling is not None
+            if service.scaling is not None and covered(name)
         ]
         table = compile_blocks(chosen)
         memory = new_memory(table)
@@ -209,7 +211,7 @@ class Autoscaler:
             for row, signal in zip(table.pair_row, table.pair_signal, strict=True)
         )
         if self._fleet is None:
-            self._rows.load(table, memory)
+            self._rows.load(table, memory, covered)
         else:
             places = {pair: number for number, pair in enumerate(pairs)}
             rows = {row: table.index[name] for row, name in enumerate(self._table.names) if name in table.index}

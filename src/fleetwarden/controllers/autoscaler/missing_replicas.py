@@ -22,6 +22,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339, seconds
 from fleetwarden.domain.lifecycles import IntentState
+from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.missing_replicas import MissingRow
 from fleetwarden.ports.stores import Store, Tx
@@ -58,20 +59,21 @@ class MissingReplicaDetector:
         """Check one tick and return the number of services notified. Raises Fenced or StoreUnavailable."""
         try:
             if table is not self._table:
-                self._compile(table, services)
+                self._compile(table, services, fence)
             gone, due = self._judge(table, columns, at)
             return self._write(table, columns, gone, due, at, fence) if gone or due else 0
         except FleetError:
             self.forget()  # the cache may now differ from the store
             raise
 
-    def _compile(self, table: BlockTable, services: Mapping[str, Service]) -> None:
+    def _compile(self, table: BlockTable, services: Mapping[str, Service], fence: LeaseFence) -> None:
         """Rebuild per-row state for a new table, by service name, from memory or else from the store."""
         before = {} if self._table is None else {
             self._table.names[int(row)]: int(self._since[row]) for row in np.flatnonzero(self._since)
         }  # fmt: skip
         if self._kept is None:
-            self._kept = dict(self._store.read(lambda tx: tx.missing_replicas.all()))
+            rows = self._store.read(lambda tx: tx.missing_replicas.all())
+            self._kept = {name: row for name, row in rows.items() if covered_by(fence)(name)}
         before = {name: stored.since for name, stored in self._kept.items()} | before
         self._since = np.array([before.get(name, 0) for name in table.names], np.int64)
         self._ours = np.array(

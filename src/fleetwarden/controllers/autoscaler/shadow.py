@@ -22,6 +22,7 @@ from fleetwarden.domain.autoscaling.tracking.state import Ints
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.shadows import SHADOW_KEPT
 from fleetwarden.ports.stores import Store, Tx
 
@@ -91,7 +92,7 @@ class ShadowRecorder:
     ) -> int:
         ended: dict[str, Micros] = {}
         if self._known is None:
-            self._load()
+            self._load(fence)
         if self.seen and at - self.seen > SILENCE_MAX:
             ended = self._silenced()
         if table is not self._table:
@@ -124,12 +125,14 @@ class ShadowRecorder:
             self._store.transact("shadow", partial(_write, fence, chunk, ended, starts, at))
         self._marked = at
 
-    def _load(self) -> None:
+    def _load(self, fence: LeaseFence) -> None:
         """Load the open runs of an earlier process, and continue from its last mark."""
         runs, self.seen = self._store.read(lambda tx: (tx.shadows.open(), last_seen(tx)))
         self._marked, self._table = self.seen, None
         self._known = {
-            name: (run.current, run.desired, run.raw, _REASONS.get(run.reason, -1)) for name, run in runs.items()
+            name: (run.current, run.desired, run.raw, _REASONS.get(run.reason, -1))
+            for name, run in runs.items()
+            if covered_by(fence)(name)
         }
 
     def _silenced(self) -> dict[str, Micros]:

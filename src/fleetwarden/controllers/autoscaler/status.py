@@ -7,7 +7,7 @@ Human-readable evaluations are built on demand.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 import numpy as np
 
@@ -149,8 +149,8 @@ class StatusWriter:
         self._stored: TickSnapshot | None = None  # the last tick, if its rows were written
         self.told: TickSnapshot | None = None
 
-    def load(self, table: BlockTable, memory: TrackingState) -> None:
-        """Restore state after a restart.
+    def load(self, table: BlockTable, memory: TrackingState, covered: Callable[[str], bool] = lambda _: True) -> None:
+        """Restore the state of the `covered` services after a restart.
 
         Streaks continue unless the service has scaled since, and no sample is counted twice.
         """
@@ -158,7 +158,9 @@ class StatusWriter:
             lambda tx: (rows := tx.autoscale_rows.all(), tx.cooldowns.last_scales(list(rows)))
         )
         self._known = {
-            name: (stored.reason, stored.streak, stored.count, stored.desired) for name, stored in rows.items()
+            name: (stored.reason, stored.streak, stored.count, stored.desired)
+            for name, stored in rows.items()
+            if covered(name)
         }
         for name, stored in rows.items():
             if (row := table.index.get(name)) is None:

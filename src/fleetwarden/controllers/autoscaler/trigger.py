@@ -40,6 +40,7 @@ class AutoscaleTrigger:
         self._woken_at: Micros = 0
         self._pushed = False
         self._asked: tuple[Mark, int] | None = None  # cursor and tick count at the last trigger
+        self._done: Mark | None = None  # the cursor as of this plane's last triggered tick; shards tick separately
 
     def pushed(self) -> None:
         """Signal a pushed sample, so that the leader's next run triggers a tick. Not durable."""
@@ -58,9 +59,11 @@ class AutoscaleTrigger:
             if pushed.is_set():
                 pushed.clear()
                 self._pushed = True
-            done = kept if kept is not None else mark  # a store that never had a cursor begins where its queue is
+            done = self._done or kept or mark  # a store that never had a cursor begins where its queue is
+            advanced = kept is None
             if self._asked is not None and (self._ticks is None or self._ticks() > self._asked[1]):
-                done, self._asked = self._asked[0], None
+                done, self._asked, advanced = self._asked[0], None, True
+            self._done = done if self._ticks is not None and self._ticks() else None
             pace = PACE if self._pushed else max(PACE, int(LONG_TICKS_APART * tick_s * SECOND))
             woken = (self._pushed or mark != done) and now - self._woken_at >= pace
             if woken:
@@ -68,7 +71,7 @@ class AutoscaleTrigger:
                 self._asked = mark, 0 if self._ticks is None else self._ticks()
         if woken:
             self._wakes.wake(AUTOSCALER)
-        if done != kept:
+        if advanced and done != kept:
             self._store.transact("reactive_cursor", lambda tx: tx.facts.put(CURSOR, list(done)))
         return woken
 

@@ -22,6 +22,7 @@ from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Servic
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy.freezes import covers
+from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.notices import BlockedRow
 from fleetwarden.ports.stores import Store, Tx
@@ -90,7 +91,7 @@ class BlockedRepairs:
         if fence is None or configuration.fleet.error:
             return 0
         services, standings, seen = configuration.fleet.services, self._standings(), self._seen()
-        due = self._store.read(lambda tx: self._due(tx, services, standings, seen))
+        due = self._store.read(lambda tx: self._due(tx, services, standings, seen, covered_by(fence)))
         if not (due.rows or due.over):
             return 0
         return self._store.transact("blocked_repairs", partial(_write, fence, due, standings, services))
@@ -101,11 +102,13 @@ class BlockedRepairs:
         services: Mapping[str, Service],
         standings: Mapping[str, ReconcileStatus],
         seen: Mapping[str, ObservedService],
+        covered: Callable[[str], bool],
     ) -> _Due:
         now, known = tx.now(), tx.blocked.all()
         unknown = {record.request.target: record.id for record in tx.outbox.in_state(OutboxState.RECOVERY_PENDING)}
         rows, to_notify, over = list[BlockedRow](), list[BlockedRow](), list[BlockedRow]()
-        for name, service in services.items():
+        for name in filter(covered, services):
+            service = services[name]
             row, observed, status = known.get(name), seen.get(name), standings.get(name)
             down = observed is not None and observed.status is ServiceStatus.DOWN
             if not _ours(service) or (observed is not None and observed.status is ServiceStatus.UP):
@@ -116,7 +119,7 @@ class BlockedRepairs:
                 to_notify += [fresh] if fresh.told_at == now else []
             elif row is not None and row.told_at is None and down and status is not None:
                 over.append(row)  # unblocked before any notification
-        over += [row for name, row in known.items() if name not in services]
+        over += [row for name, row in known.items() if name not in services and covered(name)]
         return _Due(rows=tuple(rows), told=tuple(to_notify), over=tuple(over))
 
     def _judged(self, row: BlockedRow | None, name: str, standing: ReconcileStatus, now: Micros) -> BlockedRow:

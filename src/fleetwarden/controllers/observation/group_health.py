@@ -50,12 +50,17 @@ class GroupHealth:
             return
 
         def run(tx: Tx) -> None:
+            tx.lock_admission(exclusive=True)  # several planes may record at once
             tx.leases.check(fence)
             known = _stored(tx)
-            up = {name: at for name, at in known.up.items() if name in members and name not in look.seen}
-            not_up = {name: at for name, at in known.not_up.items() if name in members and name not in look.seen}
+            up = {name: at for name, at in known.up.items() if name in members}
+            not_up = {name: at for name, at in known.not_up.items() if name in members}
             for name in members & look.seen.keys():
                 observed = look.seen[name]
+                if look.at < max(up.get(name, 0), not_up.get(name, 0)) <= tx.now():
+                    continue  # a later observation is already recorded
+                up.pop(name, None)
+                not_up.pop(name, None)
                 (up if observed.status is ServiceStatus.UP else not_up)[name] = observed.observed_at
             document: JsonValue = msgspec.to_builtins(_Seen(up=up, not_up=not_up, good_for=self._good_for))
             tx.facts.put(FACT, document)

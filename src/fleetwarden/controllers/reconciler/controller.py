@@ -4,6 +4,9 @@ Each pass re-reads the files, the fleet, open records and approvals, and acts on
 authority gives a not-ready report, never an empty fleet, and a failed observer blocks only its own services. A pass
 proposes, enqueues grants and handles expiry, but never calls an actuator. A pending approval uses no further budget or
 rows. A targeted pass covers a few services and can run alongside a full one.
+
+With shards, a full pass still observes the whole fleet, so that circuit breakers, group health and dependencies are
+current before it proposes anything. It decides only on the services that its fence covers.
 """
 
 from __future__ import annotations
@@ -43,6 +46,7 @@ from fleetwarden.domain.reconciliation.planner import (
     with_edited_definition,
 )
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
@@ -171,6 +175,10 @@ class Reconciler:
         """One entry of `standings`, without copying the rest."""
         return self._standings.get(name)
 
+    def covers(self, name: str) -> bool:
+        """Whether the service was in this plane's shards at the last full pass."""
+        return covered_by(self._fence)(name)
+
     def take_due(self, now: Micros) -> set[str]:
         """The services whose backoff has ended; each is returned once."""
         with self._lock:
@@ -191,13 +199,14 @@ class Reconciler:
         self._condition.run(configuration.fleet, observation, fence)
         self._supervision.configured(observation.at, configuration)
         self._supervision.looked(observation, self._sightings.asked(services))
-        envelopes = self._supervision.envelopes()
+        envelopes, covered = self._supervision.envelopes(), covered_by(fence)
         unready = _unready(services, envelopes)
         if self.paused or _none_ready(services, unready, envelopes):
             return self._not_ready(observation.at, envelopes, expired, configuration)
-        if self._foreign.run(files, observation.seen, fence):
+        if self._foreign.run(files, _covered(observation.seen, fence), fence):
             configuration = self._store.read(lambda tx: effective_configuration(tx, files))
             services = list(configuration.fleet.services.values())
+        services = [service for service in services if covered(service.name)]
         known = {service.name: service.substrate for service in services}
         self._converging.run(observation.seen, fence)
         drained = self._desk.drain(self._actions_max, fence, lambda target: unready.get(known.get(target, "")))
@@ -249,7 +258,7 @@ class Reconciler:
         files = self._configuration.current()
         configuration = self._store.read(lambda tx: effective_configuration(tx, files))
         fleet = {} if configuration.fleet.error else configuration.fleet.services
-        chosen = [fleet[name] for name in sorted(names) if name in fleet]
+        chosen = [fleet[name] for name in sorted(names) if name in fleet and covered_by(fence)(name)]
         if self.paused or not chosen:
             return None
         needed = {name for service in chosen for name in service.depends_on if name in fleet} - {
@@ -260,7 +269,7 @@ class Reconciler:
         envelopes = self._supervision.envelopes()
         unready = _unready(chosen, envelopes)
         self._condition.run(configuration.fleet, observation, fence)
-        if self._foreign.run(files, observation.seen, fence):
+        if self._foreign.run(files, _covered(observation.seen, fence), fence):
             configuration = self._store.read(lambda tx: effective_configuration(tx, files))
             chosen = [configuration.fleet.services[service.name] for service in chosen]
         done = self._propose(chosen, observation, unready, fence, most=self._actions_max)
@@ -495,6 +504,12 @@ class _Done(NamedTuple):
     answers: Sequence[Admission]
     held: int
     scaled: Sequence[DispatchResult] = ()
+
+
+def _covered(seen: Mapping[str, ObservedService], fence: LeaseFence) -> Mapping[str, ObservedService]:
+    """The observations of the services that the fence covers."""
+    covered = covered_by(fence)
+    return seen if covered is covered_by(None) else {name: seen[name] for name in filter(covered, seen)}
 
 
 def _unready(services: Sequence[Service], envelopes: HealthSnapshot) -> dict[str, str]:

@@ -16,6 +16,7 @@ from fleetwarden.domain.contract.lifecycle import IntentOperation
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339
 from fleetwarden.domain.lifecycles import IntentState
+from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.intents import Convergence, IntentRow
 from fleetwarden.ports.stores import Store, Tx
 
@@ -33,7 +34,10 @@ class IntentVerifier:
     def run(self, seen: Mapping[str, ObservedService], fence: LeaseFence) -> int:
         """Apply an observation and return how many intents changed state. Raises Fenced or StoreUnavailable."""
         rows, now = self._store.read(lambda tx: (tx.intents.in_state(*_WATCHED), tx.now()))
-        due = [row for row in rows if _has_update(row, seen.get(row.intent.service), now)]
+        covered = covered_by(fence)
+        due = [
+            row for row in rows if covered(row.intent.service) and _has_update(row, seen.get(row.intent.service), now)
+        ]
         if not due:
             return 0
 

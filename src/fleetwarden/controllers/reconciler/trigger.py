@@ -6,13 +6,14 @@ evidence; the pass observes the service itself.  If another plane leads, its ful
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from threading import Lock
 
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.reconciler.controller import Reconciler
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.system import Clock
 
 __all__ = ["CADENCE", "ReconcileTrigger"]
@@ -22,15 +23,24 @@ NAMES_MAX = 1_000  # above this, run a full pass instead
 
 
 class ReconcileTrigger:
-    """Runs targeted passes. `lease` acquires the reconciler's lease, or returns None if another plane holds it."""
+    """Runs targeted passes. `lease` acquires the reconciler's lease, or returns None if another plane holds it.
+
+    `elsewhere` receives the queued services of other planes' shards.
+    """
 
     def __init__(
-        self, clock: Clock, reconciler: Reconciler, wakes: Wakeups, lease: Callable[[], LeaseFence | None]
+        self,
+        clock: Clock,
+        reconciler: Reconciler,
+        wakes: Wakeups,
+        lease: Callable[[], LeaseFence | None],
+        elsewhere: Callable[[Collection[str]], None] = lambda _: None,
     ) -> None:
         self._clock = clock
         self._reconciler = reconciler
         self._wakes = wakes
         self._lease = lease
+        self._elsewhere = elsewhere
         self._lock = Lock()
         self._names: set[str] = set()
 
@@ -62,6 +72,8 @@ class ReconcileTrigger:
             if fence is None:
                 self._wakes.wake(RECONCILER)
                 return 0
+            if others := [name for name in names if not covered_by(fence)(name)]:
+                self._elsewhere(others)
             report = self._reconciler.run_for(names, fence)
         except BaseException:
             with self._lock:

@@ -34,7 +34,8 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True):
     """A periodic task.
 
     If `leased`, it runs only under the lease (name, shard) and receives the fence. If `vital`, being overdue affects
-    the plane's health; otherwise that is only reported.
+    the plane's health; otherwise that is only reported. `assigned` returns the fence of leases that are assigned and
+    renewed elsewhere, and replaces the election.
     """
 
     name: str
@@ -43,6 +44,12 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True):
     leased: bool = True
     vital: bool = True
     shard: str = "0"
+    assigned: Callable[[], LeaseFence | None] | None = None
+
+    @property
+    def elected(self) -> bool:
+        """Whether the scheduler acquires and renews its lease."""
+        return self.leased and self.assigned is None
 
 
 class TickState(msgspec.Struct, kw_only=True):
@@ -95,7 +102,7 @@ class Loop:
         self._threads: dict[str, Thread] = {}
         self._fences: dict[str, tuple[LeaseFence, float]] = {}
         self.states = {subscription.name: TickState() for subscription in subscriptions}
-        self.leased = tuple(subscription.name for subscription in subscriptions if subscription.leased)
+        self.leased = tuple(subscription.name for subscription in subscriptions if subscription.elected)
 
     def start(self) -> None:
         """Start one thread per subscription, and a watchdog."""
@@ -120,7 +127,7 @@ class Loop:
         wanted = []
         for name, subscription in self._subscriptions.items():
             fence = fences.get(name)
-            if subscription.leased and not (fence is not None and self._late(name, subscription)):
+            if subscription.elected and not (fence is not None and self._late(name, subscription)):
                 wanted.append(
                     LeaseRequest(name=name, shard=subscription.shard, fence=None if fence is None else fence[0])
                 )
@@ -167,6 +174,8 @@ class Loop:
             state.error = ""
             return result
         except Fenced as error:
+            if subscription.assigned is not None:  # a shard has moved; the others still need their pass
+                self._wakes.wake(name)
             self._fences.pop(name, None)
             state.leader, state.error = False, str(error)
             log.warning("lease lost", tick=name, error=str(error))
@@ -187,11 +196,15 @@ class Loop:
 
         A cached fence may be stale, but the store checks it on every write.
         """
+        if subscription.assigned is not None:
+            return subscription.assigned()
         ttl = self._ttl if self._heartbeat is not None else max(self._ttl, 2 * subscription.interval_s)
         now = self._clock.monotonic()
         known = self._fences.get(subscription.name)
         if known is not None and now - known[1] < ttl / 3:
             return known[0]
+        if known is None and self._heartbeat is not None and self._store.read(partial(self._taken, subscription)):
+            return None
         fence = self._store.transact(
             "acquire_lease",
             lambda tx: tx.leases.acquire(subscription.name, subscription.shard, self._holder, int(ttl * SECOND)),
@@ -201,6 +214,21 @@ class Loop:
         else:
             self._fences[subscription.name] = (fence, now)
         return fence
+
+    def _taken(self, subscription: Subscription, tx: Tx) -> bool:
+        """Whether another plane holds the lease. A standby that stalled with the row locked would block it."""
+        return any(
+            (lease.fence.cadence, lease.fence.shard) == (subscription.name, subscription.shard)
+            and lease.fence.holder != self._holder
+            and lease.expires_at > tx.now()
+            for lease in tx.leases.list()
+        )
+
+    def hung(self) -> bool:
+        """Whether a vital pass is overdue."""
+        return any(
+            subscription.vital and self._late(name, subscription) for name, subscription in self._subscriptions.items()
+        )
 
     def watch_over(self) -> list[str]:
         """Restart dead threads, report overdue passes to the health monitor, and return the restarted names.

@@ -15,6 +15,7 @@ from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, 
 from fleetwarden.domain.contract.lifecycle import IntentOperation
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import IntentState
+from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx
@@ -58,6 +59,8 @@ class PendingScaleApprovals:
         )
         updates: list[tuple[int, Want, str | None]] = []
         for row in rows:
+            if not covered_by(fence)(row.intent.service):
+                continue
             before = want_of(row)
             support, reason = _support(row, table, columns, verdicts)
             updated, ended = heard(before, support, reason, at, self._patience)

@@ -177,7 +177,7 @@ def _read_workload(own: Findings, name: str, node: Node) -> WorkloadClass | None
     concurrency = (
         whole(own, f"{field}.concurrency", keys["concurrency"], 1, max_units or 1) if "concurrency" in keys else 1
     )
-    cadence = (  # other cadences are not implemented, so reject them
+    cadence = (  # the other cadences scale the plane itself, not a declared workload
         word(own, f"{field}.cadence", keys["cadence"], [Cadence.SERVICE_REPLICA.value])
         if "cadence" in keys
         else Cadence.SERVICE_REPLICA.value

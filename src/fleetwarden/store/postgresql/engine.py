@@ -47,6 +47,7 @@ class PostgresqlStore:
         self._where = place(url)
         self._nesting = Nesting()
         self._slow = SlowTransactions()
+        self._begin_write = _BEGIN
         try:
             migrate.ensure_postgresql(lambda: connect(url), self._where)
             with connect(url) as connection:
@@ -56,6 +57,10 @@ class PostgresqlStore:
         self._pool: Pool[psycopg.Connection[Row]] = Pool(
             lambda: connect(url), psycopg.Connection.close, size=CONNECTIONS_MAX, wait_s=CONNECTION_WAIT_S
         )
+
+    def limit_stalls(self, limit_s: float) -> None:
+        """Have the server end a write transaction that is idle for `limit_s`, which frees a stalled plane's locks."""
+        self._begin_write = f"{_BEGIN}; SET LOCAL idle_in_transaction_session_timeout = {int(limit_s * 1000)}"
 
     def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
         self._nesting.refuse()
@@ -101,7 +106,7 @@ class PostgresqlStore:
         self._pool.close()
 
     def _once(self, name: str, fn: Callable[[Tx], T]) -> tuple[T, PostgresqlSession]:
-        connection = self._begin(_BEGIN)
+        connection = self._begin(self._begin_write)
         began = self._clock.monotonic()
         session = PostgresqlSession(connection, self._where, writable=True)
         try:

@@ -94,10 +94,10 @@ def is_pooled(connection: psycopg.Connection[Row]) -> bool:
 
 
 def begin(connection: psycopg.Connection[Row], statement: str) -> None:
-    """Send a BEGIN statement, with the transaction's settings if the session cannot keep them."""
-    connection.execute(
-        (f"{statement}; {_SETTINGS.format(local='true')}" if is_pooled(connection) else statement).encode()
-    )
+    """Send BEGIN and what follows it, with the session's settings in between if a pooler would lose them."""
+    start, _, rest = statement.partition(";")
+    pooled = f"{start}; {_SETTINGS.format(local='true')}; {rest}"
+    connection.execute((pooled if is_pooled(connection) else statement).encode())
 
 
 def translated(error: psycopg.Error, where: str) -> FleetError:

@@ -11,6 +11,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from fleetwarden.domain import sharding
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import Fenced, Refused
 from fleetwarden.domain.identifiers import Micros
@@ -19,7 +20,7 @@ from fleetwarden.store import schema
 from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import text
 from fleetwarden.store.sql.session import Session
-from fleetwarden.store.sql.statements import Row, Statement, param, write
+from fleetwarden.store.sql.statements import Row, Statement, each_of, param, write
 
 __all__ = ["StoredLeases"]
 
@@ -57,6 +58,16 @@ _RELEASE = Statement(
 )
 _CHECK = Statement(sa.select(_L.c.expires_at).where(*_OF_FENCE).with_for_update(read=True))
 _CHECK_UNLOCKED = Statement(sa.select(_L.c.expires_at).where(*_OF_FENCE))
+_OF_HOLDER = (_L.c.cadence == param("of_cadence", str), _L.c.holder == param("of_holder", str))
+_JOINT = (
+    sa.select(_L.c.token, _L.c.expires_at)
+    .where(*_OF_HOLDER, _L.c.shard.in_(sa.select(each_of("shards").c.value)))
+    .order_by(_L.c.shard)  # the lock order
+)
+_CHECK_JOINT = Statement(_JOINT.with_for_update(read=True, of=_L))
+_CHECK_JOINT_UNLOCKED = Statement(_JOINT)
+_LOCK_OWN = Statement(sa.select(_L.c.shard).where(*_OF_HOLDER).order_by(_L.c.shard).with_for_update())
+_RENEW = Statement(sa.update(_L).values(expires_at=param("until")).where(*_OF_HOLDER).returning(_L.c.token))
 _VOID_ALL = Statement(
     sa.update(_L).values(holder=_NOBODY, expires_at=param("now")).where(_L.c.holder != _NOBODY).returning(_L.c.token)
 )
@@ -100,12 +111,21 @@ class StoredLeases:
         )
         return LeaseFence(cadence=cadence, shard=shard, holder=holder, token=rows[0][0]) if rows else None
 
+    def renew(self, cadence: str, holder: str, ttl_us: Micros) -> int:
+        own = {"of_cadence": cadence, "of_holder": holder}
+        if not self._session.rows(_LOCK_OWN, **own):
+            return 0
+        return len(self._session.change(_RENEW, until=self._session.now() + ttl_us, **own))
+
     def release(self, fence: LeaseFence) -> None:
         self._session.change(_RELEASE, now=self._session.now(), **_named(fence))
 
     def check(self, fence: LeaseFence) -> Micros:
         """Check the fence. An expired lease that nobody took over passes; the caller checks the returned expiry."""
-        row = self._session.row(_CHECK if self._session.writable else _CHECK_UNLOCKED, **_named(fence))
+        if fence.cadence == sharding.CADENCE:
+            row = self._joint(fence)
+        else:
+            row = self._session.row(_CHECK if self._session.writable else _CHECK_UNLOCKED, **_named(fence))
         if row is None:
             raise Fenced(
                 f"the lease of {fence.cadence}/{fence.shard} is no longer held by {fence.holder} "
@@ -113,6 +133,18 @@ class StoredLeases:
                 hint="stop writing and acquire the lease again",
             )
         return int(row[0])
+
+    def _joint(self, fence: LeaseFence) -> Row | None:
+        """The earliest expiry of a joint fence's leases, or None if one of them has changed hands."""
+        names = sharding.lease_names(fence)
+        rows = self._session.rows(
+            _CHECK_JOINT if self._session.writable else _CHECK_JOINT_UNLOCKED,
+            of_cadence=fence.cadence,
+            of_holder=fence.holder,
+            shards=self._session.array(names),
+        )
+        held = len(rows) == len(names) and sum(token for token, _ in rows) == fence.token
+        return (min(expires_at for _, expires_at in rows),) if held else None
 
     def void_all(self) -> int:
         return len(self._session.change(_VOID_ALL, now=self._session.now()))

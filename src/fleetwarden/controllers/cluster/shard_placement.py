@@ -1,0 +1,130 @@
+"""The `shard_placement` cadence: one leader assigns shard leases to the live planes.
+
+Shards of a lost plane are reassigned at once. Rebalancing is bounded: a few shards per revision, and only after the
+previous revision was verified. A move takes the lease row's lock, so it waits for the old owner's open transactions and
+fences its later ones.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from functools import partial
+
+from fleetwarden.controllers.autoscaler.trigger import AUTOSCALER
+from fleetwarden.controllers.cluster import lifecycle, shards
+from fleetwarden.controllers.cluster.lifecycle import Revision
+from fleetwarden.controllers.cluster.shards import ShardLeases, host_of
+from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
+from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.domain import sharding
+from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.contract.lifecycle import OutcomeEvidence, OutcomeStatus
+from fleetwarden.domain.contract.records import Cadence
+from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.ports.stores import Store, Tx
+
+__all__ = ["CADENCE", "MOVES_MAX", "ShardPlacement"]
+
+CADENCE = Cadence.SHARD_PLACEMENT.value
+UNIT = "shards"
+MOVES_MAX = 4  # rebalancing moves per revision
+
+
+class ShardPlacement:
+    """Places `count` shards. A new owner has `ttl_s` to renew its lease."""
+
+    def __init__(self, store: Store, wakes: Wakeups, *, count: int, ttl_s: float) -> None:
+        self._store = store
+        self._wakes = wakes
+        self._count = count
+        self._ttl = int(ttl_s * SECOND)
+        self._agreed: tuple[int, OutcomeEvidence] | None = None  # a revision, and the first observation that matched
+
+    def run(self, fence: LeaseFence | None) -> int:
+        """One pass; returns the number of shards moved. A quiet one only reads. Raises Fenced or StoreUnavailable."""
+        assert fence is not None
+        leases, last = self._store.read(self._state)
+        if self._moves(leases, last):
+            return self._store.transact("place_shards", partial(self._place, fence))
+        if last is not None and last.outcome is None:
+            self._verify(last, leases, fence)
+        return 0
+
+    def _state(self, tx: Tx) -> tuple[ShardLeases, Revision | None]:
+        return ShardLeases(tx, self._count), lifecycle.latest(tx, CADENCE, UNIT)
+
+    def _moves(self, leases: ShardLeases, last: Revision | None) -> dict[int, str]:
+        if leases.unsharded:
+            return {}
+        settled = last is None or last.outcome is not None
+        return sharding.place(leases.owners, self._count, leases.planes, moves_max=MOVES_MAX if settled else 0)
+
+    def _place(self, fence: LeaseFence, tx: Tx) -> int:
+        tx.leases.check(fence)
+        leases, last = self._state(tx)
+        moves = self._moves(leases, last)
+        if not moves:
+            return 0
+        own = {lease.fence for lease in leases.shards.values()}
+        for lease in leases.all:  # fence the owners under any other shard count
+            if lease.fence.cadence in (sharding.CADENCE, RECONCILER, AUTOSCALER) and lease.fence not in own:
+                tx.leases.release(lease.fence)
+        for number, owner in moves.items():
+            if (old := leases.shards.get(number)) is not None:
+                tx.leases.release(old.fence)
+            tx.leases.acquire(sharding.CADENCE, sharding.lease_name(number, self._count), owner, self._ttl)
+        lifecycle.begin(
+            tx,
+            fence,
+            UNIT,
+            observed=self._count - len(moves),
+            desired=self._count,
+            signal={"planes": len(leases.planes), "unowned": self._count - len(leases.owners)},
+            change={str(number): owner for number, owner in moves.items()},
+            summary=f"moved {_described(moves)}",
+        )
+        _notify_failover(tx, leases, moves)
+        tx.after_commit(self._wakes.waker(shards.CADENCE))
+        return len(moves)
+
+    def _verify(self, revision: Revision, leases: ShardLeases, fence: LeaseFence) -> None:
+        """A revision has converged when two observations show every shard renewed by its owner."""
+        ready = sum(
+            lease.expires_at > max(leases.now, lease.acquired_at + self._ttl) for lease in leases.shards.values()
+        )
+        seen = OutcomeEvidence(observed_at=leases.now, ready=ready, total=self._count, source="leases")
+        first, number = self._agreed, revision.intent.revision
+        self._agreed = (number, seen) if ready == self._count else None
+        if self._agreed is None or first is None or first[0] != number or first[1].observed_at >= seen.observed_at:
+            return
+
+        def run(tx: Tx) -> None:
+            tx.leases.check(fence)
+            lifecycle.finish(tx, revision, OutcomeStatus.CONVERGED, (first[1], seen))
+
+        self._store.transact("shards_placed", run)
+
+
+def _described(moves: Mapping[int, str]) -> str:
+    by_host = Counter(map(host_of, moves.values()))
+    return ", ".join(f"{number} shard{'s' * (number != 1)} to {host}" for host, number in sorted(by_host.items()))
+
+
+def _notify_failover(tx: Tx, leases: ShardLeases, moves: Mapping[int, str]) -> None:
+    """Notify of planes that lost their shards without releasing them."""
+    lost = {
+        number: lease.fence.holder
+        for number, lease in leases.shards.items()
+        if number in moves and lease.fence.holder not in leases.planes
+    }
+    if lost:
+        hosts = ", ".join(sorted(set(map(host_of, lost.values()))))
+        tx.journal.write(
+            topic="notice",
+            actor=CADENCE,
+            severity="warning",
+            summary=f"the plane on {hosts} stopped renewing its leases: moved "
+            + _described({number: moves[number] for number in lost}),
+            detail={"incident": "shard_failover", "shards": sorted(lost)},
+        )
