@@ -29,6 +29,7 @@ settings:
 envFrom: []
 
 replicas: 1           # more than 1 needs postgresql.urlSecret
+shards: 12            # on PostgreSQL, the replicas divide the services; with 1, one leads and the others stand by
 adminTokenSecret: ""  # Secret with the key `token`; default: generated. Set it under Argo CD, which would regenerate it.
 postgresql:
   urlSecret: ""       # Secret with the key `url`; default: SQLite on a volume

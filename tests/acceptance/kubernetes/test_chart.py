@@ -63,6 +63,10 @@ def planes(kube):
     return kube.kubectl("get", "pods", "-l", "app.kubernetes.io/name=fleetwarden", "-o", "name").split()
 
 
+def shards_by_plane(kube):
+    return [len(shards) for shards in json.loads(cli(kube, "status", "--json"))["shards"]["planes"].values()]
+
+
 def test_the_example_scales_a_deployment(install, volume, kube):
     install()
     scales_to(kube, 3)
@@ -109,18 +113,26 @@ def test_two_replicas_on_postgresql_scale_once_and_survive_a_rolling_update(inst
         kube.apply("Secret", "fw", stringData={"url": server.stdout.readline().strip(), "token": kube.name * 3})
         options = "--set", "replicas=2,postgresql.urlSecret=fw,adminTokenSecret=fw"
         install(*options)
+        until(lambda: shards_by_plane(kube) == [6, 6])
         scales_to(kube, 2)
         install(*options, "--set", "podAnnotations.restart=now")
-        until(lambda: len(planes(kube)) == 2)
+        until(lambda: len(planes(kube)) == 2 and shards_by_plane(kube) == [6, 6])
         scales_to(kube, 3)
         assert kube.generation() == 3
         assert len(json.loads(cli(kube, "intents", "list", "--json"))["items"]) == 2
+
+
+@pytest.mark.parametrize(("values", "shards"), [("shards=12", 12), ("settings.FLEET_RECONCILER=false", 1)])
+def test_reconciling_replicas_on_postgresql_are_sharded(kubernetes_cluster, values, shards):
+    rendered = render("--set", f"replicas=3,postgresql.urlSecret=fw,{values}").stdout
+    assert f'{{name: FLEET_SHARDS, value: "{shards}"}}' in rendered
 
 
 @pytest.mark.parametrize(
     ("values", "message"),
     [
         ("replicas=2", "set postgresql.urlSecret"),
+        ("shards=65", "shards"),
         ("rbac.mode=write", "observe"),
         ("rbac.namespace=shop", "not allowed"),
         ("settings.FLEET_ACTUATOR=k8s", "set by the chart"),

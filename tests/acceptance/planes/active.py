@@ -20,7 +20,8 @@ rules:
      blast_radius: {max_targets: %d, window_s: 3600}}
 """
 AUDIT = """
-CREATE TABLE audit_owners AS SELECT shard, holder, clock_timestamp() AS at FROM leases WHERE cadence = 'service_replica';
+CREATE TABLE audit_owners AS SELECT shard, holder, clock_timestamp() AS at FROM leases
+    WHERE cadence = 'service_replica';
 CREATE TABLE audit_writers (target text, host text, at timestamptz);
 CREATE FUNCTION audit_owner() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
     INSERT INTO audit_owners VALUES (NEW.shard, NEW.holder, clock_timestamp()); RETURN NULL; END $$;

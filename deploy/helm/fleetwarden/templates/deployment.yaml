@@ -11,6 +11,8 @@
 {{- if $postgresql }}
 {{- $_ := set $secrets "store" $postgresql }}
 {{- $_ := set $env "FLEET_STORE_URL_FILE" "/secrets/store/url" }}
+{{- $reconciles := has (lower (toString .Values.settings.FLEET_RECONCILER)) (list "true" "1" "yes" "on") }}
+{{- $_ := set $env "FLEET_SHARDS" (ternary (toString .Values.shards) "1" $reconciles) }}
 {{- else }}
 {{- $_ := set $env "FLEET_HOST" .Release.Name }}
 {{- end }}
