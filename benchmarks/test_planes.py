@@ -17,7 +17,7 @@ def cpu_s(pids):
 
 
 def throughput(folder, server, count, size, actions, call_s):
-    """Actions per second from the first decision to the last outcome, and the CPU milliseconds of the planes for each."""
+    """Actions per second from the first decision to the last outcome, and CPU milliseconds per action."""
     folder.mkdir()
     options = {"size": size, "shards": 4, "within": {"h1": (), "h2": ()}, "call_s": call_s}
     with closing(ActivePlanes(folder, server.url(server.database()), **options, **SETTINGS)) as planes:

@@ -150,19 +150,7 @@ class Plane:
         if configuration is None:
             self.configuration = SelectedConfiguration(self.configuration, self.clock, settings.client_variables)
         self._admin_token = initial_token.watched(self.store, settings)
-        self.neighbours = cluster_peers_of(
-            settings,
-            self.clock,
-            self.store,
-            self.configuration,
-            self.wakes,
-            holder=self.holder,
-            by_hand=self._by_hand,
-            hung=self._hung,
-        )
-        self.shards = None if self.neighbours is None else self.neighbours.shards
-        if self.neighbours is not None:
-            self.configuration = self.neighbours.configuration
+        self._join_cluster()
         self.push: ReconcileTrigger | None = None  # not available while the substrates are built
         built = substrates.Substrates(settings, self.clock, fleet_id(settings, self.store, self.ids), self._ended)
         self._substrates = built
@@ -184,7 +172,23 @@ class Plane:
         )
         self.acting = frozenset(name for name, actuator in served.items() if not actuator.simulates)
         self._build_controllers()
+        self._build_views()
         self._build_operations()
+
+    def _join_cluster(self) -> None:
+        self.neighbours = cluster_peers_of(
+            self.settings,
+            self.clock,
+            self.store,
+            self.configuration,
+            self.wakes,
+            holder=self.holder,
+            by_hand=self._by_hand,
+            hung=self._hung,
+        )
+        self.shards = None if self.neighbours is None else self.neighbours.shards
+        if self.neighbours is not None:
+            self.configuration = self.neighbours.configuration
 
     def _hung(self) -> bool:
         return self.loop.hung()
@@ -473,24 +477,9 @@ class Plane:
             self.settings, self.store.health().dialect, acting=self.acting, fallbacks=warnings, host=host
         )
 
-    def _build_operations(self) -> None:
-        settings, facts, shared = self.settings, self._facts(), self.neighbours
+    def _build_views(self) -> None:
+        facts, shared = self._facts(), self.neighbours
         silent: Callable[[], list[str]] = list if shared is None else shared.warnings
-        self.lists, self.epochs, self.history = Lists(self.store), EpochOperations(self.store), History(self.store)
-        self.ledger = LedgerExport(self.store, self.checkpoints)
-        self.administration = Administration(
-            self.store, self.recovery, self.configuration.freeze_file, lambda: self.configuration.current().fleet
-        )
-        self.approving = ApprovalOperations(self.desk)
-        self.proposing = ProposalOperations(
-            self.ids,
-            self.store,
-            self.configuration,
-            self.sightings,
-            self.gate,
-            self.refusal,
-            acting=self.acting,
-        )
         self.fleet = FleetViews(
             self.clock,
             self.store,
@@ -518,12 +507,6 @@ class Plane:
             self.executor,
             self.shards,
         )
-        self.wishes = OverrideOperations(self.store, self.configuration, self.wakes)
-        scaling = settings.fleet_autoscaler and settings.fleet_reconciler
-        self.handovers = HandoverOperations(
-            self.store, self.configuration, self.sightings, self.wakes, acting=facts.acting, autoscaling=scaling
-        )
-        self.planning = PlanOperations(self.reconciler, on=settings.fleet_reconciler)
         self.diagnosis = Diagnosis(
             self.store,
             self.clock,
@@ -534,6 +517,30 @@ class Plane:
             silent,
             self.shards,
         )
+
+    def _build_operations(self) -> None:
+        settings, shared = self.settings, self.neighbours
+        self.lists, self.epochs, self.history = Lists(self.store), EpochOperations(self.store), History(self.store)
+        self.ledger = LedgerExport(self.store, self.checkpoints)
+        self.administration = Administration(
+            self.store, self.recovery, self.configuration.freeze_file, lambda: self.configuration.current().fleet
+        )
+        self.approving = ApprovalOperations(self.desk)
+        self.proposing = ProposalOperations(
+            self.ids,
+            self.store,
+            self.configuration,
+            self.sightings,
+            self.gate,
+            self.refusal,
+            acting=self.acting,
+        )
+        self.wishes = OverrideOperations(self.store, self.configuration, self.wakes)
+        scaling = settings.fleet_autoscaler and settings.fleet_reconciler
+        self.handovers = HandoverOperations(
+            self.store, self.configuration, self.sightings, self.wakes, acting=self.acting, autoscaling=scaling
+        )
+        self.planning = PlanOperations(self.reconciler, on=settings.fleet_reconciler)
         self.trends = Trends(self.clock, self.configuration, self.fleet, self.autoscaling.standing)
         self.versions = VersionViews(self.store, self.configuration, self.fleet)
         self.logs = ReplicaLogs(self.configuration, self._capturing, shared)
