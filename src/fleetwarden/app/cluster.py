@@ -73,6 +73,7 @@ class ClusterPeers:
         if not by_hand:
             limit_stalls(store, ttl_s)
         self._settings = settings
+        self._clock = clock
         self._store = store
         self._wakes = wakes
         self._holder = holder
@@ -98,7 +99,15 @@ class ClusterPeers:
     ) -> Publisher:
         """Build the publisher of this host's observations."""
         return Publisher(
-            self._store, self.configuration, sightings, self._wakes, looked, host=self.host, holder=self._holder
+            self._store,
+            self.configuration,
+            sightings,
+            self._wakes,
+            looked,
+            host=self.host,
+            holder=self._holder,
+            monotonic=self._clock.monotonic,
+            fleet_every_s=0.0 if self.shards is None else self.interval_s / 2,  # its reconciler observes too
         )
 
     def subscriptions(self) -> list[Subscription]:

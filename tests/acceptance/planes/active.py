@@ -57,7 +57,8 @@ class ActivePlanes(Hosts):
             "FLEET_AUTOSCALER_INTERVAL": 1,
             "FLEET_RECONCILER_MAX_ACTIONS": 200,
             "FLEET_STORM_MIN": size + 1,
-            "FLEET_LEASE_TTL_S": 5,
+            "FLEET_LEASE_TTL_S": 6,
+            "FLEET_FENCE_GAP_MAX_S": 4,
             "FLEET_HTTP_PORT": 0,
             "FLEET_ADMIN_TOKEN": TOKEN,
         } | settings

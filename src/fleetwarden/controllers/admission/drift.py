@@ -44,6 +44,7 @@ __all__ = ["REMOVED_BLOCK", "DriftDetector", "drift_reason", "expire_overrides",
 
 log = structlog.get_logger(__name__)
 ACTOR = "reconciler"
+BATCH_MAX = 200  # services per transaction: a first observation of the fleet must not block admission or lease renewal
 REMOVED_BLOCK = "its removed scaling block"
 REMOVED_HOLD_MIN_S = 60.0  # a block that is missing for a moment stops no replica, however short its cooldown
 
@@ -83,21 +84,23 @@ class DriftDetector:
         `configuration` must not have overrides applied. Raises Fenced or StoreUnavailable.
         """
 
-        def write(tx: Tx) -> int:
+        def due(tx: Tx) -> list[str] | None:
+            removed, restored = self._block_edits(tx, configuration, seen)
+            names = [finding.service.name for finding in self._find(tx, configuration, seen)]
+            names += [service.name for service, _ in removed]
+            return names if names or restored or outdated(tx, configuration.fleet) else None
+
+        def write(names: Sequence[str], tx: Tx) -> int:
             tx.lock_admission(exclusive=True)
             tx.leases.check(fence)
             drop_outdated(tx, configuration.fleet)
-            return self.judge(tx, configuration, seen)
+            return self.judge(tx, configuration, {name: seen[name] for name in names})
 
-        if not self._store.read(
-            lambda tx: (
-                self._find(tx, configuration, seen)
-                or any(self._block_edits(tx, configuration, seen))
-                or outdated(tx, configuration.fleet)
-            )
-        ):
+        names = self._store.read(due)
+        if names is None:
             return 0
-        return self._store.transact("foreign", write)
+        batches = [names[first : first + BATCH_MAX] for first in range(0, max(len(names), 1), BATCH_MAX)]
+        return sum(self._store.transact("foreign", partial(write, batch)) for batch in batches)
 
     def foreseen(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> Configuration:
         """Return the desired state after this observation.
@@ -111,7 +114,7 @@ class DriftDetector:
 
     def judge(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> int:
         """Like `run`, in the caller's transaction."""
-        found = self._find(tx, effective_configuration(tx, configuration), seen)
+        found = self._find(tx, effective_configuration(tx, configuration, list(seen)), seen)
         for finding in found:
             tx.baselines.put(finding.baseline)
             if finding.resumed:
@@ -172,13 +175,13 @@ class DriftDetector:
         return len(removed) + len(restored)
 
     def _find(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> Sequence[_Finding]:
-        known = tx.baselines.all()
+        baseline_for = tx.baselines.all().get if len(seen) > BATCH_MAX else tx.baselines.of
         found = []
         for name, observed in seen.items():
             service = configuration.fleet.services.get(name)
             if service is None or service.capabilities.sole_writer:
                 continue
-            before = known.get(name)
+            before = baseline_for(name)
             if before is not None and _as_left(before, observed):
                 continue
             finding = _compare(service, observed, before)

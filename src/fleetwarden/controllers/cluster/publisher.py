@@ -6,6 +6,7 @@ observation. Unobserved services are not published.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 
 import structlog
@@ -37,7 +38,10 @@ def published_elsewhere(host: str) -> Callable[[Tx, Sequence[Service]], Mapping[
 
 
 class Publisher:
-    """Observes the fleet and publishes this host's services. `looked` receives each observation, for health."""
+    """Observes the fleet and publishes this host's services. `looked` receives each observation, for health.
+
+    Within `fleet_every_s` of observing the whole fleet, a pass observes only this host's services.
+    """
 
     def __init__(
         self,
@@ -49,6 +53,8 @@ class Publisher:
         *,
         host: str,
         holder: str,
+        monotonic: Callable[[], float] = float,
+        fleet_every_s: float = 0.0,
     ) -> None:
         self._store = store
         self._configuration = configuration
@@ -57,14 +63,24 @@ class Publisher:
         self._looked = looked
         self._host = host
         self._holder = holder
+        self._monotonic = monotonic
+        self._fleet_every_s = fleet_every_s
+        self._fleet_at = -math.inf
 
     def run(self) -> bool:
         """Observe and publish. Return whether anything but timestamps changed. Raises StoreUnavailable."""
         self._configuration.learn()
         configuration = self._configuration.current()
         services = list(configuration.last_good_fleet.services.values())
-        observation = self._sightings.look(services)
-        self._looked(services, observation)
+        now = self._monotonic()
+        if now - self._fleet_at >= self._fleet_every_s:
+            observation = self._sightings.look(services)
+            self._looked(services, observation)
+            self._fleet_at = now
+        elif services := [service for service in services if service.host == self._host]:
+            observation = self._sightings.look(services)
+        else:
+            return False
         own = {
             service.name: observation.seen[service.name]
             for service in services
