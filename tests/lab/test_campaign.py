@@ -1,9 +1,11 @@
 """The scale campaign: its audit catches planted faults, and its evidence cannot be changed unnoticed."""
 
 import json
+import os
 import subprocess
 import sys
 
+import msgspec
 import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -47,10 +49,32 @@ def test_a_campaign_writes_evidence_that_verifies_only_under_its_key(tmp_path):
         evidence.verify(file, Ed25519PrivateKey.generate().public_key())
     file.write_text(json.dumps(content), encoding="utf-16")
     assert evidence.verify(file, evidence.public_key(content["public_key"]))[0].substrate == "simulated"
+    for signed, added in (('"services": 100', '"services": 1000000'), ('"signature"', '"level": "1M-CERTIFIED"')):
+        file.write_text(json.dumps(content).replace(signed, f"{added}, {signed}"))
+        with pytest.raises(Refused, match="was changed"):
+            evidence.verify(file, None)
+    later = msgspec.convert(content["evidence"] | {"format": 2}, evidence.Evidence)
+    file.write_text(json.dumps(evidence.sign(later, key)))
+    with pytest.raises(Misconfigured, match="its format is 2"):
+        evidence.verify(file, None)
     content["evidence"]["campaign"]["services"] = 1_000_000
     file.write_text(json.dumps(content))
     with pytest.raises(Refused, match="was changed"):
         evidence.verify(file, None)
+
+
+@pytest.mark.slow
+def test_a_terminated_campaign_removes_its_store(tmp_path):
+    program = [sys.executable, "-m", "fleetwarden", "campaign", "--services", "10000"]
+    environment = os.environ | {"TMPDIR": str(tmp_path), "PYTHONUNBUFFERED": "1"}
+    with subprocess.Popen(program, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True) as campaign:
+        try:
+            next(line for line in campaign.stdout if line.startswith("tick 1"))
+        finally:
+            campaign.terminate()
+            campaign.communicate()
+    assert campaign.returncode == 143
+    assert not list(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize("content", ["", "[]", "{}", '{"public_key": "zz"}', "\udcff"])

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
+import signal
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -52,11 +56,12 @@ def run(
         )
 
     call.progress(f"building {services:,} simulated services")
-    with tempfile.TemporaryDirectory(prefix="fleetwarden-campaign-") as folder:
-        result = evidence.describe(runner.run(Path(folder), services, seed, progress))
+    with _scratch_folder() as folder:
+        result = evidence.describe(runner.run(folder, services, seed, progress))
     signed = evidence.sign(result, signer)
     try:
-        output.write_text(json.dumps(signed, indent=2) + "\n", encoding="utf-8")
+        with output.open("x", encoding="utf-8") as file:  # another campaign may have finished meanwhile
+            file.write(json.dumps(signed, indent=2) + "\n")
     except OSError as error:
         raise Misconfigured(f"{output} cannot be written: {error.strerror}") from error
     _report(call, result, signed["public_key"], f"evidence in {output}, signed by {signed['public_key']}")
@@ -76,6 +81,22 @@ def verify(
     result, signer = evidence.verify(file, None if public_key is None else evidence.public_key(public_key))
     caveat = "; anyone can sign a file, so name the key you trust with --public-key" if public_key is None else ""
     _report(call, result, signer, f"valid signature by {signer}{caveat}")
+
+
+@contextmanager
+def _scratch_folder() -> Iterator[Path]:
+    """A temporary folder for the store, which is removed on SIGTERM too."""
+    with tempfile.TemporaryDirectory(prefix="fleetwarden-campaign-") as folder:
+
+        def terminate(number: int, _: object) -> None:
+            shutil.rmtree(folder, ignore_errors=True)
+            os._exit(128 + number)
+
+        previous = signal.signal(signal.SIGTERM, terminate)
+        try:
+            yield Path(folder)
+        finally:
+            signal.signal(signal.SIGTERM, previous)
 
 
 def _require_extra() -> None:

@@ -79,9 +79,13 @@ def sign(evidence: Evidence, key: Ed25519PrivateKey) -> dict[str, Any]:
 def verify(file: Path, expected: Ed25519PublicKey | None) -> tuple[Evidence, str]:
     """Return a file's evidence and its signer's key. Raises Misconfigured if unreadable, Refused if forged."""
     try:
-        content = json.loads(_read(file))
+        content = json.loads(_read(file), object_pairs_hook=_unique)
         signer = Ed25519PublicKey.from_public_bytes(bytes.fromhex(content["public_key"]))
         signer.verify(bytes.fromhex(content["signature"]), canonical_json(content["evidence"]))
+        if unsigned := content.keys() - {"evidence", "public_key", "signature"}:
+            raise Refused(f"{file} was changed after it was signed: {min(unsigned)[:80]!r} was added")
+        if (number := content["evidence"]["format"]) != FORMAT:
+            raise ValueError(f"its format is {number}, and this version reads {FORMAT}")
         evidence = msgspec.convert(content["evidence"], Evidence)
     except InvalidSignature:
         raise Refused(f"{file} was changed after it was signed") from None
@@ -117,6 +121,13 @@ def public_key(given: str) -> Ed25519PublicKey:
     if not isinstance(key, Ed25519PublicKey):
         raise Misconfigured(f"invalid public key: {given[:80]!r}; expected 64 hex digits or an Ed25519 PEM file")
     return key
+
+
+def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Reject a repeated key: the signature covers only its last value, and a reader may see the first."""
+    if len(found := dict(pairs)) < len(pairs):
+        raise InvalidSignature
+    return found
 
 
 def _read(file: Path) -> bytes:
