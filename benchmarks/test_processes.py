@@ -81,7 +81,8 @@ class Supervised:
     def wait_until_quiet(self, quiet_s):
         """Wait until it has logged nothing for that long, so that the work that follows the starts is over."""
         deadline = time.monotonic() + 600
-        while time.time() - self._output.stat().st_mtime < quiet_s:
+        logs = [self._output, *self._output.parent.glob("data/plane.log")]
+        while time.time() - max(log.stat().st_mtime for log in logs) < quiet_s:
             assert time.monotonic() < deadline
             time.sleep(0.1)
 

@@ -17,7 +17,7 @@ from fleetwarden.app.plugins import discovery
 from fleetwarden.controllers.notifications import blocked_repairs
 from fleetwarden.controllers.notifications.blocked_repairs import BlockedRepairs
 from fleetwarden.controllers.notifications.delivery import NotificationSender
-from fleetwarden.controllers.notifications.relay import CADENCE, NotificationRelay
+from fleetwarden.controllers.notifications.relay import BATCH_MAX, CADENCE, NotificationRelay
 from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import LeaseFence
@@ -60,7 +60,7 @@ class Notifications(Component):
 
     def subscriptions(self) -> Sequence[Subscription]:
         every = [
-            Subscription(name=CADENCE, interval_s=EVERY_S, run=self.messenger.run, vital=False),
+            Subscription(name=CADENCE, interval_s=EVERY_S, run=self._relay, vital=False),
             Subscription(name=MESSAGES, interval_s=1.0, run=self._messages, vital=False),
         ]
         if self._parts.settings.fleet_reconciler:
@@ -80,6 +80,12 @@ class Notifications(Component):
 
     def refresh(self) -> None:
         self.file.refresh()
+
+    def _relay(self, fence: LeaseFence | None) -> int:
+        delivered = self.messenger.run(fence)
+        if delivered == BATCH_MAX:  # more may be waiting
+            self._parts.wakes.wake(CADENCE)
+        return delivered
 
     def _messages(self, fence: LeaseFence | None) -> int:
         return self.spreading.run(fence) + self.delivering.run(fence)

@@ -15,7 +15,7 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.ports.stores import FeedMark, JournalEntry, Store, Tx
 from fleetwarden.ports.system import Notice, Notifier
 
-__all__ = ["CADENCE", "CURSOR", "NotificationRelay", "mark_of"]
+__all__ = ["BATCH_MAX", "CADENCE", "CURSOR", "NotificationRelay", "mark_of"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "notifier"

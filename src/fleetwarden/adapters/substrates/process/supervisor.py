@@ -126,11 +126,12 @@ class Supervisor:
                 inventories[name] = self._take(name, current, spawning[name])
                 continue
             keys = self.index.keys(name)
-            if steady is None or steady.files is not current or steady.keys != keys:
-                steady = _Steady(current, keys, self._take(name, current, ()))
-            inventories[name] = steady.inventory
-            if keys <= {(slot.index, slot.leader_key) for slot in steady.inventory.slots if slot.is_recorded}:
-                self._steady[name] = steady
+            if steady is not None and steady.files is current and steady.keys == keys:
+                self._steady[name], inventories[name] = steady, steady.inventory
+                continue
+            inventories[name] = inventory = self._take(name, current, ())
+            if keys <= {(slot.index, slot.leader_key) for slot in inventory.slots if slot.is_recorded}:
+                self._steady[name] = _Steady(current, keys, inventory)
         return inventories
 
     def _all_run(self, files: ServiceFiles, spawning: Container[int]) -> bool:
