@@ -54,8 +54,8 @@ def test_acting_on_one_service_reads_no_process_of_another(yard, monkeypatch):
     for service in (*others, web):
         assert yard.act(Kind.START, service).ok
     pids = {pid_of(yard.see(service)) for service in others}
-    eventually(lambda: yard.substrate.supervisor.index.refresh() or len(yard.pids()) == 6, "all are running")
-    yard.substrate.supervisor.index.refresh()
+    index = yard.substrate.supervisor.index
+    eventually(lambda: index.refresh() or len(index.services()) == 6, "every marker is indexed")
     paths, read = [], proc._read
     monkeypatch.setattr(proc, "_read", lambda path: paths.append(path) or read(path))
 
