@@ -19,7 +19,7 @@ import structlog
 from fleetwarden.adapters.substrates.process.exits import EXIT_UNKNOWN, ExitWatcher, ProcessExit
 from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotView, take
 from fleetwarden.adapters.substrates.process.proc import ProcessId, age_s, boot_id, require_linux
-from fleetwarden.adapters.substrates.process.slots import ServiceFiles, SlotFiles, SlotRecord, SlotState
+from fleetwarden.adapters.substrates.process.slots import ServiceFiles, SlotFiles, SlotRecord, SlotState, Unreadable
 from fleetwarden.adapters.substrates.process.table import ProcessIndex, ProcessTable
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.identifiers import SECOND, name_problem
@@ -135,7 +135,7 @@ class Supervisor:
         return inventories
 
     def _all_run(self, files: ServiceFiles, spawning: Container[int]) -> bool:
-        return all(
+        return not isinstance(files.emptied, Unreadable) and all(
             index in spawning or (isinstance(slot, SlotRecord) and self.exits.pinned(ProcessId(slot.pid, slot.ticks)))
             for index, slot in files.slots.items()
         )
