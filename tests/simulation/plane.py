@@ -209,6 +209,7 @@ class SimPlane:
             unready=self.readiness.why_not,
             holder=name,
             host=host,
+            wait=clock.wait,
             limits=ExecutorLimits(
                 fence_gap_max_s=START_WINDOW_S,
                 lease_ttl_s=history.plan.lease_ttl_s,

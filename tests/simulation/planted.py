@@ -132,7 +132,7 @@ class PolicyOutsideCommit1(Planted):
     def into_plane(self, plane: SimPlane) -> None:
         carry_out = plane.executor.execute
 
-        def execute(record: OutboxRecord, fence: LeaseFence) -> Any:
+        def execute(record: OutboxRecord, *more: Any) -> Any:
             files = self.history.files
 
             def ask(tx: Tx) -> Any:
@@ -144,7 +144,7 @@ class PolicyOutsideCommit1(Planted):
                 )  # fmt: skip
 
             self.told[record.key] = plane.store.read(ask)
-            return carry_out(record, fence)
+            return carry_out(record, *more)
 
         self.replace(plane.executor, "execute", execute)
 
@@ -155,7 +155,7 @@ class NoFreezeAtCommit1(Planted):
     def into(self, history: History) -> None:
         def blind(tx: Tx, configuration: Any, _: str, request: ActionRequest, **more: Any) -> Any:
             unfrozen = Through(tx, freezes=Through(tx.freezes, active=tuple))
-            return gate.evaluate_policy(unfrozen, configuration, "", request, **more)
+            return gate.evaluate_policy(unfrozen, configuration, "", request, **{**more, "standing": None})
 
         self.replace(preflight, "evaluate_policy", blind)
 
@@ -282,9 +282,9 @@ class CallBeforeTheFence(Planted):
     def into_plane(self, plane: SimPlane) -> None:
         carry_out, history = plane.executor.execute, plane.history
 
-        def execute(record: OutboxRecord, fence: LeaseFence) -> Any:
+        def execute(record: OutboxRecord, *more: Any) -> Any:
             call_again(history, record)
-            return carry_out(record, fence)
+            return carry_out(record, *more)
 
         self.replace(plane.executor, "execute", execute)
 

@@ -192,7 +192,7 @@ class StaleIntentAtCommit1(OnLoad):
     def weaken(self, history: History) -> None:
         self.replace(intents, "_drop_authorisation", ignore)
         # The long wait that lets an intent go stale would by itself keep commit 1 from fencing.
-        self.replace(Executor, "_unless_late", lambda _, plan, __: plan)
+        self.replace(Executor, "_too_late", ignore)
 
     def tx(self, name: str, tx: Tx) -> Tx:
         return self._blind(tx) if name == "commit_1" else tx

@@ -84,6 +84,9 @@ class Decisions(Protocol):
     def by_key(self, key: str) -> ActionDecision | None:
         """The first decision on the request with this idempotency key."""
 
+    def by_keys(self, keys: Sequence[str]) -> Mapping[str, ActionDecision]:
+        """`by_key` of many keys in one query; one without a decision is left out."""
+
     def latest(self, kind: str, target: str, source: str | None = None) -> ActionDecision | None:
         """The newest decision on kind+target (of that source)."""
 
@@ -176,6 +179,9 @@ class Outbox(Protocol):
     def get(self, seq: int) -> OutboxRecord:
         """Raises NotFound.  In a write transaction on PostgreSQL the row is locked."""
 
+    def lock(self, seqs: Sequence[int]) -> None:
+        """Lock and read these rows in ascending order, in one query. `get` then needs none until a row changes."""
+
     def by_key(self, key: str) -> OutboxRecord | None: ...
 
     def by_approval(self, approval_seq: int) -> OutboxRecord | None:
@@ -197,6 +203,9 @@ class Outbox(Protocol):
 
     def last_called(self, target: str) -> OutboxRecord | None:
         """The target's row with the newest commit 1."""
+
+    def last_called_of_each(self, targets: Sequence[str]) -> Mapping[str, OutboxRecord]:
+        """`last_called` of many targets in one query; one that was never called is left out."""
 
     def start(
         self,
@@ -249,6 +258,9 @@ class Approvals(Protocol):
 
     def open_of(self, target: str, kind: str | None = None) -> Sequence[ActionApproval]:
         """Return pending and granted approvals, oldest first."""
+
+    def open_of_each(self, targets: Sequence[str]) -> Mapping[str, Sequence[ActionApproval]]:
+        """`open_of` of many targets in one query; one without an open approval is left out."""
 
     def rejected(self, targets: Sequence[str], since: Micros) -> Sequence[ActionApproval]:
         """Return these targets' approvals rejected at or after `since`, oldest first."""
@@ -382,6 +394,12 @@ class Leases(Protocol):
         """Lock the row (`FOR SHARE` on PostgreSQL) and return when it expires; raises Fenced if it is lost.
 
         A joint fence (see `domain.sharding`) is lost with any of its leases.
+        """
+
+    def lock_if_expiring(self, fence: LeaseFence, by: Micros) -> None:
+        """Lock our lease for update if it expires at or before `by`.
+
+        Call it before `check` if `acquire` may follow: two transactions that upgrade a shared row lock deadlock.
         """
 
     def void_all(self) -> int:
@@ -608,6 +626,9 @@ class Tx(Protocol):
 
     def lock_admission(self, *, exclusive: bool) -> None:
         """The fleet's one admission lock, until the end of the transaction (a no-op on SQLite).  Take it first."""
+
+    def limit_lock_waits(self, timeout_s: float) -> None:
+        """Raise StoreUnavailable if a later statement waits longer than this for a lock (a no-op on SQLite)."""
 
     def after_commit(self, release: Callable[[], None]) -> None:
         """Run after a successful commit, never otherwise: wake-ups, publications."""

@@ -1,7 +1,8 @@
 """A transaction: all repositories over one session.
 
 The lock order on PostgreSQL is admission, lease, outbox record, approval, work item, then the rest. Following it
-prevents deadlocks. A transaction that deadlocks anyway is aborted and retried.
+prevents deadlocks. A transaction that deadlocks anyway is aborted and retried. A batch of commits takes its records in
+ascending order, and gives up after a short wait for any row.
 """
 
 from __future__ import annotations
@@ -132,6 +133,9 @@ class Transaction:
 
     def lock_admission(self, *, exclusive: bool) -> None:
         self._session.lock_admission(exclusive=exclusive)
+
+    def limit_lock_waits(self, timeout_s: float) -> None:
+        self._session.limit_lock_waits(timeout_s)
 
     def after_commit(self, release: Callable[[], None]) -> None:
         self._session.after_commit(release)

@@ -15,6 +15,7 @@ import msgspec
 
 from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.read_ahead import ReadAhead
 from fleetwarden.controllers.runtime.preview import preview_transaction
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
@@ -152,7 +153,8 @@ class Gate:
                 still(tx)
             tx.executions.rebuild((item.target for item in requests), tx.now() - REBUILD_SPAN)
             self.texts.keep(tx, configuration)
-            context = PolicyContext(tx, freeze_file)
+            ahead = ReadAhead(tx, requests)
+            context = PolicyContext(tx, freeze_file, ahead.targets)
             spent, admissions = 0, []
             for request in requests:
                 if most is not None and spent >= most:
@@ -164,7 +166,7 @@ class Gate:
                         )
                     )
                     continue
-                admission = self._admit_one(tx, configuration, freeze_file, request, context)
+                admission = self._admit_one(tx, configuration, freeze_file, request, context, ahead)
                 spent += admission.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED)
                 admissions.append(admission)
             return admissions
@@ -172,19 +174,25 @@ class Gate:
         return run
 
     def _admit_one(
-        self, tx: Tx, configuration: Configuration, freeze_file: str, request: ActionRequest, standing: PolicyContext
+        self,
+        tx: Tx,
+        configuration: Configuration,
+        freeze_file: str,
+        request: ActionRequest,
+        standing: PolicyContext,
+        ahead: ReadAhead,
     ) -> Admission:
-        before = tx.decisions.by_key(request.key)
+        before = ahead.decision(request.key)
         if before is not None:
             return self._redelivered(tx, before, request)
-        if (busy := busy_reason(tx, request)) is not None:
+        if (busy := busy_reason(tx, request, ahead)) is not None:
             return Admission(request=request, answer=AdmissionResult.BUSY, reason=busy)
-        if (stale := stale_reason(tx, request)) is not None:
+        if (stale := stale_reason(tx, request, ahead)) is not None:
             return Admission(request=request, answer=AdmissionResult.STALE, reason=stale)
         if (done := simulated_already(tx, configuration, request)) is not None:
             return Admission(request=request, answer=AdmissionResult.REPEATED, reason=done)
         ruling = evaluate_policy(tx, configuration, freeze_file, request, standing=standing)
-        waiting = _open_approvals(tx, request)
+        waiting = _open_approvals(tx, request, ahead)
         if ruling.verdict is Verdict.DENY:
             return self._deny(tx, request, ruling)
         if ruling.verdict is Verdict.QUEUE_APPROVAL and waiting and not _replaces(request, waiting[-1]):
@@ -300,13 +308,13 @@ def simulated_already(tx: Tx, configuration: Configuration, request: ActionReque
     return f"already simulated ({record.id})" if same and record.state is OutboxState.SIMULATED else None
 
 
-def busy_reason(tx: Tx, request: ActionRequest) -> str | None:
+def busy_reason(tx: Tx, request: ActionRequest, ahead: ReadAhead | None = None) -> str | None:
     """Return why the target is busy (an open record, or a call that may still take effect), or None."""
     if request.kind not in ACTUATED_KINDS:
         return None  # external kinds are checked when they are claimed
-    if (record := tx.outbox.open_of(request.target)) is not None:
+    if (record := (ahead.open_record if ahead else tx.outbox.open_of)(request.target)) is not None:
         return busy_with(record)
-    return held_until(tx, request.target)
+    return held_until(tx, request.target, ahead)
 
 
 def busy_with(record: OutboxRecord) -> str:
@@ -314,9 +322,9 @@ def busy_with(record: OutboxRecord) -> str:
     return f"{record.id} ({record.request.kind}) of {record.request.target} is {_describe_state(record)}"
 
 
-def held_until(tx: Tx, target: str) -> str | None:
+def held_until(tx: Tx, target: str, ahead: ReadAhead | None = None) -> str | None:
     """Return a reason if the last call is within its horizon and had no final acknowledgement, else None."""
-    last = tx.outbox.last_called(target)
+    last = (ahead.last_called if ahead else tx.outbox.last_called)(target)
     if last is None or last.horizon_at is None or tx.now() > last.horizon_at:
         return None
     acknowledged = last.outcome is not None and not last.outcome.unknown_outcome and not last.settled_by
@@ -326,10 +334,11 @@ def held_until(tx: Tx, target: str) -> str | None:
     return f"the effect of {last.id} on {target} may still land for {left:.1f} s"
 
 
-def stale_reason(tx: Tx, request: ActionRequest) -> str | None:
+def stale_reason(tx: Tx, request: ActionRequest, ahead: ReadAhead | None = None) -> str | None:
     """Return a reason if the request's evidence predates the target's last settled action, else None."""
     seen = request.evidence.observed_at
-    last = None if seen is None else tx.executions.latest_of_target(request.target)
+    latest = ahead.last_execution if ahead else tx.executions.latest_of_target
+    last = None if seen is None else latest(request.target)
     if seen is None or last is None or last.at <= seen:
         return None
     return f"the evidence is older than the last action of {request.target} ({last.id})"
@@ -378,12 +387,14 @@ def request_approval(
     return approval
 
 
-def _open_approvals(tx: Tx, request: ActionRequest) -> Sequence[ActionApproval]:
+def _open_approvals(tx: Tx, request: ActionRequest, ahead: ReadAhead) -> Sequence[ActionApproval]:
     """Return the open approvals that this request could reuse or replace.
 
     A claimed external approval is never replaced: the same request reuses it, and a different one gets its own.
     """
-    open_ = tx.approvals.open_of(request.target, request.kind)
+    open_ = [
+        approval for approval in ahead.open_approvals(request.target) or () if approval.request.kind == request.kind
+    ]
     claimed = [approval for approval in open_ if _claimed(tx, approval)]
     return [approval for approval in claimed if approval.digest == request.digest()] or [
         approval for approval in open_ if approval not in claimed

@@ -3,28 +3,40 @@
 For each `prepared` record it observes the target, fences (commit 1), calls the actuator once and records the outcome
 (commit 2). No transaction is open during the call. It never decides, retries a call or treats an unknown outcome as a
 failure. Recovery handles interruptions between the two commits.
+
+Each record has its own thread from observation to commit 2. Commits that are due at the same time share a transaction,
+so a slow observation or call delays only its own record.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
-from threading import Lock
+from threading import Event, Lock
 
 import msgspec
 import structlog
 
 from fleetwarden.controllers.admission.dependencies import dependencies_of
 from fleetwarden.controllers.admission.intent_validation import IntentLimits
-from fleetwarden.controllers.execution.preflight import CallPlan, Preflight, PreflightResult, commit_one
+from fleetwarden.controllers.execution.batching import ROW_WAIT_S, Batcher, Wait
+from fleetwarden.controllers.execution.preflight import (
+    CallPlan,
+    Candidate,
+    Preflight,
+    PreflightResult,
+    commit_one,
+    needs_exclusive,
+)
 from fleetwarden.controllers.execution.settlement import end_record, outbox_end
-from fleetwarden.controllers.observation.capture import CaptureCollector, keep
+from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.errors import Conflict, Fenced, FleetError, NotCalled, OutcomeUnknown, Retryable
-from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
@@ -63,7 +75,8 @@ class Executor:
     """Executes prepared records through `runner`, which is a thread pool, or inline in a simulation.
 
     It takes only records of `host` or of no host ("" takes all), and of those only the ones that `accepts` passes.
-    `workers` is the number of concurrent calls, which may be changed at any time.
+    `workers` is the number of concurrent calls, which may be changed at any time. `wait` blocks a thread while another
+    one commits for it; a simulation passes its clock's.
     """
 
     def __init__(
@@ -83,6 +96,7 @@ class Executor:
         host: str = "",
         capturing: CaptureCollector | None = None,
         accepts: Callable[[OutboxRecord], bool] = lambda _: True,
+        wait: Wait = Event.wait,
     ) -> None:
         self._clock = clock
         self._store = store
@@ -100,6 +114,8 @@ class Executor:
         self._limits = limits
         self._accepts = accepts
         self.workers = limits.parallel_max
+        self._fencing = Batcher(store, "commit_1", self._fence, wait)
+        self._settling = Batcher(store, "commit_2", self._settle, wait)
         self._lock = Lock()
         self._busy: set[int] = set()
         self._not_before: dict[int, float] = {}  # monotonic retry time of each deferred record
@@ -145,8 +161,12 @@ class Executor:
                     chosen.append(record)
             self._backlog = len(chosen) < len(ready)
         self._wake_reconciler(news=False)
+        fleet = None
+        if len(chosen) > 1:
+            with suppress(Exception):  # each thread then reads for itself, and reports its own error
+                fleet = self._effective_fleet(chosen)
         for record in chosen:
-            self._runner(partial(self._guarded, record, fence))
+            self._runner(partial(self._guarded, record, fence, fleet))
         return len(chosen)
 
     def _next(self, tx: Tx, taken: set[int]) -> list[OutboxRecord]:
@@ -175,11 +195,11 @@ class Executor:
         if due:
             self._wakes.everywhere("fleet_reconciler")
 
-    def _guarded(self, record: OutboxRecord, fence: LeaseFence) -> None:
+    def _guarded(self, record: OutboxRecord, fence: LeaseFence, fleet: Fleet | None) -> None:
         """Execute a record, isolating its errors from other records."""
         waits = True
         try:
-            waits = self.execute(record, fence).fate is PreflightResult.WAITS
+            waits = self.execute(record, fence, fleet).fate is PreflightResult.WAITS
         except Fenced as error:
             self._lost_token = max(self._lost_token, fence.token)
             log.warning("lease lost", action=record.id, error=str(error))
@@ -196,53 +216,64 @@ class Executor:
             if was_full:  # other records may be waiting for this slot
                 self._wakes.wake(CADENCE)
 
-    def execute(self, record: OutboxRecord, fence: LeaseFence) -> Preflight:
-        """Execute one record, from the final observation to commit 2."""
-        effective = self._store.read(
-            lambda tx: effective_configuration(tx, self._configuration.current(), [record.request.target])
-        )
-        service = effective.fleet.services.get(record.request.target)
+    def execute(self, record: OutboxRecord, fence: LeaseFence, fleet: Fleet | None = None) -> Preflight:
+        """Execute one record, from the final observation to commit 2.
+
+        `fleet` is a recent read of the desired state. Commit 1 defers the record if its target has changed since.
+        """
+        if fleet is None:
+            fleet = self._effective_fleet([record])
+        service = fleet.services.get(record.request.target)
         actuator = self._actuator(record, service)
-        plan = self._plan(record, service, actuator)
-        dependencies = {} if service is None else self._observe_dependencies(service, effective.fleet.services)
-        observed = None if service is None else self._sightings.look_at(service)
-        captured = self._capturing.before(record, service)
-        freeze_file = self._configuration.freeze_file()  # and once more right before the call
-        sent = self._clock.monotonic()
-
-        def check(tx: Tx) -> Preflight:
-            tx.lock_admission(exclusive=True)  # lock first, so that all earlier operator changes are seen
-            preflight = commit_one(
-                tx,
-                record.seq,
-                fence=fence,
-                service=service,
-                observed=observed,
-                plan=self._unless_late(plan, sent),
-                configuration=effective_configuration(tx, self._configuration.current(), [record.request.target]),
-                freeze_file=freeze_file,
-                limits=self._limits.intents,
-                beside=dependencies,
-            )
-            if preflight.fate is PreflightResult.RUNNING:
-                keep(tx, record.seq, captured)
-            return preflight
-
-        checked = self._store.transact("commit_1", check)
+        candidate = Candidate(
+            record=record,
+            service=service,
+            plan=self._plan(record, service, actuator),
+            dependencies={} if service is None else self._observe_dependencies(service, fleet.services),
+            observed=None if service is None else self._sightings.look_at(service),
+            captured=self._capturing.before(record, service),
+            freeze_file=self._configuration.freeze_file(),  # and once more right before the call
+            sent=self._clock.monotonic(),
+        )
+        checked = None if needs_exclusive(record, fleet) else self._fencing.commit(fence, candidate)
+        if checked is None or checked.fate is PreflightResult.EXCLUSIVE:
+            [checked] = self._store.transact("commit_1", lambda tx: self._fence(tx, fence, [candidate], exclusive=True))
         if checked.fate is not PreflightResult.RUNNING:
             log.info("action not started", action=record.id, fate=checked.fate.value, reason=checked.reason)
             return checked
         assert checked.record is not None
         assert service is not None
-        outcome = self._call(checked.record, service, observed, actuator, sent, plan)
+        outcome = self._call(checked.record, service, candidate.observed, actuator, candidate.sent, candidate.plan)
         self._commit_two(checked.record, fence, outcome)
         return checked
 
-    def _unless_late(self, plan: CallPlan, sent: float) -> CallPlan:
-        """Defer the action if the start window passed while waiting for commit 1. Once fenced, it would fail."""
-        if self._clock.monotonic() - sent < self._limits.fence_gap_max_s:
-            return plan
-        return msgspec.structs.replace(plan, unready="the store was busy for the whole start window")
+    def _effective_fleet(self, records: Sequence[OutboxRecord]) -> Fleet:
+        targets = [record.request.target for record in records]
+        return self._store.read(lambda tx: effective_configuration(tx, self._configuration.current(), targets)).fleet
+
+    def _fence(
+        self, tx: Tx, fence: LeaseFence, candidates: Sequence[Candidate], *, exclusive: bool = False
+    ) -> Sequence[Preflight]:
+        tx.lock_admission(exclusive=exclusive)  # lock first, so that all earlier operator changes are seen
+        targets = [candidate.record.request.target for candidate in candidates]
+        return commit_one(
+            tx,
+            candidates,
+            fence=fence,
+            configuration=effective_configuration(tx, self._configuration.current(), targets),
+            limits=self._limits.intents,
+            exclusive=exclusive,
+            too_late=self._too_late,
+        )
+
+    def _too_late(self, candidate: Candidate, fenced: Sequence[Candidate]) -> str | None:
+        """Return why to defer a record: once fenced, it would miss its start window or endanger that of another."""
+        now, window_s = self._clock.monotonic(), self._limits.fence_gap_max_s
+        if now - candidate.sent >= window_s:
+            return "the store was busy for the whole start window"
+        if any(now - other.sent >= window_s / 2 for other in fenced):
+            return "its batch has used half of the start window"
+        return None
 
     def _observe_dependencies(self, service: Service, fleet: Mapping[str, Service]) -> Mapping[str, ObservedService]:
         """Observe the service's dependencies. This runs first so that the target's observation is fresher."""
@@ -306,26 +337,9 @@ class Executor:
 
     def _commit_two(self, record: OutboxRecord, fence: LeaseFence, outcome: Outcome) -> None:
         """Write the outcome.  If it cannot be written the record stays running, and the recovery marks it."""
-        service = self._configuration.current().last_good_fleet.services.get(record.request.target)
-
-        def run(tx: Tx) -> None:
-            tx.leases.check(fence)
-            end_record(
-                tx,
-                record,
-                outbox_end(outcome),
-                outcome,
-                watch_window_s=self._limits.watch_window_s,
-                watch_scale_down=self._configuration.current().policy.options.watch_scale_down,
-                sole_writer=service is not None and service.capabilities.sole_writer,
-                converge_s=self._limits.converge_s,
-            )
-            if outcome.ok:
-                tx.after_commit(partial(self._wake_reconciler, news=True))
-
         for attempt in range(1, COMMIT_TWO_TRIES + 1):
             try:
-                self._store.transact("commit_2", run)
+                self._settling.commit(fence, (record, outcome))
             except OutcomeUnknown:
                 if self._store.read(lambda tx: tx.outbox.get(record.seq)).state is not OutboxState.RUNNING:
                     return
@@ -338,6 +352,27 @@ class Executor:
             else:
                 return
             self._clock.wait(self._wakes.event("never"), 0.05 * 2**attempt)
+
+    def _settle(self, tx: Tx, fence: LeaseFence, calls: Sequence[tuple[OutboxRecord, Outcome]]) -> Sequence[None]:
+        tx.leases.check(fence)
+        if len(calls) > 1:
+            tx.limit_lock_waits(ROW_WAIT_S)
+        configuration = self._configuration.current()
+        for record, outcome in sorted(calls, key=lambda call: call[0].seq):
+            service = configuration.last_good_fleet.services.get(record.request.target)
+            end_record(
+                tx,
+                record,
+                outbox_end(outcome),
+                outcome,
+                watch_window_s=self._limits.watch_window_s,
+                watch_scale_down=configuration.policy.options.watch_scale_down,
+                sole_writer=service is not None and service.capabilities.sole_writer,
+                converge_s=self._limits.converge_s,
+            )
+        if any(outcome.ok for _, outcome in calls):
+            tx.after_commit(partial(self._wake_reconciler, news=True))
+        return [None] * len(calls)
 
 
 def _not_called(why: str) -> Outcome:

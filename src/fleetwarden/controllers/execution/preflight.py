@@ -3,15 +3,20 @@
 Under the admission lock and the locked lease, it rechecks state, expiry, declaration, need, the last call's horizon,
 policy, freezes, budgets and the grant against the latest observation. The record then becomes `running`, is abandoned
 or waits. The side effect starts only after the commit. A refusal uses no budget and states its effect on the approval.
+
+Most records are fenced in batches under the shared admission lock, since starting one changes nothing that another's
+checks read. The others need the exclusive lock and a transaction of their own: grants and implied kinds use a budget
+slot here, a count may take scarce capacity, and a pin changes the desired state. The lock is never upgraded.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 
 import msgspec
 
+from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.dependencies import dependency_wait
 from fleetwarden.controllers.admission.drift import drift_reason
 from fleetwarden.controllers.admission.evaluation import evaluate_policy
@@ -22,9 +27,13 @@ from fleetwarden.controllers.admission.intent_validation import (
     end_intent,
     validate_intent,
 )
+from fleetwarden.controllers.admission.read_ahead import ReadAhead
+from fleetwarden.controllers.execution.batching import ROW_WAIT_S
+from fleetwarden.controllers.observation.capture import keep
+from fleetwarden.controllers.state.capacity import competes
 from fleetwarden.controllers.state.intent_chain import report_inconsistency
 from fleetwarden.controllers.state.intents import reject
-from fleetwarden.controllers.state.overrides import pin_override
+from fleetwarden.controllers.state.overrides import may_pin, pin_override
 from fleetwarden.controllers.state.watch_start import retry_follow_up
 from fleetwarden.domain.actions import (
     ActionApproval,
@@ -34,8 +43,8 @@ from fleetwarden.domain.actions import (
     Verdict,
     stands_for_intent,
 )
-from fleetwarden.domain.fleet import ObservedService, Service
-from fleetwarden.domain.identifiers import Micros, show_id
+from fleetwarden.domain.fleet import Fleet, ObservedService, Service
+from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.planner import facts, still_needed, undecidable
@@ -43,11 +52,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["CallPlan", "Preflight", "PreflightResult", "commit_one", "end_approval"]
-
-
-_LIMITS = IntentLimits()
-_NOTHING_BESIDE: Mapping[str, ObservedService] = {}
+__all__ = ["CallPlan", "Candidate", "Preflight", "PreflightResult", "commit_one", "end_approval", "needs_exclusive"]
 
 
 class PreflightResult(StrEnum):
@@ -55,6 +60,7 @@ class PreflightResult(StrEnum):
     ENDED = "ended"  # abandoned; `reason` says why
     WAITS = "waits"  # still prepared; retried on a later pass
     GONE = "gone"  # no longer prepared: another executor has it
+    EXCLUSIVE = "exclusive"  # still prepared; repeat in a new transaction under the exclusive lock
 
 
 class CallPlan(Record):
@@ -75,59 +81,127 @@ class Preflight(Record):
     record: OutboxRecord | None = None
 
 
+class Candidate(Record):
+    """A prepared record and what was gathered for it just before commit 1, which was sent at `sent` (monotonic)."""
+
+    record: OutboxRecord
+    service: Service | None
+    observed: ObservedService | None
+    dependencies: Mapping[str, ObservedService]
+    captured: Mapping[str, JsonValue] | None
+    plan: CallPlan
+    freeze_file: str
+    sent: float
+
+
+class _Batch(Record):
+    """The inputs that the records of one transaction share."""
+
+    fence: LeaseFence
+    configuration: Configuration
+    limits: IntentLimits
+    exclusive: bool
+    ahead: ReadAhead
+
+
+def needs_exclusive(record: OutboxRecord, fleet: Fleet) -> bool:
+    """Whether starting the record affects the checks of others. Implied kinds show only in the policy check."""
+    return record.approval_seq is not None or may_pin(record.request) or competes(fleet, record.request)
+
+
 def commit_one(
     tx: Tx,
-    seq: int,
+    candidates: Sequence[Candidate],
     *,
     fence: LeaseFence,
-    service: Service | None,
-    observed: ObservedService | None,
-    plan: CallPlan,
     configuration: Configuration,
-    freeze_file: str,
-    limits: IntentLimits = _LIMITS,
-    beside: Mapping[str, ObservedService] = _NOTHING_BESIDE,
-) -> Preflight:
-    """Recheck a prepared record and fence it. Raises Fenced if the lease is lost.
+    limits: IntentLimits,
+    exclusive: bool,
+    too_late: Callable[[Candidate, Sequence[Candidate]], str | None],
+) -> list[Preflight]:
+    """Recheck prepared records and fence them. Raises Fenced if the lease is lost.
 
-    `service`, `observed`, `plan` and `beside` (the observed dependencies) date from just before this transaction.
-    `configuration` is read inside it, so every change made before commit 1 applies.
+    The caller takes the admission lock, `exclusive` only for a single candidate, and then reads `configuration`, so
+    every change made before commit 1 applies. `too_late` defers a candidate, given those already fenced here.
     """
-    # Exclusive, because a grant takes its budget slot here and concurrent ones must see each other.
-    tx.lock_admission(exclusive=True)
-    if not _outlives_the_call(tx, fence, plan):
+    if not _outlives_the_calls(tx, fence, [candidate.plan for candidate in candidates]):
         # Not raised: the new token has to be committed, or a late heartbeat could revive the one that was given up.
-        return Preflight(fate=PreflightResult.WAITS, reason=f"the {fence.cadence} lease had expired")
-    record = tx.outbox.get(seq)
+        return [Preflight(fate=PreflightResult.WAITS, reason=f"the {fence.cadence} lease had expired")] * len(
+            candidates
+        )
+    if len(candidates) > 1:
+        tx.limit_lock_waits(ROW_WAIT_S)
+    tx.outbox.lock([candidate.record.seq for candidate in candidates])
+    ahead = ReadAhead(tx, [candidate.record.request for candidate in candidates])
+    batch = _Batch(fence=fence, configuration=configuration, limits=limits, exclusive=exclusive, ahead=ahead)
+    contexts = {text: PolicyContext(tx, text, ahead.targets) for text in {each.freeze_file for each in candidates}}
+    results: list[Preflight] = []
+    fenced: list[Candidate] = []
+    for candidate in candidates:
+        result = _check(tx, batch, candidate, contexts[candidate.freeze_file], too_late(candidate, fenced))
+        results.append(result)
+        if result.fate is PreflightResult.RUNNING:
+            keep(tx, candidate.record.seq, candidate.captured)
+            fenced.append(candidate)
+        elif result.fate is PreflightResult.ENDED:  # its budget slot is free again
+            for context in contexts.values():
+                context.forget_uses()
+    return results
+
+
+def _check(tx: Tx, batch: _Batch, candidate: Candidate, context: PolicyContext, late: str | None) -> Preflight:
+    service, observed, plan = candidate.service, candidate.observed, candidate.plan
+    record = tx.outbox.get(candidate.record.seq)
     if record.state is not OutboxState.PREPARED:
         return Preflight(fate=PreflightResult.GONE, reason=f"{record.id} is {record.state.value}", record=record)
+    if not batch.exclusive and needs_exclusive(record, batch.configuration.last_good_fleet):
+        return Preflight(fate=PreflightResult.EXCLUSIVE, record=record)
     approval = None if record.approval_seq is None else tx.approvals.get(record.approval_seq)
     if tx.now() > record.expires_at:
         return _end(tx, record, approval, "the authorisation expired before the action started", void=False)
-    if (reason := _declaration_changed(record.request, service, configuration)) is not None:
+    if (reason := _declaration_changed(record.request, service, batch.configuration)) is not None:
         return Preflight(fate=PreflightResult.WAITS, reason=reason, record=record)
     if (reason := _never(record, approval, service, plan)) is not None:
         return _void(tx, record, approval, reason)
     assert service is not None
-    fleet = configuration.fleet.services
-    reason = _not_now(tx, record, observed, plan) or dependency_wait(tx, record.request, service, fleet, beside)
+    request = record.request if observed is None else _with_evidence(record.request, observed)
+    reason = (
+        late
+        or plan.unready
+        or undecidable(record.request, observed)
+        or held_until(tx, request.target, batch.ahead)
+        or stale_reason(tx, request, batch.ahead)
+        or dependency_wait(tx, record.request, service, batch.configuration.fleet.services, candidate.dependencies)
+    )
     if reason is not None:
         return Preflight(fate=PreflightResult.WAITS, reason=reason, record=record)
-    if stands_for_intent(record.request):
-        return _intent_again(tx, record, service, observed, plan, configuration, freeze_file, fence, limits)
-    if (
-        not record.request.is_manual
-        and observed is not None
-        and (reason := drift_reason(tx, service, observed)) is not None
-    ):
+    if stands_for_intent(request):
+        return _intent_again(tx, batch, candidate, record, request, context)
+    return _request_again(tx, batch, candidate, record, approval, request, context)
+
+
+def _request_again(
+    tx: Tx,
+    batch: _Batch,
+    candidate: Candidate,
+    record: OutboxRecord,
+    approval: ActionApproval | None,
+    request: ActionRequest,
+    context: PolicyContext,
+) -> Preflight:
+    """Recheck drift, need and policy for a request without an intent."""
+    service, observed = candidate.service, candidate.observed
+    assert service is not None
+    if not request.is_manual and observed is not None and (reason := drift_reason(tx, service, observed)) is not None:
         return _end(tx, record, approval, reason, void=False)
     if (reason := still_needed(record.request, service, observed)) is not None:
         return _end(tx, record, approval, reason, void=True)
-    request = record.request if observed is None else _with_evidence(record.request, observed)
-    ruling = _policy_again(tx, record, request, approval, configuration, freeze_file)
+    ruling = _policy_again(tx, record, request, approval, batch.configuration, candidate.freeze_file, context)
     if not ruling.allows:
         return _end(tx, record, approval, f"refused by the preflight check: {ruling.reason}", void=ruling.permanent)
-    started = _start(tx, record, request, plan, fence)
+    if ruling.implied and not batch.exclusive:
+        return Preflight(fate=PreflightResult.EXCLUSIVE, record=record)
+    started = _start(tx, record, request, candidate.plan, batch.fence)
     _charge_implied(tx, record, ruling)
     pin_override(tx, request, service)
     if ruling.verdict is Verdict.ALLOW_NOTIFY:
@@ -140,12 +214,14 @@ def _charge_implied(tx: Tx, record: OutboxRecord, ruling: Ruling) -> None:
         charge(tx, request, basis, f"{record.id} ({record.request.kind}) has that effect")
 
 
-def _outlives_the_call(tx: Tx, fence: LeaseFence, plan: CallPlan) -> bool:
-    """Check the lease and extend it to cover the call. Return False if it had expired. Raises Fenced."""
-    needed = 2 * plan.gap_us + plan.deadline_us  # one gap before the call, one for commit 2
+def _outlives_the_calls(tx: Tx, fence: LeaseFence, plans: Sequence[CallPlan]) -> bool:
+    """Check the lease and extend it to cover the calls. Return False if it had expired. Raises Fenced."""
+    needed = max(2 * plan.gap_us + plan.deadline_us for plan in plans)  # one gap before the call, one for commit 2
+    tx.leases.lock_if_expiring(fence, tx.now() + needed)
     if tx.leases.check(fence) > tx.now() + needed:
         return True
-    return tx.leases.acquire(fence.cadence, fence.shard, fence.holder, max(plan.lease_us, needed)) == fence
+    ttl_us = max(needed, *(plan.lease_us for plan in plans))
+    return tx.leases.acquire(fence.cadence, fence.shard, fence.holder, ttl_us) == fence
 
 
 def _start(tx: Tx, record: OutboxRecord, request: ActionRequest, plan: CallPlan, fence: LeaseFence) -> OutboxRecord:
@@ -160,36 +236,28 @@ def _start(tx: Tx, record: OutboxRecord, request: ActionRequest, plan: CallPlan,
 
 
 def _intent_again(
-    tx: Tx,
-    record: OutboxRecord,
-    service: Service,
-    observed: ObservedService | None,
-    plan: CallPlan,
-    configuration: Configuration,
-    freeze_file: str,
-    fence: LeaseFence,
-    limits: IntentLimits,
+    tx: Tx, batch: _Batch, candidate: Candidate, record: OutboxRecord, request: ActionRequest, context: PolicyContext
 ) -> Preflight:
     """Revalidate the intent behind a native scale: it must still be the latest, accepted and applicable."""
     row = tx.intents.by_action(record.seq)
     if row is None:
         return _end(tx, record, None, "it has no matching scale intent", void=False)
-    request = record.request if observed is None else _with_evidence(record.request, observed)
     found = validate_intent(
         tx,
         row,
         request,
-        service=service,
-        observed=observed,
-        configuration=configuration,
-        freeze_file=freeze_file,
-        limits=limits,
+        service=candidate.service,
+        observed=candidate.observed,
+        configuration=batch.configuration,
+        freeze_file=candidate.freeze_file,
+        limits=batch.limits,
+        standing=context,
     )
     if found.fate is ValidationResult.PROCEED:
         decision = tx.decisions.get(record.decision_seq)
         if reason := report_inconsistency(tx, row, decision, record):
             return _void(tx, record, None, reason)
-        started = _start(tx, record, request, plan, fence)
+        started = _start(tx, record, request, candidate.plan, batch.fence)
         if decision.verdict is Verdict.ALLOW_NOTIFY:
             _notify(tx, started)
         return Preflight(fate=PreflightResult.RUNNING, record=started)
@@ -223,17 +291,6 @@ def _never(
     return plan.refusal
 
 
-def _not_now(tx: Tx, record: OutboxRecord, observed: ObservedService | None, plan: CallPlan) -> str | None:
-    """Return the reason for a temporary block, or None."""
-    if plan.unready is not None:
-        return plan.unready
-    if (reason := undecidable(record.request, observed)) is not None:
-        return reason
-    assert observed is not None
-    request = _with_evidence(record.request, observed)
-    return held_until(tx, request.target) or stale_reason(tx, request)
-
-
 def _policy_again(
     tx: Tx,
     record: OutboxRecord,
@@ -241,9 +298,12 @@ def _policy_again(
     approval: ActionApproval | None,
     configuration: Configuration,
     freeze_file: str,
+    context: PolicyContext,
 ) -> Ruling:
     waives = frozenset(approval.waives) if approval is not None else frozenset[str]()
-    return evaluate_policy(tx, configuration, freeze_file, request, waives=waives, exclude_decision=record.decision_seq)
+    return evaluate_policy(
+        tx, configuration, freeze_file, request, waives=waives, exclude_decision=record.decision_seq, standing=context
+    )
 
 
 def _notify(tx: Tx, record: OutboxRecord) -> None:

@@ -14,7 +14,7 @@ from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["CapacityCache", "note_allocation", "unit_refusal"]
+__all__ = ["CapacityCache", "competes", "note_allocation", "unit_refusal"]
 
 _COUNTS = frozenset({Kind.SCALE, Kind.START})
 
@@ -41,6 +41,12 @@ class CapacityCache:
                 declared={service.name: service.wanted for service in self._fleet.services.values()},
             )
         return self._room
+
+
+def competes(fleet: Fleet, request: ActionRequest) -> bool:
+    """Whether the request sets a count in a workload whose capacity can run out."""
+    unit = fleet.catalogue.units.get(request.target)
+    return unit is not None and unit.workload not in fleet.catalogue.ample and _count(request) is not None
 
 
 def unit_refusal(

@@ -19,7 +19,7 @@ from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["describe_pin", "note_override", "pin_override"]
+__all__ = ["describe_pin", "may_pin", "note_override", "pin_override"]
 
 _WAITING = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
 
@@ -59,12 +59,17 @@ def note_override(tx: Tx, service: Service, override: Override) -> IntentRow | N
     )
 
 
+def may_pin(request: ActionRequest) -> bool:
+    """Whether starting this request can write an override."""
+    return request.holds and not request.dry_run and request.kind in (Kind.SCALE, Kind.STOP, Kind.START)
+
+
 def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override | None:
     """Write the override that pins an operator's request, or return None if none is needed.
 
     Runs in the caller's transaction. Other fields of an active override are kept, unless that override has an expiry.
     """
-    if not request.holds or request.dry_run:
+    if not may_pin(request):
         return None
     count, state = _values_to_pin(request, service)
     if count is None and state is None:
@@ -112,7 +117,7 @@ def _values_to_pin(request: ActionRequest, service: Service) -> tuple[int | None
 
 def describe_pin(request: ActionRequest) -> str:
     """Describe the override that will pin this request, or return ""."""
-    if not request.holds or request.dry_run or request.kind not in (Kind.SCALE, Kind.STOP, Kind.START):
+    if not may_pin(request):
         return ""
     clear = f"fleetwarden override clear {request.target}"
     if request.kind == Kind.START:

@@ -25,6 +25,7 @@ Address: TypeAlias = str | Callable[[], str]  # a URL, or a function called for 
 _ADMISSION_LOCK = 0x666C_6565  # the class of our advisory locks; the second number is the schema's
 _LOCK_EXCLUSIVE = b"SELECT pg_advisory_xact_lock(%s, hashtext(current_schema()))"
 _LOCK_SHARED = b"SELECT pg_advisory_xact_lock_shared(%s, hashtext(current_schema()))"
+_LOCK_TIMEOUT = b"SELECT set_config('lock_timeout', %s, true)"
 _NOW = b"SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint"
 
 _NUMBERS = b"""
@@ -129,6 +130,10 @@ class PostgresqlSession(Session):
         super().__init__(writable=writable)
         self._connection = connection
         self._where = where
+
+    def limit_lock_waits(self, timeout_s: float) -> None:
+        self._refuse_if_over()
+        self._ask(_LOCK_TIMEOUT, [f"{max(1, round(timeout_s * 1000))}ms"])
 
     def array(self, texts: Sequence[str]) -> list[str]:
         return list(texts)

@@ -46,7 +46,7 @@ class Session(ABC):
         return self._checked(statement, values)
 
     def _checked(self, statement: Statement, values: dict[str, Any]) -> list[Row]:
-        if self.over:  # inlined check: this runs about 70 times per action
+        if self.over:  # inlined check: this runs for every statement
             self._refuse_if_over()
         if self.fault is not None:
             raise self.fault
@@ -131,6 +131,10 @@ class Session(ABC):
     def _refuse_if_over(self) -> None:
         if self.over:
             raise Refused("this transaction is over", code="transaction_over", hint="use tx only inside its function")
+
+    @abstractmethod
+    def limit_lock_waits(self, timeout_s: float) -> None:
+        """Limit each lock wait in the rest of the transaction."""
 
     @abstractmethod
     def array(self, texts: Sequence[str]) -> Any:

@@ -149,6 +149,9 @@ class SqliteSession(Session):
         self._time = time
         self._where = where
 
+    def limit_lock_waits(self, timeout_s: float) -> None:
+        """Nothing to do: there is one writer."""
+
     def array(self, texts: Sequence[str]) -> str:
         return json.dumps(list(texts))
 

@@ -7,7 +7,7 @@ the approval can only move to `closed`.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 import sqlalchemy as sa
@@ -36,6 +36,7 @@ _GET = Statement(_ALL.where(_A.c.seq == param("seq")))
 _GET_LOCKED = Statement(_ALL.where(_A.c.seq == param("seq")).with_for_update())
 _OPEN_OF_TARGET = _ALL.where(_A.c.target == param("target", str), _OPEN).order_by(_A.c.seq)
 _OPEN_OF = Statement(_OPEN_OF_TARGET)
+_OPEN_OF_EACH = Statement(_ALL.where(_A.c.target.in_(sa.select(each_of("targets").c.value)), _OPEN))
 _OPEN_OF_KIND = Statement(_OPEN_OF_TARGET.where(_A.c.kind == param("kind", str)))
 _IN_STATE = Statement(_ALL.where(_A.c.status.in_(sa.select(each_of("states").c.value))).order_by(_A.c.seq))
 _REJECTED_OF = Statement(
@@ -166,6 +167,12 @@ class StoredApprovals:
         else:
             rows = self._session.rows(_OPEN_OF_KIND, target=target, kind=kind)
         return [_approval(row) for row in rows]
+
+    def open_of_each(self, targets: Sequence[str]) -> Mapping[str, Sequence[ActionApproval]]:
+        found: dict[str, list[ActionApproval]] = {}
+        for approval in map(_approval, sorted(self._session.rows(_OPEN_OF_EACH, targets=self._session.array(targets)))):
+            found.setdefault(approval.request.target, []).append(approval)
+        return found
 
     def rejected(self, targets: Sequence[str], since: Micros) -> Sequence[ActionApproval]:
         rows = self._session.rows(_REJECTED_OF, targets=self._session.array(sorted(targets)), since=since)

@@ -21,7 +21,7 @@ from fleetwarden.store.sql.statements import Row, Statement, param, write
 __all__ = ["StoredCaptures"]
 
 _C = schema.captures
-_INSERT = Statement(write(_C).on_conflict_do_nothing().returning(_C.c.action_seq))
+_INSERT = Statement(write(_C).on_conflict_do_nothing().returning(*_C.c))
 _GET = Statement(sa.select(*_C.c).where(_C.c.action_seq == param("action_seq")))
 _DIGEST = Statement(sa.select(_C.c.digest).where(_C.c.action_seq == param("action_seq")))
 _OLDEST = Statement(sa.select(_C.c.at).order_by(_C.c.at).limit(1))
@@ -41,14 +41,14 @@ class StoredCaptures:
         self._session = session
 
     def put(self, action_seq: int, body: Mapping[str, JsonValue]) -> StoredCapture:
-        self._session.change(
+        written = self._session.change(
             _INSERT,
             action_seq=action_seq,
             at=self._session.now(),
             digest=digest(body),
             body=document("captured evidence", body),
         )
-        found = self.of_action(action_seq)
+        found = _capture(written[0]) if written else self.of_action(action_seq)
         assert found is not None
         return found
 

@@ -34,6 +34,7 @@ _INSERT = Statement(write(_D).returning(_D.c.seq))
 _INSERT_NUMBERED = Statement(write(_D, given=_D.c.keys()))
 _GET = Statement(_ALL.where(_D.c.seq == param("seq")))
 _BY_KEY = Statement(_ALL.where(_D.c.key == param("key", str)).order_by(_D.c.seq).limit(1))
+_BY_KEYS = Statement(_ALL.where(_D.c.key.in_(sa.select(each_of("keys").c.value))))
 _LATEST_WHERE = _ALL.where(_D.c.target == param("target", str), _D.c.kind == param("kind", str))
 _LATEST = Statement(_LATEST_WHERE.order_by(_NEWEST_FIRST).limit(1))
 _LATEST_OF_SOURCE = Statement(_LATEST_WHERE.where(_D.c.source == param("source", str)).order_by(_NEWEST_FIRST).limit(1))
@@ -233,6 +234,10 @@ class StoredDecisions:
     def by_key(self, key: str) -> ActionDecision | None:
         row = self._session.row(_BY_KEY, key=key)
         return None if row is None else _decision(row)
+
+    def by_keys(self, keys: Sequence[str]) -> Mapping[str, ActionDecision]:
+        newest_first = sorted(self._session.rows(_BY_KEYS, keys=self._session.array(keys)), reverse=True)
+        return {decision.request.key: decision for decision in map(_decision, newest_first)}
 
     def latest(self, kind: str, target: str, source: str | None = None) -> ActionDecision | None:
         if source is None:

@@ -39,6 +39,8 @@ _OPEN = one_of(_O.c.state, *OPEN_RECORDS)
 _INSERT = Statement(write(_O).on_conflict_do_nothing().returning(*_O.c))
 _GET = Statement(_ALL.where(_O.c.seq == param("seq")))
 _GET_LOCKED = Statement(_ALL.where(_O.c.seq == param("seq")).with_for_update())
+_SEQS = sa.select(sa.cast(each_of("seqs").c.value, sa.BigInteger()))
+_LOCK = Statement(_ALL.where(_O.c.seq.in_(_SEQS)).order_by(_O.c.seq).with_for_update(of=_O))
 _LIVE_BY_KEY = Statement(_ALL.where(_O.c.key == param("key", str), _LIVE))
 _ABANDONED_BY_KEY = Statement(_ALL.where(_O.c.key == param("key", str), _ABANDONED).order_by(_NEWEST_FIRST).limit(1))
 _BY_DECISION = Statement(_ALL.where(_O.c.decision_seq == param("decision_seq"), _LIVE))
@@ -65,6 +67,17 @@ def _open_of_each() -> Statement:
     return Statement(_ALL.select_from(target.join(_O, _O.c.seq == seq.scalar_subquery())))
 
 
+def _last_called_of_each() -> Statement:
+    target, found = each_of("targets"), _O.alias("found")
+    seq = (
+        sa.select(found.c.seq)
+        .where(found.c.target == target.c.value, found.c.started_at.is_not(None))
+        .order_by(found.c.started_at.desc(), found.c.seq.desc())
+        .limit(1)
+    )
+    return Statement(_ALL.select_from(target.join(_O, _O.c.seq == seq.scalar_subquery())))
+
+
 def _swap(*assigned: str, came_from: sa.ColumnElement[bool], **fixed: str) -> Statement:
     """The compare-and-swap that sets these columns, from parameters of their names or to literals."""
     values = {name: sa.bindparam(name, type_=_O.c[name].type) for name in assigned}
@@ -76,6 +89,7 @@ def _swap(*assigned: str, came_from: sa.ColumnElement[bool], **fixed: str) -> St
 
 
 _OPEN_OF_EACH = _open_of_each()
+_LAST_CALLED_OF_EACH = _last_called_of_each()
 _START = _swap(
     "request",
     "fence",
@@ -131,6 +145,7 @@ class StoredOutbox:
 
     def __init__(self, session: Session) -> None:
         self._session = session
+        self._locked: dict[int, OutboxRecord] = {}  # read by `lock` and unchanged since
 
     def prepare(self, draft: OutboxDraft) -> OutboxRecord:
         request, digest = draft.request, draft.request.digest()
@@ -190,10 +205,14 @@ class StoredOutbox:
         return None
 
     def get(self, seq: int) -> OutboxRecord:
-        record = self._first(_GET_LOCKED if self._session.writable else _GET, seq=seq)
+        record = self._locked.get(seq) or self._first(_GET_LOCKED if self._session.writable else _GET, seq=seq)
         if record is None:
             raise NotFound(f"there is no action {show_id('X', seq)}")
         return record
+
+    def lock(self, seqs: Sequence[int]) -> None:
+        rows = self._session.change(_LOCK, seqs=self._session.array([str(seq) for seq in seqs]))
+        self._locked.update((record.seq, record) for record in map(_record, rows))
 
     def by_key(self, key: str) -> OutboxRecord | None:
         return self._first(_LIVE_BY_KEY, key=key) or self._first(_ABANDONED_BY_KEY, key=key)
@@ -223,6 +242,10 @@ class StoredOutbox:
 
     def last_called(self, target: str) -> OutboxRecord | None:
         return self._first(_LAST_CALLED, target=target)
+
+    def last_called_of_each(self, targets: Sequence[str]) -> Mapping[str, OutboxRecord]:
+        rows = self._session.rows(_LAST_CALLED_OF_EACH, targets=self._session.array(targets))
+        return {record.request.target: record for record in map(_record, rows)}
 
     def start(
         self,
@@ -310,6 +333,7 @@ class StoredOutbox:
 
     def _swapped(self, rows: Sequence[Row], seq: int, came_from: OutboxState, to: OutboxState) -> OutboxRecord:
         """Return the updated record, or raise with the reason why the swap failed."""
+        self._locked.pop(seq, None)
         if rows:
             return _record(rows[0])
         self._refuse_move(self.get(seq), came_from, to)

@@ -57,6 +57,7 @@ _RELEASE = Statement(
     sa.update(_L).values(holder=_NOBODY, expires_at=param("now")).where(*_OF_FENCE).returning(_L.c.token)
 )
 _CHECK = Statement(sa.select(_L.c.expires_at).where(*_OF_FENCE).with_for_update(read=True))
+_LOCK_EXPIRING = Statement(sa.select(_L.c.token).where(*_OF_FENCE, _L.c.expires_at <= param("by")).with_for_update())
 _CHECK_UNLOCKED = Statement(sa.select(_L.c.expires_at).where(*_OF_FENCE))
 _OF_HOLDER = (_L.c.cadence == param("of_cadence", str), _L.c.holder == param("of_holder", str))
 _JOINT = (
@@ -145,6 +146,9 @@ class StoredLeases:
         )
         held = len(rows) == len(names) and sum(token for token, _ in rows) == fence.token
         return (min(expires_at for _, expires_at in rows),) if held else None
+
+    def lock_if_expiring(self, fence: LeaseFence, by: Micros) -> None:
+        self._session.change(_LOCK_EXPIRING, by=by, **_named(fence))
 
     def void_all(self) -> int:
         return len(self._session.change(_VOID_ALL, now=self._session.now()))
