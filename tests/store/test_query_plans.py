@@ -213,11 +213,12 @@ def test_a_budget_query_reads_the_window_and_not_the_ledger(sqlite):
 
 
 @pytest.mark.req("PRO-3")
-@pytest.mark.parametrize("name", ["open of each", "rebuild"])
+@pytest.mark.parametrize("name", ["open of each", "last called of each", "rebuild"])
 def test_per_target_queries_use_the_target_index(sqlite, name):
     store = sqlite.open()
     [(statement, values)] = asked(store, QUERIES[name])
-    plan = store._connection.execute(f"EXPLAIN QUERY PLAN {statement.sqlite.text}", values).fetchall()
+    sql = statement.sqlite
+    plan = store._connection.execute(f"EXPLAIN QUERY PLAN {sql.text}", sql.values(values)).fetchall()
     searches = [step for *_, step in plan if "INDEX outbox_" in step]
     assert searches
     assert all("(target=?" in step for step in searches), searches

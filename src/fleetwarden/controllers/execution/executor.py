@@ -208,13 +208,17 @@ class Executor:
         except Exception:  # adapter error before commit 1: the record is retried until it expires
             log.exception("action stopped", action=record.id)
         finally:
-            with self._lock:
-                was_full = len(self._busy) >= self.workers
-                self._busy.discard(record.seq)
-                if waits:
-                    self._not_before[record.seq] = self._clock.monotonic() + WAIT_S
-            if was_full:  # other records may be waiting for this slot
-                self._wakes.wake(CADENCE)
+            self._release([record.seq], waits=waits)
+
+    def _release(self, seqs: Sequence[int], *, waits: bool = False) -> None:
+        """Free the records' slots, unless that was done already."""
+        with self._lock:
+            was_full = len(self._busy) >= self.workers and not self._busy.isdisjoint(seqs)
+            self._busy.difference_update(seqs)
+            if waits:
+                self._not_before.update(dict.fromkeys(seqs, self._clock.monotonic() + WAIT_S))
+        if was_full:  # other records may be waiting for a slot
+            self._wakes.wake(CADENCE)
 
     def execute(self, record: OutboxRecord, fence: LeaseFence, fleet: Fleet | None = None) -> Preflight:
         """Execute one record, from the final observation to commit 2.
@@ -372,6 +376,7 @@ class Executor:
             )
         if any(outcome.ok for _, outcome in calls):
             tx.after_commit(partial(self._wake_reconciler, news=True))
+        tx.after_commit(partial(self._release, [record.seq for record, _ in calls]))  # one pass refills them all
         return [None] * len(calls)
 
 

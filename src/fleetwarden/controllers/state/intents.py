@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from fleetwarden.domain.actions import ActionApproval, OutboxRecord, stands_for_intent
+from fleetwarden.domain.actions import ActionApproval, Kind, OutboxRecord, stands_for_intent
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState
 from fleetwarden.ports.intents import IntentRow
@@ -108,7 +108,7 @@ def approval_withdrawn(tx: Tx, approval: ActionApproval, why: str) -> None:
 
 def record_ended(tx: Tx, record: OutboxRecord, to: OutboxState, *, deadline_s: float = DEADLINE_S) -> IntentRow | None:
     """Apply a record's result to its intent, if it has one. An executed intent gets a verification deadline."""
-    row = tx.intents.by_action(record.seq)
+    row = tx.intents.by_action(record.seq) if record.request.kind == Kind.SCALE else None
     if row is None:
         return None
     state = _FOLLOWS[to]

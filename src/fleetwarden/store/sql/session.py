@@ -13,7 +13,7 @@ from typing import Any
 
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.store.sql.statements import Row, Statement
+from fleetwarden.store.sql.statements import Insertion, Row, Statement
 
 __all__ = ["Session"]
 
@@ -44,6 +44,11 @@ class Session(ABC):
         if not self.writable:
             raise Refused("a read transaction cannot write", code="read_only", hint="use transact")
         return self._checked(statement, values)
+
+    def insert(self, statement: Insertion, **values: Any) -> Row | None:
+        """Insert a row from the values of all columns but `seq`. Return it, or None on an ignored conflict."""
+        written = self.change(statement, **values)
+        return statement.row(written[0], values) if written else None
 
     def _checked(self, statement: Statement, values: dict[str, Any]) -> list[Row]:
         if self.over:  # inlined check: this runs for every statement

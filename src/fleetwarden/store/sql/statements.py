@@ -3,11 +3,12 @@
 A statement is compiled when it is first used on a dialect, and its text is kept.  SQLAlchemy takes no part in running
 it: columns are integers and text, so there is nothing to convert, and a statement costs what the driver costs.
 Constants that an index's condition names are written out as literals; everything else is a named parameter.
+SQLite gets them by position, since its driver releases the GIL for each named one.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from typing import Any, NamedTuple, TypeAlias
 
@@ -26,6 +27,7 @@ from fleetwarden.ports.stores import Page
 __all__ = [
     "POSTGRESQL",
     "SQLITE",
+    "Insertion",
     "Listing",
     "Row",
     "Sql",
@@ -37,7 +39,7 @@ __all__ = [
 ]
 
 Row: TypeAlias = tuple[Any, ...]
-SQLITE: sa.Dialect = SQLiteDialect_pysqlite(paramstyle="named")
+SQLITE: sa.Dialect = SQLiteDialect_pysqlite(paramstyle="qmark")
 POSTGRESQL: sa.Dialect = PGDialect_psycopg()  # type: ignore[no-untyped-call]  # SQLAlchemy gave it no types
 _INTEGER = sa.BigInteger()
 _TEXT = sa.Text()
@@ -48,10 +50,12 @@ class Sql(NamedTuple):
 
     text: str
     constants: Mapping[str, Any]
+    order: Sequence[str] | None  # the names of positional parameters
 
-    def values(self, given: dict[str, Any]) -> dict[str, Any]:
-        """Merge the given parameters with the generated ones."""
-        return {**self.constants, **given} if self.constants else given
+    def values(self, given: dict[str, Any]) -> dict[str, Any] | list[Any]:
+        """Merge the given parameters with the generated ones, in the form that the driver takes."""
+        merged = {**self.constants, **given} if self.constants else given
+        return merged if self.order is None else [*map(merged.__getitem__, self.order)]
 
 
 class Statement:
@@ -76,8 +80,29 @@ class Statement:
     def _compiled(self, dialect: sa.Dialect) -> Sql:
         assert isinstance(self._core, sa.ClauseElement)
         compiled = self._core.compile(dialect=dialect)
+        assert isinstance(compiled, SQLCompiler)
         constants = {name: value for name, value in (compiled.params or {}).items() if value is not None}
-        return Sql(str(compiled), constants)
+        return Sql(str(compiled), constants, compiled.positiontup if compiled.positional else None)
+
+
+class Insertion(Statement):
+    """An insert of one row that returns only its `seq`, or no row on an ignored conflict.
+
+    SQLite reports it as the last row id, which is much cheaper than RETURNING.
+    """
+
+    def __init__(self, core: Insert) -> None:
+        super().__init__(core.returning(core.table.c.seq))
+        self._bare = Statement(core)
+        self._columns = core.table.c.keys()[1:]
+
+    @cached_property
+    def sqlite(self) -> Sql:
+        return self._bare.sqlite
+
+    def row(self, returned: Row, values: Mapping[str, Any]) -> Row:
+        """Return the whole row, from its returned `seq` and the values of all other columns."""
+        return (*returned, *map(values.__getitem__, self._columns))
 
 
 def param(name: str, kind: type[int | str] = int) -> sa.BindParameter[Any]:

@@ -125,7 +125,6 @@ class SqliteStore:
         session = SqliteSession(connection, self._time, str(self._path), writable=False)
         reusable = False
         try:
-            self._execute(connection, "BEGIN")
             with self._nesting.inside():
                 value = fn(Transaction(session))
             if session.fault is not None:
@@ -224,7 +223,7 @@ class SqliteStore:
     def _commit(self, newest: int) -> None:
         if newest > self._persisted:
             body = {"name": NEWEST_TIME, "value": document("newest time", newest), "at": newest}
-            self._execute(self._connection, PUT_FACT.sqlite.text, body)
+            self._execute(self._connection, PUT_FACT.sqlite.text, PUT_FACT.sqlite.values(body))
         try:
             self._connection.execute("COMMIT")
         except (sqlite3.Error, MemoryError) as error:
@@ -268,9 +267,11 @@ class SqliteStore:
         except OSError:
             return 0
 
-    def _execute(self, connection: sqlite3.Connection, sql: str, values: dict[str, object] | None = None) -> None:
+    def _execute(
+        self, connection: sqlite3.Connection, sql: str, values: Sequence[object] | dict[str, object] = ()
+    ) -> None:
         try:
-            connection.execute(sql, values or {})
+            connection.execute(sql, values)
         except (sqlite3.Error, MemoryError) as error:
             raise translated(error, str(self._path)) from error
 

@@ -19,7 +19,7 @@ from fleetwarden.domain.errors import Conflict, FleetError, Misconfigured, NotFo
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.sql.session import Session
-from fleetwarden.store.sql.statements import Row, Statement
+from fleetwarden.store.sql.statements import Insertion, Row, Statement
 
 __all__ = ["LedgerTime", "SqliteSession", "connect", "connect_reader", "empty_log", "is_io_error", "translated"]
 
@@ -158,7 +158,12 @@ class SqliteSession(Session):
     def _run(self, statement: Statement, values: dict[str, Any]) -> list[Row]:
         sql = statement.sqlite
         try:
-            return self._connection.execute(sql.text, sql.values(values)).fetchall()
+            if not self._connection.in_transaction and not self.writable:
+                self._connection.execute("BEGIN")  # a read that only asks for the time needs no statement
+            cursor = self._connection.execute(sql.text, sql.values(values))
+            if isinstance(statement, Insertion):
+                return [(cursor.lastrowid,)] if cursor.rowcount else []
+            return cursor.fetchall()
         except (sqlite3.Error, MemoryError, OverflowError) as error:
             self.fault = translated(error, self._where)
             raise self.fault from error

@@ -22,7 +22,7 @@ from fleetwarden.store.repositories.audit import ledger
 from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
-from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, one_of, param, write
+from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, one_of, param, write
 
 __all__ = ["StoredDecisions"]
 
@@ -30,7 +30,7 @@ _D, _O = schema.decisions, schema.outbox
 _ALL = sa.select(*_D.c)
 _NEWEST_FIRST = _D.c.seq.desc()
 
-_INSERT = Statement(write(_D).returning(_D.c.seq))
+_INSERT = Insertion(write(_D))
 _INSERT_NUMBERED = Statement(write(_D, given=_D.c.keys()))
 _GET = Statement(_ALL.where(_D.c.seq == param("seq")))
 _BY_KEY = Statement(_ALL.where(_D.c.key == param("key", str)).order_by(_D.c.seq).limit(1))

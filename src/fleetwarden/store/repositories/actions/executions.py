@@ -21,7 +21,7 @@ from fleetwarden.store.repositories.audit import ledger
 from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
-from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, one_of, param, write
+from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, one_of, param, write
 
 __all__ = ["StoredExecutions"]
 
@@ -30,7 +30,7 @@ _ALL = sa.select(*_E.c)
 _NEWEST_FIRST = _E.c.at.desc(), _E.c.seq.desc()
 _ENDED = _E.c.state != sa.literal_column("'recovery_pending'")
 
-_INSERT = Statement(write(_E).on_conflict_do_nothing().returning(_E.c.seq))
+_INSERT = Insertion(write(_E).on_conflict_do_nothing())
 _OF_ACTION = Statement(_ALL.where(_E.c.action_seq == param("action_seq")).order_by(_E.c.seq))
 _LATEST = Statement(_ALL.where(_E.c.target == param("target", str), _ENDED).order_by(*_NEWEST_FIRST).limit(1))
 _LISTING = Listing(_E, at="at", target="target", kind="kind", state="state")

@@ -22,7 +22,7 @@ from fleetwarden.store.repositories.audit import ledger
 from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
-from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, one_of, param, write
+from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, one_of, param, write
 
 __all__ = ["StoredOutbox"]
 
@@ -36,7 +36,7 @@ _LIVE = _O.c.state != sa.literal_column("'abandoned'")
 _ABANDONED = _O.c.state == sa.literal_column("'abandoned'")
 _OPEN = one_of(_O.c.state, *OPEN_RECORDS)
 
-_INSERT = Statement(write(_O).on_conflict_do_nothing().returning(*_O.c))
+_INSERT = Insertion(write(_O).on_conflict_do_nothing())
 _GET = Statement(_ALL.where(_O.c.seq == param("seq")))
 _GET_LOCKED = Statement(_ALL.where(_O.c.seq == param("seq")).with_for_update())
 _SEQS = sa.select(sa.cast(each_of("seqs").c.value, sa.BigInteger()))
@@ -174,9 +174,8 @@ class StoredOutbox:
             "note": "",
         }
         for _ in range(_PREPARE_ATTEMPTS_MAX):
-            written = self._session.change(_INSERT, **values)
-            if written:
-                return _record(written[0])
+            if written := self._session.insert(_INSERT, **values):
+                return _record(written)
             existing = self._in_the_way(draft, digest)
             if existing is not None:
                 return existing

@@ -19,7 +19,7 @@ __all__ = ["StoredJournal"]
 
 _J = schema.journal
 _GIVEN = [column.name for column in _J.c if column.name not in ("seq", "xact")]
-_INSERT = Statement(write(_J, given=_GIVEN).values(xact=feed.ThisTransaction()).returning(*_J.c))
+_INSERT = Statement(write(_J, given=_GIVEN).values(xact=feed.ThisTransaction()).returning(_J.c.seq, _J.c.xact))
 _AFTER = Statement(
     sa.select(*_J.c)
     .where(_J.c.topic == param("topic", str), feed.further(_J.c.xact, _J.c.seq), feed.finished(_J.c.xact))
@@ -61,18 +61,18 @@ class StoredJournal:
         summary: str,
         detail: Mapping[str, JsonValue] | None = None,
     ) -> JournalEntry:
-        [row] = self._session.change(
-            _INSERT,
-            at=self._session.now(),
-            topic=text("journal.topic", topic),
-            actor=text("journal.actor", actor),
-            subject=text("journal.subject", subject),
-            severity=text("journal.severity", severity),
-            summary=prose("journal.summary", summary),
-            detail=document("journal.detail", detail or {}),
-        )
-        ledger.enter(self._session, "journal", dict(zip(_J.c.keys(), row, strict=True)))
-        return _entry(row)
+        values = {
+            "at": self._session.now(),
+            "topic": text("journal.topic", topic),
+            "actor": text("journal.actor", actor),
+            "subject": text("journal.subject", subject),
+            "severity": text("journal.severity", severity),
+            "summary": prose("journal.summary", summary),
+            "detail": document("journal.detail", detail or {}),
+        }
+        [(seq, xact)] = self._session.change(_INSERT, **values)
+        ledger.enter(self._session, "journal", {"seq": seq, **values})
+        return _entry((seq, *values.values(), xact))
 
     def list(self, page: Page) -> Sequence[JournalEntry]:
         statement, values = _LISTING.ask(page)

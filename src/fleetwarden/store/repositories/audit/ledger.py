@@ -19,7 +19,7 @@ from fleetwarden.ports.ledger import LedgerItem
 from fleetwarden.store import schema
 from fleetwarden.store.sql import columns, feed
 from fleetwarden.store.sql.session import Session
-from fleetwarden.store.sql.statements import Row, Statement, param, write
+from fleetwarden.store.sql.statements import Insertion, Row, Statement, param, write
 
 __all__ = ["CHANGING", "SEALED", "StoredLedger", "enter", "enter_event", "enter_events", "seal_of"]
 
@@ -42,7 +42,7 @@ SEALED: Mapping[str, tuple[str, ...]] = {
 }
 
 _ENTER = Statement(write(_L, given=["kind", "ref", "digest"]).values(xact=feed.ThisTransaction()))
-_EVENT = Statement(write(_EVENTS).returning(*_EVENTS.c))
+_EVENT = Insertion(write(_EVENTS))
 _EVENT_NUMBERED = Statement(write(_EVENTS, given=_EVENTS.c.keys()))
 _OPEN = _L.c.position.is_(None)
 _DUE = Statement(sa.select(_L.c.seq).where(_OPEN, feed.finished(_L.c.xact)).order_by(_L.c.xact, _L.c.seq).limit(1))
@@ -152,8 +152,9 @@ def enter(session: Session, table: str, row: Mapping[str, Any]) -> None:
 def enter_event(session: Session, topic: str, ref: int, body: Mapping[str, Any]) -> None:
     """Record a change to the mutable row `ref` as a ledger event."""
     written = columns.document("event.body", dict(body))
-    [row] = session.change(_EVENT, at=session.now(), topic=topic, ref=ref, body=written)
-    enter(session, "ledger_events", dict(zip(_EVENTS.c.keys(), row, strict=True)))
+    values = {"at": session.now(), "topic": topic, "ref": ref, "body": written}
+    [(seq,)] = session.change(_EVENT, **values)
+    enter(session, "ledger_events", {"seq": seq, **values})
 
 
 def enter_events(session: Session, topic: str, changes: Sequence[tuple[int, Mapping[str, Any]]]) -> None:

@@ -20,14 +20,14 @@ from fleetwarden.store import schema
 from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
-from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, param, write
+from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, param, write
 
 __all__ = ["StoredWatches"]
 
 _W = schema.deploy_watches
 _RUNS = _W.c.status == sa.literal_column("'running'")
 
-_INSERT = Statement(write(_W).on_conflict_do_nothing().returning(*_W.c))
+_INSERT = Insertion(write(_W).on_conflict_do_nothing())
 _GET = Statement(sa.select(*_W.c).where(_W.c.seq == param("seq")))
 _OF_ACTION = Statement(
     sa.select(*_W.c).where(_W.c.action_seq.is_not(None), _W.c.action_seq == param("action_seq")).limit(1)
@@ -159,7 +159,7 @@ class StoredWatches:
 
     def begin(self, draft: WatchDraft) -> DeployWatch:
         now = self._session.now()
-        found = self._session.change(
+        found = self._session.insert(
             _INSERT,
             service=text("watch.service", draft.service),
             action_seq=draft.action_seq,
@@ -192,7 +192,7 @@ class StoredWatches:
         )
         if not found:
             raise Conflict(f"a watch of {draft.service} runs already, or watches that action", hint="replace it first")
-        return _watch(found[0])
+        return _watch(found)
 
     def get(self, seq: int) -> DeployWatch:
         row = self._session.row(_GET, seq=seq)

@@ -20,7 +20,7 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.bulk import insert_rows, packed
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
-from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, one_of, param, write
+from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, one_of, param, write
 
 __all__ = ["StoredWork", "enqueue_many"]
 
@@ -30,7 +30,7 @@ _W = schema.work_items
 _OPEN = one_of(_W.c.state, WorkState.READY, WorkState.LEASED)
 _LEASED = _W.c.state == sa.literal_column("'leased'")
 
-_INSERT = Statement(write(_W).on_conflict_do_nothing().returning(*_W.c))
+_INSERT = Insertion(write(_W).on_conflict_do_nothing())
 _INSERT_MANY = Statement(insert_rows(_W).returning(_W.c.key, _W.c.seq))
 _GET = Statement(sa.select(*_W.c).where(_W.c.seq == param("seq")))
 _OPEN_BY_KEY = Statement(sa.select(*_W.c).where(_W.c.key == param("key", str), _OPEN).with_for_update())
@@ -202,9 +202,8 @@ class StoredWork:
             "result": "{}",
         }
         for _ in range(_ENQUEUE_ATTEMPTS_MAX):
-            written = self._session.change(_INSERT, **values)
-            if written:
-                return _item(written[0])
+            if written := self._session.insert(_INSERT, **values):
+                return _item(written)
             there = self._session.row(_OPEN_BY_KEY, key=draft.key)
             if there is not None:
                 sooner = self._session.change(_SOONER, of=there[0], sooner=draft.not_before, now=now)
