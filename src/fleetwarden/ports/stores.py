@@ -179,9 +179,6 @@ class Outbox(Protocol):
     def get(self, seq: int) -> OutboxRecord:
         """Raises NotFound.  In a write transaction on PostgreSQL the row is locked."""
 
-    def lock(self, seqs: Sequence[int]) -> None:
-        """Lock and read these rows in ascending order, in one query. `get` then needs none until a row changes."""
-
     def by_key(self, key: str) -> OutboxRecord | None: ...
 
     def by_approval(self, approval_seq: int) -> OutboxRecord | None:
@@ -203,9 +200,6 @@ class Outbox(Protocol):
 
     def last_called(self, target: str) -> OutboxRecord | None:
         """The target's row with the newest commit 1."""
-
-    def last_called_of_each(self, targets: Sequence[str]) -> Mapping[str, OutboxRecord]:
-        """`last_called` of many targets in one query; one that was never called is left out."""
 
     def start(
         self,
@@ -235,6 +229,16 @@ class Outbox(Protocol):
         """`prepared → abandoned`; its budget slot is free again.  Raises IllegalMove."""
 
     def list(self, page: Page) -> Sequence[OutboxRecord]: ...
+
+
+class BatchOutbox(Outbox, Protocol):
+    """The outbox with the queries for batches. `Outbox` is public and cannot gain required methods."""
+
+    def lock(self, seqs: Sequence[int]) -> None:
+        """Lock and read these rows in ascending order, in one query. `get` then needs none until a row changes."""
+
+    def last_called_of_each(self, targets: Sequence[str]) -> Mapping[str, OutboxRecord]:
+        """`last_called` of many targets in one query; one that was never called is left out."""
 
 
 class ApprovalDraft(Record):
@@ -583,7 +587,7 @@ class Tx(Protocol):
 
     decisions: Decisions
     executions: Executions
-    outbox: Outbox
+    outbox: BatchOutbox
     approvals: Approvals
     work: WorkItems
     leases: Leases

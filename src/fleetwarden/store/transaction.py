@@ -91,7 +91,7 @@ class Transaction:
 
     decisions = _Concern[stores.Decisions](StoredDecisions)
     executions = _Concern[stores.Executions](StoredExecutions)
-    outbox = _Concern[stores.Outbox](StoredOutbox)
+    outbox = _Concern[stores.BatchOutbox](StoredOutbox)
     approvals = _Concern[stores.Approvals](StoredApprovals)
     work = _Concern[stores.WorkItems](StoredWork)
     leases = _Concern[stores.Leases](StoredLeases)

@@ -141,7 +141,7 @@ def _record(row: Row) -> OutboxRecord:
 
 
 class StoredOutbox:
-    """Implements `ports.stores.Outbox`."""
+    """Implements `ports.stores.BatchOutbox`."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
