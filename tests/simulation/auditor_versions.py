@@ -156,6 +156,8 @@ class VersionsAuditor:
             self.figures[f"{row['kind']} by {request['source']}"] += 1
         elif row["kind"] != "start_service" or row["dry_run"]:
             return
+        else:  # a start keeps the version that ran last
+            version = request["evidence"]["facts"].get("version") or version
         if version in self._standing(service):
             self._find(f"{name} ({row['kind']}) starts version {version} of {service}, which is set aside")
         if request["source"] == "reconciler" and row["kind"] == "deploy_service":
