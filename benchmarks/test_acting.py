@@ -9,16 +9,15 @@ however many actions are timed.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from statistics import median
-from time import perf_counter, process_time
+from time import perf_counter
 from typing import Any, NamedTuple
 
 import psycopg
 import pytest
-from pytest_benchmark.fixture import BenchmarkFixture
 
 from fleetwarden.domain.actions import ActionRequest, Evidence
 from fleetwarden.domain.policy.engine import Verdict
@@ -26,9 +25,9 @@ from fleetwarden.ports.stores import Store
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock, a_fleet, a_policy, a_service
 from tests.controllers.conftest import EXECUTOR, Bench
-from tests.postgresql import Cluster, cluster
+from tests.postgresql import Cluster
 
-ACTIONS = 200
+ACTIONS = 100
 STEP_S = 0.05
 
 
@@ -107,18 +106,16 @@ def request_for(name: str) -> ActionRequest:
 
 
 class Took:
-    """Seconds of each action, by the wall and of this process."""
+    """Seconds and statements of each action."""
 
     def __init__(self) -> None:
         self.wall: list[float] = []
-        self.own: list[float] = []
         self.statements: list[int] = []
 
     def time(self, run: Callable[[], None]) -> None:
-        wall, own = perf_counter(), process_time()
+        wall = perf_counter()
         run()
         self.wall.append(perf_counter() - wall)
-        self.own.append(process_time() - own)
 
 
 def act(bench: Bench, name: str, fence: Any) -> None:
@@ -129,24 +126,19 @@ def act(bench: Bench, name: str, fence: Any) -> None:
     assert bench.executor.run_prepared(fence) == 1
 
 
-def acted(
-    benchmark: BenchmarkFixture, bench: Bench, fence: Any, names: list[str], copied: Callable[[], Callable[[Ran], None]]
-) -> tuple[Took, Took]:
+def acted(bench: Bench, fence: Any, names: list[str], copied: Callable[[], Callable[[Ran], None]]) -> tuple[Took, Took]:
     """The second half of `names` one by one, each followed by what it ran: so both meet the machine in one mood.
 
     `copied`: copies the database between the halves and returns what runs a statement over the copy.
     """
-
-    def warm_up() -> None:
-        for name in names[:ACTIONS]:
-            act(bench, name, fence)
 
     def replay(ran: list[Ran]) -> None:
         for one in ran:
             run(one)
 
     product, raw = Took(), Took()
-    benchmark.pedantic(warm_up, rounds=1)
+    for name in names[:ACTIONS]:  # warm-up
+        act(bench, name, fence)
     run = copied()
     for name in names[ACTIONS:]:
         RAN.clear()
@@ -211,30 +203,14 @@ class AlonePostgresql:
             made.close()
 
 
-def told(benchmark: BenchmarkFixture, product: Took, raw: Took) -> None:
-    """Medians, and the median of each action's own ratio."""
-
-    def share(alone: list[float], whole: list[float]) -> float:
-        return round(median(one / all_ for one, all_ in zip(alone, whole, strict=True)), 2)
-
-    figures = {
-        "product_ms": round(median(product.wall) * 1000, 2),
-        "driver_ms": round(median(raw.wall) * 1000, 2),
-        "driver_share": share(raw.wall, product.wall),
-        "product_own_ms": round(median(product.own) * 1000, 2),
-        "driver_own_ms": round(median(raw.own) * 1000, 2),
-        "driver_share_of_own": share(raw.own, product.own),
-        "statements": median(product.statements),
-    }
-    benchmark.extra_info.update(figures)
-    print(f"\n{figures}")
-    assert len(raw.wall) == ACTIONS
+def report(figures: Callable[..., None], store: str, product: Took, raw: Took) -> None:
+    times = {"Action, ms": 1000 * median(product.wall), "Driver alone, ms": 1000 * median(raw.wall)}
+    figures("Action throughput", {"Store": store, "Statements": median(product.statements), **times})
 
 
-@pytest.mark.benchmark(group="whole actions, SQLite, one caller")
 @pytest.mark.parametrize("synchronous", ["FULL", "OFF"])  # as a plane runs, and without waiting for the disk
 def test_an_action_beside_the_driver(
-    benchmark: BenchmarkFixture, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, synchronous: str
+    figures, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, synchronous: str
 ) -> None:
     names = [f"s{number}" for number in range(2 * ACTIONS)]
     record_sqlite(monkeypatch)
@@ -250,22 +226,17 @@ def test_an_action_beside_the_driver(
 
     try:
         bench, fence = ready(store, clock, names)
-        told(benchmark, *acted(benchmark, bench, fence, names, copied))
+        report(
+            figures, "SQLite" if synchronous == "FULL" else "SQLite without fsync", *acted(bench, fence, names, copied)
+        )
     finally:
         store.close()
         alone.close()
 
 
-@pytest.fixture(scope="module")
-def postgresql() -> Iterator[Cluster]:
-    with cluster() as running:
-        yield running
-
-
 @pytest.mark.needs("postgresql")
-@pytest.mark.benchmark(group="whole actions, PostgreSQL, one caller")
 def test_an_action_beside_the_driver_on_postgresql(
-    benchmark: BenchmarkFixture, monkeypatch: pytest.MonkeyPatch, postgresql: Cluster
+    figures, monkeypatch: pytest.MonkeyPatch, postgresql: Cluster
 ) -> None:
     names = [f"s{number}" for number in range(2 * ACTIONS)]
     record_postgresql(monkeypatch)
@@ -282,7 +253,7 @@ def test_an_action_beside_the_driver_on_postgresql(
 
     try:
         bench, fence = ready(store, clock, names)
-        told(benchmark, *acted(benchmark, bench, fence, names, copied))
+        report(figures, "Local PostgreSQL", *acted(bench, fence, names, copied))
     finally:
         store.close()
         alone.close()

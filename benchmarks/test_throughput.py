@@ -15,14 +15,17 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
-from time import perf_counter, process_time
-from typing import Any
+from sys import getswitchinterval, setswitchinterval
+from time import perf_counter, process_time, sleep
+from typing import Any, NamedTuple
 
 import pytest
-from pytest_benchmark.fixture import BenchmarkFixture
 
-from benchmarks.test_acting import request_for
+from benchmarks.test_acting import RAN, record_postgresql, record_sqlite, request_for
 from fleetwarden.adapters.system import SystemClock
+from fleetwarden.cli.commands.up import SWITCH_S
+from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing import a_fleet, a_policy, a_service
@@ -30,19 +33,23 @@ from tests.controllers.conftest import EXECUTOR, Bench
 
 WORKERS = 8
 LIST_MAX = 250
-RENEW_S = 5.0
+SECTION = "Action throughput"
 
 
-def timed(count: int, run: Callable[[], object]) -> dict[str, float]:
+class Rate(NamedTuple):
+    per_s: float
+    cpu_ms: float
+    statements: float  # zero unless the driver is recorded
+
+
+def timed(count: int, run: Callable[[], object]) -> Rate:
+    RAN.clear()
     wall, cpu = perf_counter(), process_time()
     run()
-    return {
-        "per second": round(count / (perf_counter() - wall)),
-        "CPU ms each": round(1000 * (process_time() - cpu) / count, 2),
-    }
+    return Rate(count / (perf_counter() - wall), 1000 * (process_time() - cpu) / count, len(RAN) / count)
 
 
-def workflows(dbos: Any, path: Path, count: int, journal: str) -> dict[str, float]:
+def workflows(dbos: Any, path: Path, count: int, journal: str) -> Rate:
     with closing(sqlite3.connect(path)) as connection:
         connection.execute(f"PRAGMA journal_mode = {journal}")
         assert connection.execute("PRAGMA synchronous").fetchone() == (2,)  # FULL is the default, which DBOS keeps
@@ -60,13 +67,13 @@ def workflows(dbos: Any, path: Path, count: int, journal: str) -> dict[str, floa
     try:
         workflow(-1)  # warm-up
         with ThreadPoolExecutor(WORKERS) as pool:
-            figures = timed(count, lambda: list(pool.map(workflow, range(count))))
+            rate = timed(count, lambda: list(pool.map(workflow, range(count))))
         assert len(dbos.list_workflows(status="SUCCESS")) == count + 1
     finally:
         dbos.destroy(destroy_registry=True)
     with closing(sqlite3.connect(path)) as connection:
         assert connection.execute("PRAGMA journal_mode").fetchone() == (journal,)
-    return figures
+    return rate
 
 
 @contextmanager
@@ -78,28 +85,41 @@ def plane(url: str, names: list[str]) -> Iterator[Bench]:
         bench.files.declare(fleet=a_fleet(*map(a_service, names)), policy=policy)
         for name in names:
             bench.substrate.boot(name, 1)
-        yield bench
+        usual = getswitchinterval()
+        setswitchinterval(SWITCH_S)
+        try:
+            yield bench
+        finally:
+            setswitchinterval(usual)
+
+
+def long_lease(bench: Bench) -> LeaseFence:
+    return bench.store.transact("lease", lambda tx: tx.leases.acquire(EXECUTOR, "0", bench.holder, 3600 * SECOND))
 
 
 def in_lists(bench: Bench, names: list[str], pool: ThreadPoolExecutor) -> None:
-    """Admit lists of requests, then run the executor's passes as the plane's loop does."""
+    """Admit each list, and run the executor's passes as the plane's loop does until its records have started."""
     bench.executor._runner = pool.submit  # noqa: SLF001 -- the test bench runs jobs inline
-    for first in range(0, len(names), LIST_MAX):
-        bench.gate.admit([request_for(name) for name in names[first : first + LIST_MAX]], fence=None)
-    woken, fence, renewed = bench.wakes.event(EXECUTOR), bench.fence(EXECUTOR), perf_counter()
-    started = 0
-    while started < len(names) or bench.executor.executing():
-        if perf_counter() - renewed > RENEW_S:
-            fence, renewed = bench.fence(EXECUTOR), perf_counter()
+    woken, fence = bench.wakes.event(EXECUTOR), long_lease(bench)
+
+    def dispatch() -> int:
+        woken.wait(1.0)
         woken.clear()
-        bench.recovery.run(fence)
-        started += bench.executor.run_prepared(fence)
-        woken.wait(0.01)
+        return bench.recovery.run(fence) + bench.executor.run_prepared(fence)
+
+    for first in range(0, len(names), LIST_MAX):
+        left = len(bench.gate.admit([request_for(name) for name in names[first : first + LIST_MAX]], fence=None))
+        while left > 0:
+            left -= dispatch()
+    while bench.executor.executing():
+        sleep(0.001)
+    while bench.store.read(lambda tx: tx.outbox.in_state(OutboxState.PREPARED, OutboxState.RUNNING)):
+        dispatch()  # deferred by a busy machine
 
 
 def singly(bench: Bench, names: list[str], pool: ThreadPoolExecutor) -> None:
     """Each caller submits one request and executes its record."""
-    fence = bench.fence(EXECUTOR)
+    fence = long_lease(bench)
 
     def act(name: str) -> None:
         [admission] = bench.gate.admit([request_for(name)], fence=None)
@@ -108,21 +128,18 @@ def singly(bench: Bench, names: list[str], pool: ThreadPoolExecutor) -> None:
     list(pool.map(act, names))
 
 
-def actions(url: str, count: int, submit: Callable[[Bench, list[str], ThreadPoolExecutor], None]) -> dict[str, float]:
+def actions(url: str, count: int, submit: Callable[[Bench, list[str], ThreadPoolExecutor], None]) -> Rate:
     names = [f"s{number}" for number in range(count + WORKERS)]
     with plane(url, names) as bench, ThreadPoolExecutor(WORKERS) as pool:
         submit(bench, names[:WORKERS], pool)  # warm-up
-        figures = timed(count, lambda: submit(bench, names[WORKERS:], pool))
+        rate = timed(count, lambda: submit(bench, names[WORKERS:], pool))
         states = bench.store.read(lambda tx: [tx.outbox.last_called(name).state for name in names])
         assert states == [OutboxState.SUCCEEDED] * len(names) == [OutboxState.SUCCEEDED] * bench.calls()
-    return figures
+    return rate
 
 
-@pytest.mark.benchmark(group="actions beside DBOS workflows, SQLite")
 @pytest.mark.parametrize("count", [200, 1_000])
-def test_actions_beside_dbos(
-    benchmark: BenchmarkFixture, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, count: int
-) -> None:
+def test_actions_beside_dbos(figures, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, count: int) -> None:
     for name in [name for name in os.environ if name.startswith("DBOS")]:  # these could enable remote services
         monkeypatch.delenv(name)
     network: list[object] = []
@@ -135,19 +152,25 @@ def test_actions_beside_dbos(
         monkeypatch.setattr(socket.socket, method, refuse)
     monkeypatch.setattr(socket, "getaddrinfo", refuse)
     dbos = pytest.importorskip("dbos", reason="dbos is not installed: make bench-deps").DBOS
-
-    def run() -> dict[str, dict[str, float]]:
-        return {
-            "DBOS": workflows(dbos, tmp_path / "dbos.db", count, "delete"),
-            "in lists": actions(f"sqlite:///{tmp_path / 'lists.db'}", count, in_lists),
-            "DBOS with WAL": workflows(dbos, tmp_path / "dbos-wal.db", count, "wal"),
-            "singly": actions(f"sqlite:///{tmp_path / 'singly.db'}", count, singly),
-        }
-
-    figures = benchmark.pedantic(run, rounds=1)
+    default = workflows(dbos, tmp_path / "dbos.db", count, "delete")
+    lists = actions(f"sqlite:///{tmp_path / 'lists.db'}", count, in_lists)
+    wal = workflows(dbos, tmp_path / "dbos-wal.db", count, "wal")
+    single = actions(f"sqlite:///{tmp_path / 'singly.db'}", count, singly)
     assert network == []
-    for ours in ("in lists", "singly"):
-        for peer in ("DBOS", "DBOS with WAL"):
-            figures[ours][f"times {peer}"] = round(figures[ours]["per second"] / figures[peer]["per second"], 1)
-    benchmark.extra_info.update(figures)
-    print(f"\n{figures}")
+    rates = {"DBOS": default, "DBOS with WAL": wal, "Requests in lists": lists, "Single requests": single}
+    for name, rate in rates.items():
+        ratios = {"Ratio to DBOS": rate.per_s / default.per_s, "With WAL": rate.per_s / wal.per_s}
+        figures(SECTION, {"Run": name, "Count": count, "Per second": rate.per_s, "CPU ms each": rate.cpu_ms, **ratios})
+
+
+@pytest.mark.parametrize("store", ["SQLite", pytest.param("PostgreSQL", marks=pytest.mark.needs("postgresql"))])
+def test_statements_of_batched_actions(figures, monkeypatch, request, tmp_path: Path, store: str) -> None:
+    if store == "SQLite":
+        record_sqlite(monkeypatch)
+        url = f"sqlite:///{tmp_path / 'fleet.db'}"
+    else:
+        server = request.getfixturevalue("postgresql")
+        url = server.url(server.database())
+        record_postgresql(monkeypatch)
+    rate = actions(url, LIST_MAX, in_lists)
+    figures(SECTION, {"Requests in lists": store, "Statements per action": rate.statements, "Per second": rate.per_s})

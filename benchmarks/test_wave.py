@@ -10,9 +10,6 @@ from pathlib import Path
 from sys import getswitchinterval, setswitchinterval
 from time import perf_counter, process_time, sleep
 
-import pytest
-from pytest_benchmark.fixture import BenchmarkFixture
-
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings
@@ -22,7 +19,7 @@ from fleetwarden.testing import FakeClock, FakeConfiguration, FakeSignals, FakeS
 from tests.controllers.conftest import Bench
 from tests.controllers.scaling import Scaling, scaled
 
-BASELINE = 100
+SIZES = (100, 2_000)
 PATIENCE_S = 280  # within the cooldown, so that no service is scaled twice
 POLICY = a_policy(rate=(1_000, 3600), blast=(100_000, 3600))
 
@@ -44,7 +41,7 @@ def wave(folder: Path, count: int) -> dict[str, float]:
                 pass
 
         took = {}
-        stages = {"tick": world.tick, "authorise": bench.look, "execute": execute, "observe": bench.look}
+        stages = {"Tick": world.tick, "Authorise": bench.look, "Execute": execute, "Observe": bench.look}
         for stage, run in stages.items():
             began = process_time()
             run()
@@ -56,8 +53,8 @@ def wave(folder: Path, count: int) -> dict[str, float]:
         store.close()
 
 
-def live_wave(folder: Path, count: int) -> dict[str, float]:
-    """The same in a running plane, where ticks, passes, watches, notices and the sealer compete with the actions."""
+def live_wave(folder: Path, count: int) -> float:
+    """Services scaled per second in a running plane, where ticks, watches, notices and the sealer compete."""
     names = [f"s{number}" for number in range(count)]
     files, substrate = FakeConfiguration(), FakeSubstrate(SystemClock())
     files.declare(fleet=a_fleet(*(scaled(name, cooldown_s=300) for name in names)), policy=POLICY)
@@ -74,29 +71,18 @@ def live_wave(folder: Path, count: int) -> dict[str, float]:
     plane.start()
     try:
         while done < count and perf_counter() - began < PATIENCE_S:
-            sleep(0.2)
+            sleep(0.05)
             done = sum(one.what == "landed" for one in list(substrate.log))
         took = perf_counter() - began
     finally:
         plane.stop()
         setswitchinterval(usual)
-    return {"scaled": done, "seconds": round(took, 1), "a second": round(done / took, 1)}
+    return done / took
 
 
-@pytest.mark.benchmark(group="a whole fleet scales, in a running plane")
-@pytest.mark.parametrize("count", [2_000, 10_000])
-def test_a_live_wave_beside_a_small_one(benchmark: BenchmarkFixture, tmp_path: Path, count: int) -> None:
-    benchmark.extra_info["small"] = live_wave(tmp_path, BASELINE)
-    benchmark.extra_info["large"] = benchmark.pedantic(live_wave, args=(tmp_path, count), rounds=1)
-    print(f"\n{benchmark.extra_info}")
-
-
-@pytest.mark.benchmark(group="a whole fleet scales, SQLite")
-@pytest.mark.parametrize("count", [1_000, 10_000])
-def test_a_wave_beside_a_small_one(benchmark: BenchmarkFixture, tmp_path: Path, count: int) -> None:
-    small = wave(tmp_path, BASELINE)
-    large = benchmark.pedantic(wave, args=(tmp_path, count), rounds=1)
-    benchmark.extra_info[f"ms for each of {BASELINE}"] = small
-    benchmark.extra_info[f"ms for each of {count}"] = large
-    benchmark.extra_info["ratio"] = round(sum(large.values()) / sum(small.values()), 2)
-    print(f"\n{benchmark.extra_info}")
+def test_a_wave_beside_a_small_one(figures, tmp_path: Path) -> None:
+    waves = {count: wave(tmp_path, count) for count in SIZES}
+    for count, took in waves.items():
+        relative = sum(took.values()) / sum(waves[SIZES[0]].values())
+        row = {"Services": count, **took, "Total, relative": relative}
+        figures("Scaling every service at once", {**row, "Running plane, per second": live_wave(tmp_path, count)})
