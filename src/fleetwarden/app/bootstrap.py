@@ -380,9 +380,9 @@ class Plane:
                 Subscription(name=HOST_OBSERVER, interval_s=look_every_s, run=lambda _: publisher.run(), leased=False)
             )
             every += self.neighbours.subscriptions()
-        assigned = None if self.shards is None else self.shards.fence
+        assigned, scaling = (None, None) if self.shards is None else (self.shards.fence, self.shards.autoscaler_fence)
         every += self._worker_pool()
-        every += self.autoscaling.subscriptions(self._pausing, lambda name: self.loop.states[name].took_s, assigned)
+        every += self.autoscaling.subscriptions(self._pausing, lambda name: self.loop.states[name].took_s, scaling)
         if settings.fleet_reconciler:
             interval = settings.fleet_reconciler_interval
             every.append(Subscription(name=RECONCILER, interval_s=interval, run=self._reconcile, assigned=assigned))
@@ -519,7 +519,7 @@ class Plane:
         )
 
     def _build_operations(self) -> None:
-        settings, shared = self.settings, self.neighbours
+        settings = self.settings
         self.lists, self.epochs, self.history = Lists(self.store), EpochOperations(self.store), History(self.store)
         self.ledger = LedgerExport(self.store, self.checkpoints)
         self.administration = Administration(
@@ -543,7 +543,7 @@ class Plane:
         self.planning = PlanOperations(self.reconciler, on=settings.fleet_reconciler)
         self.trends = Trends(self.clock, self.configuration, self.fleet, self.autoscaling.standing)
         self.versions = VersionViews(self.store, self.configuration, self.fleet)
-        self.logs = ReplicaLogs(self.configuration, self._capturing, shared)
+        self.logs = ReplicaLogs(self.configuration, self._capturing, self.neighbours)
         self.explaining = Explainer(self.store, self.configuration, self.fleet, self.restraint)
         self.stopping = FleetShutdown(
             self.clock,
@@ -553,10 +553,16 @@ class Plane:
             self.sightings,
             self.gate,
             self.reconciler,
-            here=lambda service: shared is None or shared.configuration.is_here(service),
+            here=self._stops_here,
             stoppable={name for name, actuator in self._actuators.items() if Kind.STOP in actuator.kinds},
             refusal=self.executor.refusal,
         )
+
+    def _stops_here(self, service: Service) -> bool:
+        """Whether `down --services` covers the service. The owner of another shard would start it again."""
+        if service.host is None:
+            return self.reconciler.covers(service.name)
+        return self.neighbours is None or self.neighbours.configuration.is_here(service)
 
     def authenticate(self, secret: str) -> Caller:
         """The caller behind a token.  Raises Unauthenticated, StoreUnavailable."""
@@ -590,6 +596,8 @@ class Plane:
         """
         self._ending = self.reconciler.paused = True
         ended = self.loop.stop(timeout_s)
+        if self.shards is not None:
+            self.shards.leave()
         self.pool.shutdown(wait=ended, cancel_futures=True)
         for component in self.remedies.all:
             component.close(wait=ended)

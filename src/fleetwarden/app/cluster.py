@@ -9,8 +9,6 @@ import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-import structlog
-
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.controllers.autoscaler.trigger import NEWS
 from fleetwarden.controllers.cluster import shard_placement, shards
@@ -24,7 +22,7 @@ from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.runtime.heartbeat import Heartbeat
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.controllers.runtime.wakeups import Wakeups
-from fleetwarden.domain.errors import FleetError, Misconfigured
+from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, rfc3339
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -35,7 +33,6 @@ from fleetwarden.store.factory import limit_stalls, open_wakeup_channel, sqlite_
 
 __all__ = ["LOOK_EVERY_S", "ClusterPeers", "cluster_peers_of", "folder_id", "require_shardable"]
 
-log = structlog.get_logger(__name__)
 FOLDER_FILE = "host.id"
 LOOK_EVERY_S = 10.0  # maximum interval between host observations
 SHARDED_LEASE_SHARE = 0.8  # of FLEET_LEASE_TTL_S; the rest is left for reassigning a lost plane's shards
@@ -130,11 +127,6 @@ class ClusterPeers:
             self._bell.start(self._wakes.heard)
 
     def close(self) -> None:
-        if self.shards is not None:
-            try:
-                self.shards.leave()
-            except FleetError as error:
-                log.warning("shards not released", error=str(error))
         if self._bell is not None:
             self._bell.close()
 

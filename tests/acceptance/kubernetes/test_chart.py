@@ -124,7 +124,7 @@ def test_two_replicas_on_postgresql_scale_once_and_survive_a_rolling_update(inst
 
 @pytest.mark.parametrize(("values", "shards"), [("shards=12", 12), ("settings.FLEET_RECONCILER=false", 1)])
 def test_reconciling_replicas_on_postgresql_are_sharded(kubernetes_cluster, values, shards):
-    rendered = render("--set", f"replicas=3,postgresql.urlSecret=fw,{values}").stdout
+    rendered = render("--set", f"replicas=3,postgresql.urlSecret=fw,{values}")
     assert f'{{name: FLEET_SHARDS, value: "{shards}"}}' in rendered
 
 

@@ -31,6 +31,11 @@ def test_a_process_is_repaired_on_its_host_whichever_plane_owns_its_shard(make_h
     eventually(lambda: all(("restart_service", name, "succeeded") in hosts.done() for name in homes), hosts.told)
     assert [(host, name) for host in hosts.all for name in homes for _ in host.pids(name)] == placed
 
+    for host in hosts.all:
+        assert host.plane().ends(signal.SIGTERM) == 0
+    assert hosts.h1.world.run("down", "--services").code == 0
+    assert (hosts.h1.pids("web"), len(hosts.h2.pids("api"))) == ([], 1)
+
 
 @pytest.mark.needs("pgbouncer")
 def test_shards_are_placed_and_fail_over_behind_a_transaction_pooler(tmp_path, postgresql):

@@ -106,7 +106,8 @@ def two(planes, **settings):
 
 
 def share(plane):
-    return set(filter(covered_by(plane.shards.fence()), NAMES))
+    fence = plane.shards.fence()
+    return set() if fence is None else set(filter(covered_by(fence), NAMES))
 
 
 def test_each_plane_repairs_only_its_own_services(planes):
@@ -229,10 +230,11 @@ def test_a_plane_leaves_the_pending_approvals_of_other_shards_alone(planes):
     planes.signals.set(name, "queue", 20)
     planes.tick("fleet_autoscaler", "fleet_autoscaler")
     before = a.store.read(lambda tx: tx.intents.latest(name))
-    planes.tick("fleet_autoscaler", "fleet_reconciler", planes=[a])
+    planes.declare(tier="approval_required")  # only `a` loads this
+    planes.tick("configuration", "configuration", "fleet_autoscaler", "fleet_reconciler", planes=[a])
     assert a.store.read(lambda tx: tx.intents.latest(name)) == before
     [approval] = a.store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
-    a.desk.grant(approval.seq, by="operator", reason="")
+    b.desk.grant(approval.seq, by="operator", reason="")
     planes.tick("fleet_reconciler", "fleet_reconciler")
     planes.execute()
     assert len(planes.fake.instances(name)) == 2
@@ -254,12 +256,47 @@ def test_only_one_shard_count_is_in_use_at_a_time(planes):
 def test_shards_wait_while_a_plane_without_shards_leads(planes):
     sharded = planes.add("a")
     planes.place(2)
-    whole = planes.add("b", FLEET_SHARDS="1")
+    whole, fence = planes.add("b", FLEET_SHARDS="1"), sharded.shards.fence()
+    whole.tick("fleet_autoscaler")
+    assert (sharded.shards.fence(), sharded.shards.autoscaler_fence()) == (fence, None)
     whole.tick("fleet_reconciler")
     assert sharded.shards.fence() is None
+    planes.tick("shard_placement")
+    with pytest.raises(Fenced):
+        sharded.store.transact("late", lambda tx: tx.leases.check(fence))
     planes.live.remove(whole)
     whole.stop()
+    planes.tick("shard_placement")
     assert share(sharded) == set(NAMES)
+
+
+def test_a_plane_with_an_older_registry_leaves_the_holds_of_other_shards_alone(planes):
+    planes.declare(SCALING)
+    a, b = two(planes)
+    name = min(share(b))
+    planes.signals.set(name, "queue", 20)
+    planes.tick("fleet_autoscaler", "fleet_autoscaler", "fleet_reconciler")
+    planes.execute()
+    planes.declare()
+    planes.tick("configuration", "configuration", "fleet_reconciler", planes=[b])
+    planes.tick("fleet_reconciler", "fleet_reconciler")
+    planes.execute()
+    assert a.configuration.current().fleet.services[name].scaling is not None
+    assert b.configuration.current().fleet.services[name].scaling is None
+    assert len(planes.fake.instances(name)) == 2
+
+
+def test_an_alert_for_another_shard_wakes_the_other_planes(planes):
+    a, b = two(planes)
+    woken = []
+    a.wakes.connect(woken.append, {}, ())
+    a.push.ended(min(share(b)))
+    a.push.told(min(share(a)))
+    a.tick("push")
+    assert woken == []
+    a.push.told(min(share(b)))
+    a.tick("push")
+    assert woken == ["fleet_reconciler"]
 
 
 @pytest.mark.parametrize(

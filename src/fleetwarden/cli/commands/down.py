@@ -49,7 +49,9 @@ def without_a_plane(call: Call) -> Iterator[Ask]:
     from fleetwarden.app.bootstrap import Plane
     from fleetwarden.app.logs import start_logging, stop_logging
 
-    settings = call.settings.model_copy(update={"fleet_reconciler": False})
+    settings = call.settings.model_copy(
+        update={"fleet_reconciler": False, "fleet_autoscaler": False, "fleet_shards": 1}
+    )
     start_logging(settings)
     try:
         plane = Plane(settings)

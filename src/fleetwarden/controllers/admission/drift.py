@@ -35,6 +35,7 @@ from fleetwarden.domain.reconciliation.overrides import (
 )
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.sharding import covered_by
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.desired import ForeignDraft
@@ -88,12 +89,13 @@ class DriftDetector:
             removed, restored = self._block_edits(tx, configuration, seen)
             names = [finding.service.name for finding in self._find(tx, configuration, seen)]
             names += [service.name for service, _ in removed]
-            return names if names or restored or outdated(tx, configuration.fleet) else None
+            names += [hold.service for hold in restored]
+            return names if names or outdated(tx, configuration.fleet, covered_by(fence)) else None
 
         def write(names: Sequence[str], tx: Tx) -> int:
             tx.lock_admission(exclusive=True)
             tx.leases.check(fence)
-            drop_outdated(tx, configuration.fleet)
+            drop_outdated(tx, configuration.fleet, covered_by(fence))
             return self.judge(tx, configuration, {name: seen[name] for name in names})
 
         names = self._store.read(due)
@@ -141,7 +143,8 @@ class DriftDetector:
         held = [
             hold for hold in tx.foreign.standing() if (hold.writer, hold.status) == (REMOVED_BLOCK, ForeignState.HELD)
         ]
-        return removed, [hold for hold in held if hold.service in services and services[hold.service].scaling]
+        held = [hold for hold in held if hold.service in seen and hold.service in services]
+        return removed, [hold for hold in held if services[hold.service].scaling]
 
     def _hold_counts(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> int:
         """Hold the count that a removed block left: for one cooldown, or indefinitely if the block was external."""

@@ -22,6 +22,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity, closed, unfit
 from fleetwarden.domain.identifiers import SECOND, seconds
 from fleetwarden.domain.lifecycles import IntentState, OutboxState
+from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Store, Tx
@@ -106,6 +107,7 @@ class IntentWriter:
         registry withdraws nothing.
         """
         rows = self._store.read(lambda tx: _waiting_intents(tx, max_age_s))
+        rows = [row for row in rows if covered_by(fence)(row.intent.service)]
 
         def run(tx: Tx) -> int:
             tx.lock_admission(exclusive=True)

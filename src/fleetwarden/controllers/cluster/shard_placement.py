@@ -45,6 +45,10 @@ class ShardPlacement:
         """One pass; returns the number of shards moved. A quiet one only reads. Raises Fenced or StoreUnavailable."""
         assert fence is not None
         leases, last = self._store.read(self._state)
+        if RECONCILER in leases.unsharded:
+            if leases.shards:
+                self._store.transact("revoke_shards", partial(self._revoke, fence))
+            return 0
         if self._moves(leases, last):
             return self._store.transact("place_shards", partial(self._place, fence))
         if last is not None and last.outcome is None:
@@ -55,10 +59,16 @@ class ShardPlacement:
         return ShardLeases(tx, self._count), lifecycle.latest(tx, CADENCE, UNIT)
 
     def _moves(self, leases: ShardLeases, last: Revision | None) -> dict[int, str]:
-        if leases.unsharded:
+        if RECONCILER in leases.unsharded:
             return {}
         settled = last is None or last.outcome is not None
         return sharding.place(leases.owners, self._count, leases.planes, moves_max=MOVES_MAX if settled else 0)
+
+    def _revoke(self, fence: LeaseFence, tx: Tx) -> None:
+        """Fence all owners, because a plane without shards has taken over the fleet."""
+        tx.leases.check(fence)
+        for lease in ShardLeases(tx, self._count).shards.values():
+            tx.leases.release(lease.fence)
 
     def _place(self, fence: LeaseFence, tx: Tx) -> int:
         tx.leases.check(fence)
@@ -68,7 +78,8 @@ class ShardPlacement:
             return 0
         own = {lease.fence for lease in leases.shards.values()}
         for lease in leases.all:  # fence the owners under any other shard count
-            if lease.fence.cadence in (sharding.CADENCE, RECONCILER, AUTOSCALER) and lease.fence not in own:
+            lapsed = lease.fence.cadence in (RECONCILER, AUTOSCALER) and lease.expires_at <= leases.now
+            if lapsed or (lease.fence.cadence == sharding.CADENCE and lease.fence not in own):
                 tx.leases.release(lease.fence)
         for number, owner in moves.items():
             if (old := leases.shards.get(number)) is not None:

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count as counter
 
+import structlog
+
 from fleetwarden.controllers.autoscaler.trigger import AUTOSCALER
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
@@ -16,11 +18,14 @@ from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain import sharding
 from fleetwarden.domain.actions import LeaseFence, OutboxRecord
 from fleetwarden.domain.contract.records import Cadence
+from fleetwarden.domain.errors import FleetError
+from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.stores import Lease, Store, Tx
 
 __all__ = ["CADENCE", "ShardLeases", "ShardMember", "host_of"]
 
+log = structlog.get_logger(__name__)
 CADENCE = "shard_membership"
 PLANE = "plane"  # the cadence of membership leases; their names are reused slots
 RENEWALS_PER_TTL = 3
@@ -47,8 +52,9 @@ class ShardLeases:
         self.owners = {number: lease.fence.holder for number, lease in self.shards.items() if lease.fence in live}
         self.planes = {fence.holder for fence in live if fence.cadence == PLANE and fence.shard.endswith(suffix)}
         self.executors = {fence.holder for fence in live if fence.cadence == EXECUTOR}
-        self.unsharded = {fence.holder for fence in live if fence.cadence in (RECONCILER, AUTOSCALER)}
-        self.mismatched = {fence.holder for fence in live if fence.cadence == PLANE} - self.planes | self.unsharded
+        self.unsharded = {fence.cadence: fence.holder for fence in live if fence.cadence in (RECONCILER, AUTOSCALER)}
+        self.mismatched = {fence.holder for fence in live if fence.cadence == PLANE} - self.planes
+        self.mismatched.update(self.unsharded.values())
 
 
 class ShardMember:
@@ -77,6 +83,11 @@ class ShardMember:
         """The joint fence of this plane's shards, or None if it has none. Raises StoreUnavailable."""
         return self._joint(self.read())
 
+    def autoscaler_fence(self) -> LeaseFence | None:
+        """Like `fence`, but None while a plane without shards autoscales the whole fleet."""
+        leases = self.read()
+        return None if AUTOSCALER in leases.unsharded else self._joint(leases)
+
     def executes(self, record: OutboxRecord) -> bool:
         """Whether this host should execute a record. This only avoids contention: commit 1 admits one executor."""
         return bool(record.host) or sharding.shard_of(record.request.target, self.count) not in self._elsewhere
@@ -94,14 +105,17 @@ class ShardMember:
                 self._wakes.wake(name)
 
     def leave(self) -> None:
-        """Release all leases, so that the shards move at once. Raises StoreUnavailable."""
+        """Release all leases, so that the shards move at once. If that fails, they expire."""
 
         def run(tx: Tx) -> None:
             for lease in self._own(ShardLeases(tx, self.count)):
                 tx.leases.release(lease.fence)
             tx.after_commit(self._wakes.waker(Cadence.SHARD_PLACEMENT))
 
-        self._store.transact("leave_shards", run)
+        try:
+            self._store.transact("leave_shards", run)
+        except FleetError as error:
+            log.warning("shards not released", error=str(error))
 
     def placement(self) -> dict[str, list[int]]:
         """The shards of each live plane, by lease holder. Raises StoreUnavailable."""
@@ -113,14 +127,20 @@ class ShardMember:
         """The number of this plane's shards at its last poll."""
         return 0 if self._announced is None else len(sharding.lease_names(self._announced))
 
-    def warnings(self) -> list[str]:
-        """Warn of shards without an owner, and of planes with another shard count. Raises StoreUnavailable."""
+    def warnings(self, fleet: Fleet | None = None) -> list[str]:
+        """Warn of unowned shards, other shard counts and selectors that shards defeat. Raises StoreUnavailable."""
         leases, warnings = self.read(), []
         if leases.mismatched:
             hosts = ", ".join(sorted(set(map(host_of, leases.mismatched))))
             warnings.append(f"FLEET_SHARDS is {self.count} here and differs on {hosts}: set one value on all planes")
         elif unowned := self.count - len(leases.owners):
             warnings.append(f"{unowned} of {self.count} shards have no owner: their services wait for shard placement")
+        local = fleet is not None and fleet.selectors and any(service.host for service in fleet.services.values())
+        if local and len(set(map(host_of, leases.planes))) > 1:
+            warnings.append(
+                "a `discover` selector of local workloads finds only this host's, so those in another host's shards "
+                "are not managed: declare them with `host:`, or unset FLEET_SHARDS"
+            )
         return warnings
 
     def _own(self, leases: ShardLeases) -> Sequence[Lease]:
@@ -132,7 +152,7 @@ class ShardMember:
 
     def _joint(self, leases: ShardLeases) -> LeaseFence | None:
         own = [lease.fence for lease in leases.shards.values() if lease.fence.holder == self._holder]
-        return sharding.joint_fence(own) if own and not leases.unsharded else None
+        return sharding.joint_fence(own) if own and RECONCILER not in leases.unsharded else None
 
     def _renew(self, tx: Tx) -> None:
         if not tx.leases.renew(PLANE, self._holder, self._ttl):

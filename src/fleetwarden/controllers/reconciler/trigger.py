@@ -43,6 +43,7 @@ class ReconcileTrigger:
         self._elsewhere = elsewhere
         self._lock = Lock()
         self._names: set[str] = set()
+        self._alerted: set[str] = set()
 
     def ended(self, service: str) -> None:
         """Queue a pass for the service.  Safe to call from any thread."""
@@ -50,7 +51,11 @@ class ReconcileTrigger:
             self._names.add(service)
         self._wakes.event(CADENCE).set()
 
-    told = ended  # an alert is handled like an exit
+    def told(self, service: str) -> None:
+        """Queue a pass for an alert. Unlike an exit, the plane that decides on the service does not see it itself."""
+        with self._lock:
+            self._alerted.add(service)
+        self.ended(service)
 
     def waiting(self) -> frozenset[str]:
         """Return the queued service names."""
@@ -65,10 +70,13 @@ class ReconcileTrigger:
         due = self._reconciler.take_due(self._clock.now())
         with self._lock:
             names, self._names = self._names | due, set()
+            alerted, self._alerted = self._alerted & names, self._alerted - names
         if not names:
             return 0
         try:
             fence = self._lease() if len(names) <= NAMES_MAX else None
+            if any(fence is None or not covered_by(fence)(name) for name in alerted):
+                self._wakes.everywhere(RECONCILER)
             if fence is None:
                 self._wakes.wake(RECONCILER)
                 return 0

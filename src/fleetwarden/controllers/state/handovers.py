@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 import msgspec
 
@@ -52,15 +52,19 @@ def record_handover(tx: Tx, declared: Service, mode: str) -> None:
     tx.facts.put(FACT, {name: entry for name, entry in entries.items() if entry["declared"] != entry["mode"]})
 
 
-def outdated(tx: Tx, fleet: Fleet) -> list[str]:
-    """The services whose declared mode has changed since their handover, or that were removed."""
+def outdated(tx: Tx, fleet: Fleet, covered: Callable[[str], bool]) -> list[str]:
+    """The `covered` services whose declared mode has changed since their handover, or that were removed."""
     if fleet.error or fleet.problems or not _possible(fleet, None):
         return []
     services = fleet.services
-    return [name for name, entry in _stored(tx).items() if name not in services or not _applies(entry, services[name])]
+    return [
+        name
+        for name, entry in _stored(tx).items()
+        if covered(name) and (name not in services or not _applies(entry, services[name]))
+    ]
 
 
-def drop_outdated(tx: Tx, fleet: Fleet) -> None:
+def drop_outdated(tx: Tx, fleet: Fleet, covered: Callable[[str], bool]) -> None:
     """Delete outdated handovers, so that reverting the registry does not revive them."""
-    if names := outdated(tx, fleet):
+    if names := outdated(tx, fleet, covered):
         tx.facts.put(FACT, {name: entry for name, entry in _stored(tx).items() if name not in names})
