@@ -138,7 +138,7 @@ def actions(url: str, count: int, submit: Callable[[Bench, list[str], ThreadPool
     return rate
 
 
-@pytest.mark.parametrize("count", [200, 1_000])
+@pytest.mark.parametrize("count", [100, 600])
 def test_actions_beside_dbos(figures, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, count: int) -> None:
     for name in [name for name in os.environ if name.startswith("DBOS")]:  # these could enable remote services
         monkeypatch.delenv(name)

@@ -396,3 +396,17 @@ def test_committing_an_aborted_transaction_is_not_reported_as_success(store):
     with pytest.raises(StoreUnavailable, match="rolled 'stray' back"):
         store.transact("stray", run)
     assert summaries(store) == []
+
+
+@pytest.mark.needs("postgresql")
+def test_a_limit_on_lock_waits_lasts_for_one_transaction(server):
+    store = server.open()
+
+    def timeout(tx):
+        return tx._session._ask(b"SHOW lock_timeout")
+
+    def limited(tx):
+        tx.limit_lock_waits(0.1)
+        return timeout(tx)
+
+    assert (store.transact("limited", limited), store.transact("next", timeout)) == ([("100ms",)], [("10s",)])
