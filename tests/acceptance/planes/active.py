@@ -12,7 +12,7 @@ from tests.acceptance.planes import shared_fleet
 from tests.acceptance.planes.world import TOKEN, Hosts
 
 ROOT = str(Path(__file__).parents[3])
-SCALING = f"{{min: 1, max: 3, signal: queue, target: {shared_fleet.TARGET}}}"
+SCALING = f"{{min: 1, max: 3, cooldown_s: 1, signal: queue, target: {shared_fleet.TARGET}}}"
 POLICY = """\
 version: 1
 rules:
@@ -99,7 +99,7 @@ class ActivePlanes(Hosts):
 
     def begin_audit(self):
         with psycopg.connect(self.url) as connection:
-            connection.execute("LOCK leases, decisions;" + AUDIT)
+            connection.execute("LOCK leases, decisions IN SHARE ROW EXCLUSIVE MODE;" + AUDIT)
 
     def foreign_writes(self):
         """The decisions written by a plane that did not own their shard at that moment."""
