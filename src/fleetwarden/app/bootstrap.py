@@ -256,7 +256,16 @@ class Plane:
         """Build the controllers that use the gate and the executor."""
         settings, store, files, shared = self.settings, self.store, self.configuration, self.neighbours
         validity = approval_validity_of(settings)
-        self.desk = ApprovalService(self.ids, store, files, self.sightings, self.gate, self.wakes, patience=validity)
+        self.desk = ApprovalService(
+            self.ids,
+            store,
+            files,
+            self.sightings,
+            self.gate,
+            self.wakes,
+            patience=validity,
+            read_placements=self._read_placements,
+        )
         self.expiry = Expiry(store, files, self.desk, self.wakes)
         self.restraint = ProposalFilter(store, rejected_hold_s=settings.fleet_rejected_hold_s)
         self.reconciler = Reconciler(
@@ -435,9 +444,12 @@ class Plane:
     def _reconcile(self, fence: LeaseFence | None) -> object:
         assert fence is not None
         self.reconciler.paused = self._pausing()
+        self._read_placements()
+        return self.reconciler.run(fence)
+
+    def _read_placements(self) -> None:
         if self.neighbours is not None:
             self.neighbours.configuration.learn()
-        return self.reconciler.run(fence)
 
     def _execute(self, fence: LeaseFence | None) -> int:
         """Recover unknown outcomes, then start prepared actions."""

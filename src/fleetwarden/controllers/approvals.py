@@ -67,7 +67,11 @@ class VoteResult(StrEnum):
 
 
 class ApprovalService:
-    """Records votes, expires approvals, and enqueues and executes grants."""
+    """Records votes, expires approvals, and enqueues and executes grants.
+
+    `read_placements` updates this plane's view of the services' hosts. Another plane may just have placed the target,
+    and a stale host would void its grant as a changed declaration.
+    """
 
     def __init__(
         self,
@@ -79,6 +83,7 @@ class ApprovalService:
         wakes: Wakeups,
         *,
         patience: ApprovalValidity | None = None,
+        read_placements: Callable[[], object] = lambda: None,
     ) -> None:
         self._ids = ids
         self._store = store
@@ -86,6 +91,7 @@ class ApprovalService:
         self._sightings = sightings
         self._gate = gate
         self._wakes = wakes
+        self._read_placements = read_placements
         self._patience = patience or ApprovalValidity()
 
     def grant(
@@ -403,6 +409,7 @@ class ApprovalService:
         )
 
     def _observe(self, request: ActionRequest) -> _Seen:
+        self._read_placements()
         effective = self._store.read(
             lambda tx: effective_configuration(tx, self._configuration.current(), [request.target])
         )

@@ -55,7 +55,12 @@ class Planes:
             "FLEET_LEASE_TTL_S": "600",
             "FLEET_STORM_MIN": "99",
         }
-        parts = {"actuators": {"": self.fake}, "observers": [self.fake], "signals": self.signals, "clock": self.clock}
+        parts = {
+            "actuators": {self.fake.substrate: self.fake},
+            "observers": [self.fake],
+            "signals": self.signals,
+            "clock": self.clock,
+        }
         plane = Plane(load_settings(self.folder, settings | changes), **parts)
         self._stack.callback(lambda: plane in self.live and plane.stop())
         self.live.append(plane)
@@ -284,6 +289,18 @@ def test_a_plane_with_an_older_registry_leaves_the_holds_of_other_shards_alone(p
     assert a.configuration.current().fleet.services[name].scaling is not None
     assert b.configuration.current().fleet.services[name].scaling is None
     assert len(planes.fake.instances(name)) == 2
+
+
+def test_a_grant_survives_a_plane_that_has_not_yet_read_the_placement_of_its_service(planes):
+    (planes.folder / "fleet.yml").write_text("version: 1\nservices: [{name: s0, process: {command: [sleep, '9']}}]")
+    (planes.folder / "policy.yml").write_text("version: 1")
+    planes.fake.substrates, planes.fake.substrate = frozenset({"process"}), "process"
+    a, b = (planes.add(host, FLEET_SHARDS="1") for host in "ab")
+    planes.fake.crash("s0", 0)
+    a.tick("fleet_reconciler")
+    a.tick("host_observer")
+    [approval] = a.store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
+    assert b.desk.grant(approval.seq, by="operator", reason="")[0] == "granted"
 
 
 def test_an_alert_for_another_shard_wakes_the_other_planes(planes):

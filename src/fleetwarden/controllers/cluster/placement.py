@@ -9,6 +9,7 @@ automatic failover, because an unresponsive host may still be running the servic
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import count
 
 import msgspec
 
@@ -28,6 +29,7 @@ class PlacedConfiguration:
         self._store = store
         self._host = host
         self._placed: Mapping[str, str] = {}
+        self._reads, self._newest = count(1), 0
         self._known: tuple[Configuration, Mapping[str, str], Configuration] | None = None
 
     def current(self) -> Configuration:
@@ -61,7 +63,11 @@ class PlacedConfiguration:
 
     def learn(self) -> bool:
         """Read the placements; returns whether they changed.  Raises StoreUnavailable."""
+        number = next(self._reads)
         placed = self._store.read(lambda tx: tx.placements.all())
+        if number < self._newest:  # another thread has applied a later read
+            return False
+        self._newest = number
         if placed == self._placed:
             return False
         self._placed = placed
