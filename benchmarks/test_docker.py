@@ -112,7 +112,7 @@ def test_unhealthy_to_restart_begun(figures, rig, engine, tmp_path):
             jobs, waiting = [pool.submit(fail_over_one_period)], set(polled)
             for _ in range(12):
                 time.sleep(POLL_S)
-                unhealthy = {one["Names"][0][1:] for one in client.containers(filters={"health": "unhealthy"})}
+                unhealthy = {item["Names"][0][1:] for item in client.containers(filters={"health": "unhealthy"})}
                 jobs += [pool.submit(client.restart, name) for name in unhealthy & waiting]
                 if not (waiting := waiting - unhealthy):
                     break

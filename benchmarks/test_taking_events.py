@@ -48,7 +48,7 @@ def send(host: str, port: int, token: str, run: int, connections: int, told: Any
 
     def connection(number: int) -> None:
         mine: list[float] = []
-        bodies = [a_body(f"r{run}c{number}b{one}") for one in range(REQUESTS // connections)]
+        bodies = [a_body(f"r{run}c{number}b{index}") for index in range(REQUESTS // connections)]
         head = f"POST /api/fleet/events HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\nContent-Length: "
         begins.wait()
         with socket.create_connection((host, port)) as one:
@@ -118,7 +118,7 @@ def test_alerts_a_second(figures, request: pytest.FixtureRequest, tmp_path: Path
         }
 
     def store_alone(together: int) -> float:
-        bodies = [normalise(a_body(f"alone{together}-{one}")) for one in range(REQUESTS)]
+        bodies = [normalise(a_body(f"alone{together}-{index}")) for index in range(REQUESTS)]
         began = time.perf_counter()
         for start in range(0, REQUESTS, together):
             events = [event for body in bodies[start : start + together] for event in body]
