@@ -153,7 +153,6 @@ def test_a_look_in_time_is_handed_on_and_its_error_as_well() -> None:
         DeadlineObserver(SystemClock(), Observer(fail), bound_s=60).observe([], 5)
 
 
-@pytest.mark.req("OBS-1")
 def test_a_look_that_hangs_is_given_up_and_says_nothing_about_any_service() -> None:
     clock = FakeClock()
     with hanging() as hang:

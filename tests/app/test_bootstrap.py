@@ -67,7 +67,6 @@ def rounds(plane: Plane, count: int = 3) -> None:
             plane.tick(name)
 
 
-@pytest.mark.req("ACT-2", "OBS-2", "RUN-1")
 def test_injected_parts_serve_services_without_a_substrate_block(world: tuple[Plane, FakeSubstrate, Heard]) -> None:
     plane, fake, _ = world
     rounds(plane)
@@ -79,7 +78,6 @@ def test_injected_parts_serve_services_without_a_substrate_block(world: tuple[Pl
     assert [record.state for record in records] == [OutboxState.SUCCEEDED] * 2
 
 
-@pytest.mark.req("PLB-5")
 def test_notices_are_delivered_from_the_journal_and_retried_after_a_failure(
     world: tuple[Plane, FakeSubstrate, Heard],
 ) -> None:
@@ -95,7 +93,6 @@ def test_notices_are_delivered_from_the_journal_and_retried_after_a_failure(
     assert len(heard.said) == before
 
 
-@pytest.mark.req("RUN-3")
 def test_every_operation_requires_its_role(world: tuple[Plane, FakeSubstrate, Heard]) -> None:
     plane = world[0]
     me = local_admin()
@@ -113,7 +110,6 @@ def test_every_operation_requires_its_role(world: tuple[Plane, FakeSubstrate, He
             forbidden()
 
 
-@pytest.mark.req("ORC-1", "REC-14", "ACT-2")
 def test_status_warns_about_dry_run_and_disabled_controllers(folder: Path) -> None:
     (folder / "fleet.yml").write_text(
         "version: 1\nservices:\n  - name: web\n    scaling: {min: 1, max: 3, signal: cpu, target: 50}\n"
@@ -127,7 +123,6 @@ def test_status_warns_about_dry_run_and_disabled_controllers(folder: Path) -> No
     assert "the reconciler is off: nothing is proposed, but approved actions are executed" in warnings
 
 
-@pytest.mark.req("ORC-1")
 def test_an_interrupted_stop_of_the_services_does_not_pause_the_plane_for_ever(
     world: tuple[Plane, FakeSubstrate, Heard],
 ) -> None:
@@ -143,7 +138,6 @@ def test_an_interrupted_stop_of_the_services_does_not_pause_the_plane_for_ever(
     assert fake.instances("web") == {0: True, 1: True}
 
 
-@pytest.mark.req("ACT-1", "REC-5")
 def test_a_kind_that_no_actuator_serves_is_not_decided_again_and_again(
     world: tuple[Plane, FakeSubstrate, Heard],
 ) -> None:
@@ -154,7 +148,6 @@ def test_a_kind_that_no_actuator_serves_is_not_decided_again_and_again(
     assert "not served" in plane.reconciler.standings()["web"].reason
 
 
-@pytest.mark.req("POL-12")
 def test_freezes_with_long_reasons_cannot_stop_a_pass(world: tuple[Plane, FakeSubstrate, Heard]) -> None:
     plane, _, _ = world
     with pytest.raises(Misconfigured, match="too long"):
@@ -166,7 +159,6 @@ def test_freezes_with_long_reasons_cannot_stop_a_pass(world: tuple[Plane, FakeSu
     assert report.denied
 
 
-@pytest.mark.req("RUN-16")
 def test_a_manual_pass_is_selected_by_name_and_a_disabled_one_is_refused(
     world: tuple[Plane, FakeSubstrate, Heard],
 ) -> None:
@@ -183,7 +175,6 @@ def test_a_manual_pass_is_selected_by_name_and_a_disabled_one_is_refused(
     assert "fleet_reconciler" in caught.value.hint
 
 
-@pytest.mark.req("HLT-1", "REC-1")
 def test_without_a_reconciler_nothing_is_proposed_and_health_still_reports_a_broken_registry(folder: Path) -> None:
     (folder / "fleet.yml").write_text("services: [")
     fake = FakeSubstrate(FakeClock())

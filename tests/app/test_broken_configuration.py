@@ -16,7 +16,6 @@ TYPO = "  - {kind: noop, target: x, teir: auto}\n"
 SCALING = ", scaling: {min: 2, max: 9, signal: q, target: 10, scale_up_step: 9%s}"
 
 
-@pytest.mark.req("POL-14")
 def test_the_last_good_policy_survives_a_typo_and_a_restart_even_if_it_never_decided_anything(site):
     site.restart()
     site.write("policy.yml", FORBID_STOP)
@@ -30,7 +29,6 @@ def test_the_last_good_policy_survives_a_typo_and_a_restart_even_if_it_never_dec
     assert site.run() == 0
 
 
-@pytest.mark.req("POL-14")
 def test_a_first_start_with_an_invalid_policy_is_refused_and_releases_the_store(site):
     site.write("policy.yml", FORBID_STOP + TYPO)
     with pytest.raises(Misconfigured) as refusal:
@@ -40,7 +38,6 @@ def test_a_first_start_with_an_invalid_policy_is_refused_and_releases_the_store(
     assert site.restart() == 2
 
 
-@pytest.mark.req("REC-2")
 @pytest.mark.parametrize("name", ["fleet.yml", "desired-state.yml"])
 def test_a_broken_registry_is_notified_once_and_healing_goes_on_across_a_restart(site, name):
     site.write("desired-state.yml", "version: 1\nservices: [{name: web, replicas: 4}]")
@@ -102,7 +99,6 @@ def test_an_optional_file_that_was_removed_for_good_does_not_come_back(site, mon
     assert (in_force(site.plane), site.notifications("playbooks.yml")) == ([], [])
 
 
-@pytest.mark.req("AUT-25")
 @pytest.mark.parametrize(("restart", "cooldown"), [(False, 90), (True, 90), (False, 0)])
 def test_the_count_of_a_removed_block_is_held_for_one_cooldown_or_a_minute(site, restart, cooldown):
     block = SCALING % f", cooldown_s: {cooldown}"
@@ -116,7 +112,6 @@ def test_the_count_of_a_removed_block_is_held_for_one_cooldown_or_a_minute(site,
     assert (site.run(20), site.calls()) == (2, ["start", "scale", "scale"])
 
 
-@pytest.mark.req("AUT-25")
 @pytest.mark.parametrize(("fields", "count"), [("", 8), (", scaling: null", 2)])
 def test_the_count_of_a_removed_external_block_is_held_unless_null_is_written(site, fields, count):
     site.substrate.boot("web", 8)
@@ -170,7 +165,6 @@ def test_a_restore_keeps_spent_budgets_and_starts_cooldowns(site):
     assert site.run(60) == 5
 
 
-@pytest.mark.req("REC-2")
 def test_a_missing_override_file_applies_for_a_minute_each_time(site):
     site.restart()
     for _ in range(2):
@@ -182,7 +176,6 @@ def test_a_missing_override_file_applies_for_a_minute_each_time(site):
     assert site.run(20) == 2
 
 
-@pytest.mark.req("AUT-25")
 def test_a_scaling_typo_and_a_restart_keep_the_autoscaled_count(site):
     site.declare(SCALING % "")
     site.signals.set("web", "q", 50)
@@ -191,7 +184,6 @@ def test_a_scaling_typo_and_a_restart_keep_the_autoscaled_count(site):
     assert (site.restart(), site.notifications("registry")) == (5, ["error"])
 
 
-@pytest.mark.req("AUT-1", "AUT-25")
 @pytest.mark.parametrize(
     ("mode", "valid"), [("external_hpa", True), ("keda", True), ("hpa, cooldwn_s: 5", False), ("hpaa", False)]
 )
@@ -203,7 +195,6 @@ def test_a_block_that_names_another_writer_never_resets_the_count(site, mode, va
     assert (site.plane.configuration.current().fleet.services["web"].scaling is not None) is valid
 
 
-@pytest.mark.req("ASC-7")
 @pytest.mark.parametrize(("ready", "count"), [(False, 2), (True, 5)])
 def test_injected_health_can_block_autoscaling_alone(site, ready, count):
     site.restart()

@@ -22,7 +22,6 @@ def rule(kind, tier):
     return f"{AUTO}  - {{kind: {kind}_service, target: web, tier: {tier}}}\n"
 
 
-@pytest.mark.req("REC-6")
 def test_a_crash_loop_backs_off_from_its_first_failure_and_pages_once_per_outage(site):
     site.declare(", version: a", replicas=1)
     site.restart()
@@ -52,7 +51,6 @@ def test_a_repair_is_retried_when_its_backoff_ends_without_a_full_pass(site):
     assert site.calls() == ["start", "restart", "restart"]
 
 
-@pytest.mark.req("POL-15")
 def test_good_deploys_are_no_storm(site):
     site.declare(", version: a", names=("web", "b", "c"))
     site.restart()
@@ -64,7 +62,6 @@ def test_good_deploys_are_no_storm(site):
     assert (site.calls()[3:], site.notifications("")) == (["deploy"] * 3 + ["restart"], [])
 
 
-@pytest.mark.req("DWH-9", "POL-15")
 @pytest.mark.parametrize("replicas", [1, 2], ids=["in a storm", "degraded"])
 def test_rollbacks_go_before_repairs(site, replicas):
     site.substrate.broken.add("b")
@@ -77,7 +74,6 @@ def test_rollbacks_go_before_repairs(site, replicas):
     assert site.calls()[3:] == ["deploy"] * 3 + ["rollback"] * 3
 
 
-@pytest.mark.req("DWH-9")
 @pytest.mark.parametrize(
     ("before", "after", "version"),
     [(0.5, (0.5, 0.3, 0), "b"), (0.5, (0.5, 0.5, 0.5), "b"), (0.2, (0.2, 0.5, 0.5), "a"), (0.5, (0, 0.1, 0), "a")],
@@ -153,7 +149,6 @@ def test_a_needless_approval_is_withdrawn(site, names):
     assert (site.run(), site.pending()) == (2, [])
 
 
-@pytest.mark.req("POL-22")
 def test_an_implied_kind_spends_its_own_budget(site):
     site.write("policy.yml", rule("stop", "auto, rate_limit: {max: 1, window_s: 3600}"))
     site.restart()
@@ -162,7 +157,6 @@ def test_an_implied_kind_spends_its_own_budget(site):
         assert site.run() == count
 
 
-@pytest.mark.req("ASC-18")
 @pytest.mark.parametrize(("crashed", "count"), [(1, 8), (2, 3)])
 def test_only_a_crashing_majority_blocks_growth(site, crashed, count):
     site.write("policy.yml", rule("restart", "forbidden"))
@@ -174,7 +168,6 @@ def test_only_a_crashing_majority_blocks_growth(site, crashed, count):
     assert site.run() == count
 
 
-@pytest.mark.req("ASC-10")
 def test_during_a_version_watch_a_service_grows_and_does_not_shrink(site):
     for version in "ab":
         site.declare(f", version: {version}{SCALING}")
@@ -185,7 +178,6 @@ def test_during_a_version_watch_a_service_grows_and_does_not_shrink(site):
     assert (site.run(20), site.run(400, step=20)) == (8, 1)
 
 
-@pytest.mark.req("ASC-13")
 @pytest.mark.parametrize("rates", ["", ", behavior: {}"])
 def test_a_scheduled_floor_is_reached_in_one_step_while_the_source_fails(site, rates):
     site.signals.fail("503")
@@ -210,7 +202,6 @@ class Meter:
         }
 
 
-@pytest.mark.req("SGP-11")
 @pytest.mark.parametrize(("series", "count"), [(2, 5), (4, 8), (1, 9)])
 def test_silent_replicas_count_as_idle_and_a_single_aggregate_is_taken_whole(site, series, count):
     site.declare(SCALING, replicas=5)
@@ -228,7 +219,6 @@ def test_an_undeclared_signal_that_changes_its_meaning_is_no_data(site, change):
     assert site.run(20) == 6
 
 
-@pytest.mark.req("SGP-11")
 @pytest.mark.parametrize(("scraped_again", "count"), [(False, 4), (True, 8)])
 def test_new_series_add_replicas_only_once_the_old_ones_are_scraped_again(site, scraped_again, count):
     definition = "{kind: queue, query: jobs, by: service, aggregation: fleet_total, unit: items}"
@@ -245,7 +235,6 @@ def test_new_series_add_replicas_only_once_the_old_ones_are_scraped_again(site, 
     assert site.run() == count
 
 
-@pytest.mark.req("AUT-1", "RUN-16")
 def test_a_deployment_wired_by_the_four_setters_heals_scales_and_notifies(site):
     received = []
     notifier = SimpleNamespace(name="chat", notify=lambda notice: not received.append(notice))

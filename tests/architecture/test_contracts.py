@@ -53,7 +53,6 @@ def test_the_import_contracts_hold() -> None:
     assert found.returncode == 0, found.stdout + found.stderr
 
 
-@pytest.mark.req("CON-2")
 @pytest.mark.slow
 def test_each_contract_detects_a_forbidden_import(tmp_path: Path) -> None:
     """All faults are planted at once in a copy; each contract then has to be reported as broken."""

@@ -46,7 +46,6 @@ def instructions() -> list[tuple[str, str]]:
     return [(word.upper(), rest.strip()) for word, _, rest in (line.partition(" ") for line in lines)]
 
 
-@pytest.mark.req("RUN-15")
 def test_the_unit_keeps_services_running_on_stop_and_does_not_restart_on_a_configuration_error() -> None:
     service = unit()
     assert service["KillMode"] == ["process"]
@@ -59,7 +58,6 @@ def test_the_unit_keeps_services_running_on_stop_and_does_not_restart_on_a_confi
     assert set(names) <= set(ALIASES)
 
 
-@pytest.mark.req("RUN-15")
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd-analyze is not installed")
 def test_systemd_analyze_accepts_the_unit(tmp_path: Path) -> None:
     program = Path(sys.executable).parent / "fleetwarden"
@@ -75,7 +73,6 @@ def test_systemd_analyze_accepts_the_unit(tmp_path: Path) -> None:
     assert "kill mode" in wrong.stdout + wrong.stderr  # proves that the check can fail
 
 
-@pytest.mark.req("RUN-15")
 def test_the_image_is_pinned_and_runs_as_a_non_root_user() -> None:
     steps = instructions()
     bases = [rest for word, rest in steps if word == "ARG" and rest.startswith("PYTHON=")]
@@ -93,7 +90,6 @@ def test_the_image_is_pinned_and_runs_as_a_non_root_user() -> None:
     assert {"HEALTHCHECK", "ENTRYPOINT", "STOPSIGNAL", "VOLUME"} <= {word for word, _ in final}
 
 
-@pytest.mark.req("RUN-15")
 def test_every_build_input_exists_and_is_in_the_build_context() -> None:
     let_in = {line[1:] for line in (DEPLOY / "Containerfile.dockerignore").read_text().splitlines() if line[:1] == "!"}
     copied = [
@@ -108,7 +104,6 @@ def test_every_build_input_exists_and_is_in_the_build_context() -> None:
         assert name in let_in, name
 
 
-@pytest.mark.req("RUN-15")
 def test_the_compose_file_pins_its_images_and_keeps_secrets_in_files() -> None:
     read = compose()
     for name, service in read["services"].items():
@@ -126,7 +121,6 @@ def test_the_compose_file_pins_its_images_and_keeps_secrets_in_files() -> None:
             assert not SECRET.search(file.read_text(encoding="utf-8")), file.name
 
 
-@pytest.mark.req("RUN-15", "RUN-14")
 def test_the_compose_plane_accepts_only_its_proxy_and_uses_only_known_settings() -> None:
     read = compose()
     plane, proxy = read["services"]["plane"], read["services"]["proxy"]
@@ -141,7 +135,6 @@ def test_the_compose_plane_accepts_only_its_proxy_and_uses_only_known_settings()
     assert "deploy/secrets/" in (ROOT / ".gitignore").read_text()
 
 
-@pytest.mark.req("RUN-15")
 def test_every_deployment_file_is_documented() -> None:
     pages = "\n".join(page.read_text(encoding="utf-8") for page in (ROOT / "docs" / "how-to").glob("*.md"))
     for file in DEPLOY.iterdir():

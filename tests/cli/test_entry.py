@@ -18,7 +18,6 @@ from tests.cli.conftest import Paper, Shell
 HEAVY = "sqlalchemy fastapi starlette uvicorn pydantic structlog httpx2 psutil rich ssl"
 
 
-@pytest.mark.req("RUN-5")
 def test_help_is_an_answer(shell: Shell) -> None:
     ran = shell("--help")
     assert ran.code == 0
@@ -71,7 +70,6 @@ def test_the_hint_names_the_same_folder_again(shell: Shell) -> None:
     assert "fleetwarden --config 'my fleet' up" in shell("status", "--config", "my fleet").err
 
 
-@pytest.mark.req("RUN-5")
 def test_a_named_folder_never_reaches_the_plane_of_another_one_by_the_default_data_folder(shell: Shell) -> None:
     for name in ("mine", "other"):
         (shell.folder / name).mkdir()

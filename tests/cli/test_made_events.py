@@ -10,7 +10,6 @@ from fleetwarden.cli.commands.events import SHAPES, _made
 from fleetwarden.events import normalise
 
 
-@pytest.mark.req("EVT-1")
 @pytest.mark.parametrize("shape", SHAPES)
 def test_a_made_body_is_read_as_its_shape(shape: str) -> None:
     told = {"service": "web", "name": "ServiceDown", "severity": "critical", "summary": "web is down"}

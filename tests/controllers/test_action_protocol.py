@@ -16,7 +16,6 @@ from fleetwarden.testing import FakeConfiguration, a_fleet, a_policy, a_request,
 from tests.controllers.conftest import Bench
 
 
-@pytest.mark.req("POL-1", "POL-6", "REC-5", "AUT-7")
 def test_a_dead_replica_is_repaired_by_one_decision_one_record_and_one_call(bench: Bench) -> None:
     bench.substrate.crash("web", 1)
     bench.settle_down()
@@ -30,7 +29,6 @@ def test_a_dead_replica_is_repaired_by_one_decision_one_record_and_one_call(benc
     assert bench.calls() == 1
 
 
-@pytest.mark.req("REC-5")
 def test_a_restart_schedules_a_watch_that_ends_honestly_as_unobserved(bench: Bench, database) -> None:
     bench.build(window_s=0.001)
     bench.substrate.crash("web", 1)
@@ -44,7 +42,6 @@ def test_a_restart_schedules_a_watch_that_ends_honestly_as_unobserved(bench: Ben
     assert watch.result["status"] == "unobserved"
 
 
-@pytest.mark.req("AUT-8", "ACT-2")
 def test_a_dry_run_ends_simulated_changes_nothing_and_is_not_watched(bench: Bench) -> None:
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2, mode=Mode.DRY_RUN)))
     bench.substrate.crash("web", 1)
@@ -59,7 +56,6 @@ def test_a_dry_run_ends_simulated_changes_nothing_and_is_not_watched(bench: Benc
     assert bench.store.read(lambda tx: tx.work.list(_page())) == []
 
 
-@pytest.mark.req("AUT-8", "POL-7", "ACT-2")
 def test_a_dry_run_is_asked_about_once_and_again_only_when_something_has_changed(bench: Bench) -> None:
     bench.files.declare(
         fleet=a_fleet(a_service("web", replicas=2, mode=Mode.DRY_RUN)), policy=a_policy(Tier.APPROVAL_REQUIRED)
@@ -77,7 +73,6 @@ def test_a_dry_run_is_asked_about_once_and_again_only_when_something_has_changed
     assert len(bench.approvals()) == 2
 
 
-@pytest.mark.req("POL-3", "POL-13", "POL-14")
 def test_a_budget_denies_and_an_unchanged_denial_is_written_once(bench: Bench) -> None:
     bench.backoff(0)
     bench.policy(a_policy(rate=(1, 3600)))
@@ -90,7 +85,6 @@ def test_a_budget_denies_and_an_unchanged_denial_is_written_once(bench: Bench) -
     assert bench.calls() == 1
 
 
-@pytest.mark.req("POL-21")
 def test_a_prepared_record_that_lapses_gives_its_budget_slot_back(bench: Bench) -> None:
     bench.policy(a_policy(rate=(1, 3600)))
     bench.substrate.crash("web", 1)
@@ -105,7 +99,6 @@ def test_a_prepared_record_that_lapses_gives_its_budget_slot_back(bench: Bench) 
     assert bench.substrate.instances("web") == {0: True, 1: True}
 
 
-@pytest.mark.req("POL-2", "PLB-5")
 def test_a_tier_that_acts_and_tells_tells_once_of_what_is_begun_and_never_of_what_is_not(bench: Bench) -> None:
     bench.policy(a_policy(Tier.AUTO_NOTIFY))
     bench.substrate.crash("web", 1)
@@ -121,7 +114,6 @@ def test_a_tier_that_acts_and_tells_tells_once_of_what_is_begun_and_never_of_wha
     assert told.startswith("restart_service web")
 
 
-@pytest.mark.req("PRO-1", "POL-12")
 def test_a_freeze_between_decision_and_call_stops_the_call(bench: Bench) -> None:
     bench.substrate.crash("web", 1)
     bench.look()
@@ -136,7 +128,6 @@ def test_a_freeze_between_decision_and_call_stops_the_call(bench: Bench) -> None
     assert len(bench.decisions()) == 2
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_file_that_appears_after_the_fence_still_stops_the_call(bench: Bench) -> None:
     class Late(FakeConfiguration):
         looks = 0
@@ -158,7 +149,6 @@ def test_a_freeze_file_that_appears_after_the_fence_still_stops_the_call(bench: 
     assert bench.calls() == 0
 
 
-@pytest.mark.req("PRO-5")
 def test_a_call_is_not_begun_once_the_start_window_has_passed(bench: Bench) -> None:
     real = bench.store.transact
 
@@ -178,7 +168,6 @@ def test_a_call_is_not_begun_once_the_start_window_has_passed(bench: Bench) -> N
     assert bench.calls() == 0
 
 
-@pytest.mark.req("AUT-10", "AUT-14", "PRO-6", "PRO-11")
 def test_an_unknown_outcome_is_never_repeated_and_is_settled_by_evidence(bench: Bench) -> None:
     actuate = bench.substrate.actuate
 
@@ -207,7 +196,6 @@ def test_an_unknown_outcome_is_never_repeated_and_is_settled_by_evidence(bench: 
     assert bench.calls() == 1
 
 
-@pytest.mark.req("PRO-7")
 def test_a_person_may_not_call_it_failed_before_the_horizon(bench: Bench) -> None:
     bench.build(_Silent(bench))  # type: ignore[arg-type]
     bench.substrate.crash("web", 1)
@@ -222,7 +210,6 @@ def test_a_person_may_not_call_it_failed_before_the_horizon(bench: Bench) -> Non
         bench.recovery.settle_by_person(record.seq, succeeded=True, reason="again", by="ada")
 
 
-@pytest.mark.req("PRO-3", "PRO-8")
 def test_nothing_else_is_authorised_while_an_outcome_is_unknown(bench: Bench) -> None:
     bench.build(_Silent(bench))  # type: ignore[arg-type]
     bench.substrate.crash("web", 1)
@@ -235,7 +222,6 @@ def test_nothing_else_is_authorised_while_an_outcome_is_unknown(bench: Bench) ->
     assert len(bench.records()) == 1
 
 
-@pytest.mark.req("PRO-14", "PRO-15")
 def test_a_running_record_that_nobody_carries_out_is_marked_by_whoever_holds_the_lease(
     bench: Bench,
 ) -> None:
@@ -254,7 +240,6 @@ def test_a_running_record_that_nobody_carries_out_is_marked_by_whoever_holds_the
     assert bench.executions()[0].state is ExecutionState.RECOVERY_PENDING
 
 
-@pytest.mark.req("PRO-14")
 def test_a_record_whose_own_thread_still_executes_is_not_marked(bench: Bench) -> None:
     bench.substrate.crash("web", 1)
     bench.look()
@@ -270,7 +255,6 @@ def test_a_record_whose_own_thread_still_executes_is_not_marked(bench: Bench) ->
     assert bench.records()[0].state is OutboxState.SUCCEEDED
 
 
-@pytest.mark.req("RUN-1", "AUT-20")
 def test_a_holder_that_lost_its_lease_can_neither_fence_nor_settle(bench: Bench) -> None:
     bench.substrate.crash("web", 1)
     bench.look()
@@ -283,7 +267,6 @@ def test_a_holder_that_lost_its_lease_can_neither_fence_nor_settle(bench: Bench)
     assert bench.records()[0].state is OutboxState.PREPARED
 
 
-@pytest.mark.req("AUT-14")
 def test_the_same_key_gives_the_stored_answer_and_another_request_under_it_is_a_conflict(bench: Bench) -> None:
     bench.substrate.crash("web", 1)
     request = _own(bench, key="k-1")
@@ -296,7 +279,6 @@ def test_the_same_key_gives_the_stored_answer_and_another_request_under_it_is_a_
         bench.gate.admit([msgspec.structs.replace(request, params={"replica": 0})], fence=None)
 
 
-@pytest.mark.req("POL-21")
 def test_evidence_from_before_the_last_action_is_refused(bench: Bench) -> None:
     old = bench.store.read(lambda tx: tx.now())
     bench.substrate.crash("web", 1)
@@ -305,7 +287,6 @@ def test_evidence_from_before_the_last_action_is_refused(bench: Bench) -> None:
     assert answer.answer is AdmissionResult.STALE
 
 
-@pytest.mark.req("POL-2", "POL-4")
 def test_an_override_that_cannot_be_read_denies(bench: Bench) -> None:
     bench.store.transact("put", lambda tx: tx.overrides.put("bad", {"tier": "nonsense"}, active=True, by="ada"))
     bench.substrate.crash("web", 1)
@@ -314,7 +295,6 @@ def test_an_override_that_cannot_be_read_denies(bench: Bench) -> None:
     assert bench.calls() == 0
 
 
-@pytest.mark.req("POL-4")
 def test_an_override_holds_from_the_next_decision_on(bench: Bench) -> None:
     rule = {"kind": "restart_service", "target": "web", "tier": "forbidden"}
     bench.store.transact("put", lambda tx: tx.overrides.put("stop-it", rule, active=True, by="ada"))
@@ -326,7 +306,6 @@ def test_an_override_holds_from_the_next_decision_on(bench: Bench) -> None:
     assert bench.substrate.instances("web") == {0: True, 1: True}
 
 
-@pytest.mark.req("REC-2", "REC-4", "HLT-1")
 def test_an_unreadable_registry_is_a_not_ready_report_and_no_empty_fleet(bench: Bench) -> None:
     bench.substrate.crash("web", 1)
     bench.files.declare(fleet=a_fleet(error="fleet.yml:3  it is no YAML"))
@@ -336,7 +315,6 @@ def test_an_unreadable_registry_is_a_not_ready_report_and_no_empty_fleet(bench: 
     assert bench.decisions() == []
 
 
-@pytest.mark.req("OBS-1", "REC-3", "REC-4")
 def test_a_failing_observer_makes_nothing_down(bench: Bench) -> None:
     bench.substrate.crash("web", 1)
     bench.substrate.failing = "socket closed"
@@ -344,7 +322,6 @@ def test_a_failing_observer_makes_nothing_down(bench: Bench) -> None:
     assert bench.decisions() == []
 
 
-@pytest.mark.req("REC-5")
 def test_a_pass_does_at_most_so_many_actions_and_nobody_starves(bench: Bench) -> None:
     names = [f"s{i}" for i in range(7)]
     bench.files.declare(fleet=a_fleet(*[a_service(name) for name in names]))
@@ -355,7 +332,6 @@ def test_a_pass_does_at_most_so_many_actions_and_nobody_starves(bench: Bench) ->
     assert all(bench.substrate.instances(name) == {0: True} for name in names)
 
 
-@pytest.mark.req("REC-3")
 def test_up_but_declared_stopped_is_stopped_and_started_again_later(bench: Bench) -> None:
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2, desired=DesiredState.STOPPED)))
     bench.settle_down()
@@ -366,7 +342,6 @@ def test_up_but_declared_stopped_is_stopped_and_started_again_later(bench: Bench
     assert [record.request.kind for record in bench.records()] == ["start_service", "stop_service"]
 
 
-@pytest.mark.req("REC-14")
 def test_a_service_that_left_the_registry_is_never_stopped_for_that(bench: Bench) -> None:
     bench.files.declare(fleet=a_fleet(a_service("other")))
     bench.settle_down()

@@ -42,7 +42,6 @@ def grant(bench: Bench, seq: int, by: str, *teams: str) -> VoteResult:
     return bench.desk.grant(seq, by=by, reason="go", teams=teams)[0]
 
 
-@pytest.mark.req("POL-18")
 def test_without_a_list_the_owning_team_answers_and_nobody_else(bench: Bench) -> None:
     seq = ask(bench)
     assert bench.approvals()[0].needed == Needed(count=1, teams=("platform",))
@@ -55,14 +54,12 @@ def test_without_a_list_the_owning_team_answers_and_nobody_else(bench: Bench) ->
     assert bench.approvals()[0].votes[0].teams == ("web", "platform")
 
 
-@pytest.mark.req("POL-18")
 def test_a_service_without_an_owner_and_a_list_is_answered_by_any_approver(bench: Bench) -> None:
     seq = ask(bench, owner="")
     assert bench.approvals()[0].needed == Needed()
     assert grant(bench, seq, "ada") is VoteResult.GRANTED
 
 
-@pytest.mark.req("POL-18")
 def test_an_empty_list_is_nobody_and_the_request_can_only_be_rejected(bench: Bench) -> None:
     seq = ask(bench, a_rule(()))
     with pytest.raises(Refused, match="names nobody"):
@@ -70,7 +67,6 @@ def test_an_empty_list_is_nobody_and_the_request_can_only_be_rejected(bench: Ben
     assert bench.desk.reject(seq, by="ada", reason="never").status is ApprovalState.REJECTED
 
 
-@pytest.mark.req("POL-18", "POL-7")
 def test_two_people_of_a_team_grant_together_and_one_person_counts_once(bench: Bench) -> None:
     seq = ask(bench, a_rule(("dba",), 2))
     assert grant(bench, seq, "ada", "dba") is VoteResult.NOTED
@@ -88,7 +84,6 @@ def test_two_people_of_a_team_grant_together_and_one_person_counts_once(bench: B
         grant(bench, seq, "cyd", "dba")
 
 
-@pytest.mark.req("POL-18")
 def test_one_rejection_ends_it_whatever_was_granted_before(bench: Bench) -> None:
     seq = ask(bench, a_rule(("dba",), 2))
     grant(bench, seq, "ada", "dba")
@@ -98,19 +93,16 @@ def test_one_rejection_ends_it_whatever_was_granted_before(bench: Bench) -> None
     assert bench.calls() == 0
 
 
-@pytest.mark.req("POL-18", "POL-5")
 def test_a_final_rule_is_not_made_smaller_by_a_more_specific_one(bench: Bench) -> None:
     ask(bench, a_rule(("web", "dba"), 1), a_rule(("dba", "sec"), 2, target="*", final=True))
     assert bench.approvals()[0].needed == Needed(count=2, teams=("dba",))
 
 
-@pytest.mark.req("POL-18", "POL-5")
 def test_rules_that_agree_on_nobody_leave_nobody(bench: Bench) -> None:
     ask(bench, a_rule(("web",)), a_rule(("dba",), target="*", final=True))
     assert bench.approvals()[0].needed == Needed(count=1, teams=(), nobody=True)
 
 
-@pytest.mark.req("POL-18")
 def test_the_decision_says_who_has_to_approve(bench: Bench) -> None:
     ask(bench, a_rule(("dba",), 2))
     [decision] = bench.decisions()
@@ -118,7 +110,6 @@ def test_the_decision_says_who_has_to_approve(bench: Bench) -> None:
     assert "2 approvers of team dba" in decision.rule
 
 
-@pytest.mark.req("POL-18", "POL-7")
 @pytest.mark.parametrize("round_", range(5))
 def test_of_votes_at_the_same_moment_exactly_the_needed_ones_grant(bench: Bench, round_: int) -> None:
     """Five people at once, two of whom use two tokens each, where three are needed: one grant, no double vote."""
@@ -149,7 +140,6 @@ def test_of_votes_at_the_same_moment_exactly_the_needed_ones_grant(bench: Bench,
     assert (len(people), len(set(people)), approval.status) == (3, 3, ApprovalState.GRANTED)
 
 
-@pytest.mark.req("POL-7")
 def test_what_is_replaced_says_by_what(bench: Bench) -> None:
     bench.policy(a_policy(ASK))
     for count in (3, 4):
@@ -170,7 +160,6 @@ def expiry(bench: Bench) -> Expiry:
     return Expiry(bench.store, bench.files, bench.desk, bench.wakes)
 
 
-@pytest.mark.req("POL-7")
 def test_people_are_told_once_before_an_approval_expires_and_it_ends_as_expired(sqlite: Database) -> None:
     """Only where the clock is ours to move; the statements run on both databases in the store's own suite."""
     bench = Bench(sqlite.open(), sqlite.clock)
@@ -189,7 +178,6 @@ def test_people_are_told_once_before_an_approval_expires_and_it_ends_as_expired(
         grant(bench, bench.approvals()[0].seq, "ada", "dba")
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_that_ends_by_itself_says_so_once(bench: Bench) -> None:
     bench.store.transact(
         "freeze",
@@ -202,7 +190,6 @@ def test_a_freeze_that_ends_by_itself_says_so_once(bench: Bench) -> None:
     assert [notice for notice in bench.notices() if notice.startswith("the freeze of group web by ada expired")]
 
 
-@pytest.mark.req("POL-12")
 @pytest.mark.parametrize(
     ("scope", "value", "held"),
     [

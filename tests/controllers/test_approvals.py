@@ -35,7 +35,6 @@ def grant(bench: Bench, seq: int | None = None, by: str = "ada") -> VoteResult:
     return bench.desk.grant(the(bench) if seq is None else seq, by=by, reason="go")[0]
 
 
-@pytest.mark.req("POL-7", "ASC-17")
 def test_however_often_it_looks_one_question_is_asked_and_one_decision_written(asked: Bench) -> None:
     asked.settle_down(6)
     [approval] = asked.approvals()
@@ -45,7 +44,6 @@ def test_however_often_it_looks_one_question_is_asked_and_one_decision_written(a
     assert asked.records() == []
 
 
-@pytest.mark.req("POL-7", "POL-8", "AUT-15")
 def test_a_grant_restarts_exactly_once_and_closes_the_approval_with_the_outcome(asked: Bench) -> None:
     assert grant(asked) is VoteResult.GRANTED
     asked.settle_down(6)
@@ -57,7 +55,6 @@ def test_a_grant_restarts_exactly_once_and_closes_the_approval_with_the_outcome(
     assert [vote.by for vote in approval.votes] == ["ada"]
 
 
-@pytest.mark.req("POL-7", "POL-17")
 def test_a_second_grant_is_refused_and_runs_nothing(asked: Bench) -> None:
     grant(asked)
     for by in ("ada", "bob"):
@@ -69,7 +66,6 @@ def test_a_second_grant_is_refused_and_runs_nothing(asked: Bench) -> None:
     assert asked.calls() == 1
 
 
-@pytest.mark.req("POL-7")
 def test_a_rejected_request_never_runs_and_is_asked_about_anew(asked: Bench) -> None:
     asked.desk.reject(the(asked), by="ada", reason="not now")
     with pytest.raises(Conflict, match="rejected"):
@@ -79,7 +75,6 @@ def test_a_rejected_request_never_runs_and_is_asked_about_anew(asked: Bench) -> 
     assert [approval.status for approval in asked.approvals()] == [ApprovalState.PENDING, ApprovalState.REJECTED]
 
 
-@pytest.mark.req("POL-7")
 def test_a_grant_that_has_not_begun_can_be_taken_back(asked: Bench) -> None:
     grant(asked)
     asked.look()
@@ -91,7 +86,6 @@ def test_a_grant_that_has_not_begun_can_be_taken_back(asked: Bench) -> None:
     assert asked.calls() == 0
 
 
-@pytest.mark.req("PRO-12")
 def test_an_approval_whose_action_runs_can_be_neither_rejected_nor_expired(asked: Bench) -> None:
     seen: list[str] = []
 
@@ -112,7 +106,6 @@ def test_an_approval_whose_action_runs_can_be_neither_rejected_nor_expired(asked
     assert asked.approvals()[0].status is ApprovalState.CLOSED
 
 
-@pytest.mark.req("POL-7")
 def test_an_unanswered_question_expires_and_a_late_grant_is_refused(bench: Bench, database) -> None:
     bench.policy(a_policy(ASK, approval_expires_s=1))
     bench.substrate.crash("web", 1)
@@ -128,7 +121,6 @@ def test_an_unanswered_question_expires_and_a_late_grant_is_refused(bench: Bench
     assert bench.calls() == 0
 
 
-@pytest.mark.req("AUT-24", "POL-7", "PRO-13")
 def test_a_grant_that_policy_forbids_by_now_is_refused_and_says_so(asked: Bench) -> None:
     asked.policy(a_policy(Tier.FORBIDDEN))
     voiced, approval, why = asked.desk.grant(the(asked), by="ada", reason="go")
@@ -139,7 +131,6 @@ def test_a_grant_that_policy_forbids_by_now_is_refused_and_says_so(asked: Bench)
     assert asked.calls() == 0
 
 
-@pytest.mark.req("PRO-13")
 def test_policy_that_forbids_after_the_grant_voids_it_before_the_call(asked: Bench) -> None:
     grant(asked)
     asked.look()
@@ -151,7 +142,6 @@ def test_policy_that_forbids_after_the_grant_voids_it_before_the_call(asked: Ben
     assert asked.calls() == 0
 
 
-@pytest.mark.req("POL-7", "POL-8")
 def test_a_grant_for_a_service_that_is_healthy_by_now_is_refused_and_says_so(asked: Bench) -> None:
     asked.substrate.revive("web", 1)
     voiced, _, why = asked.desk.grant(the(asked), by="ada", reason="go")
@@ -160,7 +150,6 @@ def test_a_grant_for_a_service_that_is_healthy_by_now_is_refused_and_says_so(ask
     assert asked.calls() == 0
 
 
-@pytest.mark.req("POL-8")
 def test_a_service_that_recovers_between_grant_and_call_is_left_alone(asked: Bench) -> None:
     grant(asked)
     asked.look()
@@ -171,7 +160,6 @@ def test_a_service_that_recovers_between_grant_and_call_is_left_alone(asked: Ben
     assert asked.calls() == 0
 
 
-@pytest.mark.req("POL-7")
 def test_nobody_approves_what_they_asked_for_themselves(bench: Bench) -> None:
     bench.policy(a_policy(ASK))
     service = bench.files.current().fleet.services["web"]
@@ -184,7 +172,6 @@ def test_nobody_approves_what_they_asked_for_themselves(bench: Bench) -> None:
     assert grant(bench, by="ada") is VoteResult.GRANTED
 
 
-@pytest.mark.req("POL-7")
 def test_a_persons_different_request_supersedes_the_pending_one_visibly(asked: Bench) -> None:
     service = asked.files.current().fleet.services["web"]
     at = asked.store.read(lambda tx: tx.now())
@@ -197,7 +184,6 @@ def test_a_persons_different_request_supersedes_the_pending_one_visibly(asked: B
         grant(asked, old.seq)
 
 
-@pytest.mark.req("POL-7")
 def test_a_grant_names_one_declaration_and_does_not_carry_over_to_another(bench: Bench) -> None:
     first = a_service("web", process=True, replicas=1)
     bench.substrate.substrate = "process"
@@ -212,7 +198,6 @@ def test_a_grant_names_one_declaration_and_does_not_carry_over_to_another(bench:
     assert (voiced, why) == (VoteResult.VOIDED, "web has a changed declaration")
 
 
-@pytest.mark.req("AUT-24")
 def test_a_freeze_makes_a_grant_wait_and_a_thaw_lets_it_go_on(asked: Bench, database) -> None:
     frozen = asked.store.transact("freeze", lambda tx: tx.freezes.add(owner="ada", reason="lunch"))
     assert grant(asked) is VoteResult.GRANTED
@@ -226,7 +211,6 @@ def test_a_freeze_makes_a_grant_wait_and_a_thaw_lets_it_go_on(asked: Bench, data
         assert asked.calls() == 1
 
 
-@pytest.mark.req("AUT-24", "POL-3")
 def test_what_asks_for_a_person_only_now_is_asked_about_again(bench: Bench) -> None:
     bench.policy(_asking(blast=1))
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2), a_service("api")))
@@ -249,7 +233,6 @@ def test_what_asks_for_a_person_only_now_is_asked_about_again(bench: Bench) -> N
     assert bench.calls() == 2
 
 
-@pytest.mark.req("POL-3", "POL-21")
 def test_a_grant_counts_in_the_budget_when_it_is_carried_out(bench: Bench) -> None:
     bench.backoff(0)
     bench.policy(_asking(rate=1))
@@ -263,7 +246,6 @@ def test_a_grant_counts_in_the_budget_when_it_is_carried_out(bench: Bench) -> No
     assert (bench.decisions()[0].verdict, bench.decisions()[0].code) == (Verdict.DENY, "rate")
 
 
-@pytest.mark.req("POL-7")
 def test_a_policy_that_allows_it_by_now_withdraws_the_question(asked: Bench) -> None:
     asked.policy(a_policy(Tier.AUTO))
     asked.settle_down()
@@ -271,7 +253,6 @@ def test_a_policy_that_allows_it_by_now_withdraws_the_question(asked: Bench) -> 
     assert asked.calls() == 1
 
 
-@pytest.mark.req("POL-8")
 def test_a_policy_that_asks_by_now_stops_what_was_allowed_before(bench: Bench) -> None:
     bench.substrate.crash("web", 1)
     bench.look()

@@ -42,7 +42,6 @@ class Meeting:
         return self._store.transact(name, run)
 
 
-@pytest.mark.req("POL-3", "POL-6", "PRO-1")
 def test_grants_carried_out_side_by_side_each_run_once_without_a_second_approval(bench: Bench) -> None:
     names = ["a", "b", "c", "d"]
     bench.files.declare(
@@ -85,7 +84,6 @@ def _restart(bench: Bench, name: str) -> None:
     assert bench.gate.admit([request], fence=None)[0].answer is AdmissionResult.PREPARED
 
 
-@pytest.mark.req("PRO-1")
 def test_whoever_frees_the_last_place_wakes_the_executor_for_those_that_found_none(bench: Bench) -> None:
     begun: list[Callable[[], None]] = []
     bench.executor._runner = begun.append
@@ -103,7 +101,6 @@ def test_whoever_frees_the_last_place_wakes_the_executor_for_those_that_found_no
     assert bench.calls() == 9
 
 
-@pytest.mark.req("PRO-1")
 def test_eight_callers_that_all_drive_the_executor_call_every_record_once(bench: Bench) -> None:
     names = _many_restarts(bench, 24)
     fence, wake = bench.fence(EXECUTOR), bench.wakes.event(EXECUTOR)
@@ -122,7 +119,6 @@ def test_eight_callers_that_all_drive_the_executor_call_every_record_once(bench:
     assert sorted(effect.target for effect in bench.substrate.log if effect.what == "called") == names
 
 
-@pytest.mark.req("POL-12", "PRO-1")
 def test_the_answer_to_a_freeze_names_what_may_still_land(bench: Bench) -> None:
     class Silent:
         def __getattr__(self, name: str) -> object:
@@ -140,7 +136,6 @@ def test_the_answer_to_a_freeze_names_what_may_still_land(bench: Bench) -> None:
     assert answer["in_flight"] == [bench.records()[0].id]
 
 
-@pytest.mark.req("HLT-1", "ORC-1")
 @pytest.mark.parametrize("vital", [True, False])
 def test_only_what_is_vital_makes_the_plane_unwell_when_it_hangs(bench: Bench, vital: bool) -> None:
     hangs = Subscription(name="slow", interval_s=1.0, run=lambda _: None, leased=False, vital=vital)
@@ -155,7 +150,6 @@ def test_only_what_is_vital_makes_the_plane_unwell_when_it_hangs(bench: Bench, v
     assert bench.supervision.evidence().convergence_ready is not vital
 
 
-@pytest.mark.req("ORC-1")
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
 def test_a_controller_thread_that_died_is_started_again_and_counted(bench: Bench) -> None:
     done = threading.Event()

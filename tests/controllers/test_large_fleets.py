@@ -57,7 +57,6 @@ def restarts(bench: Bench, count: int) -> None:
     bench.gate.admit([a_request(target=name, key=name, source="operator") for name in names], fence=None)
 
 
-@pytest.mark.req("ASC-8", "ASC-17")
 @pytest.mark.parametrize("begin", [accepted, restarts])
 def test_a_large_wave_reads_no_more_for_each_service_than_a_small_one(bench: Bench, rows_read, begin) -> None:
     def each(count: int) -> float:
@@ -74,7 +73,6 @@ def test_a_large_wave_reads_no_more_for_each_service_than_a_small_one(bench: Ben
     assert each(64) <= small + 2
 
 
-@pytest.mark.req("AUT-6")
 def test_a_pass_takes_no_admission_lock_for_intents_that_are_authorised_already(bench: Bench, monkeypatch) -> None:
     accepted(bench, 3)
     assert len(bench.look().prepared) == 3
@@ -83,7 +81,6 @@ def test_a_pass_takes_no_admission_lock_for_intents_that_are_authorised_already(
     assert {status.code for status in bench.reconciler.standings().values()} == {"intent_waits"}
 
 
-@pytest.mark.req("PRO-1", "POL-3")
 @pytest.mark.parametrize(("limit", "calls"), [(4, 3), (3, 3), (2, 2)])
 def test_a_blast_radius_that_was_narrowed_since_the_decision_holds_to_the_target(bench: Bench, limit, calls) -> None:
     restarts(bench, 3)
@@ -92,7 +89,6 @@ def test_a_blast_radius_that_was_narrowed_since_the_decision_holds_to_the_target
     assert bench.calls() == calls
 
 
-@pytest.mark.req("AUT-12", "REC-11")
 def test_one_action_sees_the_overrides_of_its_service_and_of_what_that_depends_on(bench: Bench) -> None:
     bench.files.declare(fleet=a_fleet(a_service("web", depends_on=("db",)), a_service("db"), a_service("other")))
 
@@ -109,7 +105,6 @@ def test_one_action_sees_the_overrides_of_its_service_and_of_what_that_depends_o
     assert bench.store.transact("stop", run) == [{"db"}, {"web", "db"}, {"web", "db", "other"}]
 
 
-@pytest.mark.req("RUN-15")
 def test_while_only_stops_are_begun_one_is_found_behind_many_other_records(bench: Bench) -> None:
     restarts(bench, 20)
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2)))
@@ -119,7 +114,6 @@ def test_while_only_stops_are_begun_one_is_found_behind_many_other_records(bench
     assert bench.records()[0].state is OutboxState.SUCCEEDED
 
 
-@pytest.mark.req("CON-11")
 def test_commit_one_extends_the_lease_beyond_a_long_call(bench: Bench) -> None:
     bench.substrate = FakeSubstrate(bench.clock, deadline_s=600)
     bench.build()
@@ -131,7 +125,6 @@ def test_commit_one_extends_the_lease_beyond_a_long_call(bench: Bench) -> None:
     assert bench.store.read(lambda tx: tx.leases.check(fence)) > record.started_at + 600 * SECOND
 
 
-@pytest.mark.req("CON-11")
 def test_nothing_is_begun_under_a_lease_that_lapsed_though_nobody_took_it(bench: Bench) -> None:
     restarts(bench, 1)
     lapsed = bench.store.transact("lease", lambda tx: tx.leases.acquire(EXECUTOR, "0", bench.holder, 0))
@@ -143,7 +136,6 @@ def test_nothing_is_begun_under_a_lease_that_lapsed_though_nobody_took_it(bench:
     assert bench.calls() == 1
 
 
-@pytest.mark.req("REC-5")
 @pytest.mark.parametrize("rest", [Tier.AUTO, Tier.FORBIDDEN])
 def test_the_reconciler_is_woken_when_a_backlog_is_worked_off_however_it_ends(bench: Bench, rest: Tier) -> None:
     restarts(bench, 20)
@@ -153,7 +145,6 @@ def test_the_reconciler_is_woken_when_a_backlog_is_worked_off_however_it_ends(be
     assert (bench.act(), woken.is_set()) == (4, True)
 
 
-@pytest.mark.req("REC-13")
 def test_the_budget_of_a_pass_holds_over_several_lists_of_intents(bench: Bench, monkeypatch) -> None:
     monkeypatch.setattr(intent_dispatch, "LIST_MAX", 2)
     accepted(bench, 8)
@@ -164,7 +155,6 @@ def test_the_budget_of_a_pass_holds_over_several_lists_of_intents(bench: Bench, 
     )
 
 
-@pytest.mark.req("PRO-5")
 def test_an_action_whose_start_window_passed_in_the_queue_waits_and_does_not_fail(bench: Bench, monkeypatch) -> None:
     restarts(bench, 1)
     transact = bench.store.transact
@@ -182,7 +172,6 @@ def test_an_action_whose_start_window_passed_in_the_queue_waits_and_does_not_fai
     assert bench.calls() == 1
 
 
-@pytest.mark.req("ASC-8", "REC-5")
 @pytest.mark.parametrize(("kind", "listed"), [("autoscale", "verdicts"), ("reconcile", "prepared")])
 def test_a_long_report_is_kept_whole_in_several_rows(bench: Bench, monkeypatch, kind: str, listed: str) -> None:
     monkeypatch.setattr(reports, "LISTED_MAX", 3)

@@ -13,7 +13,6 @@ from fleetwarden.domain.globs import Glob
 PIECES = st.text(alphabet="ab-*?[]!", max_size=8)
 
 
-@pytest.mark.req("POL-5")
 @given(pattern=PIECES, text=st.text(alphabet="ab-[]!*", max_size=6))
 @example(pattern="[", text="[")
 @example(pattern="[]a]*", text="]b")
@@ -25,7 +24,6 @@ def test_a_pattern_matches_what_fnmatch_matches(pattern: str, text: str) -> None
     assert Glob(pattern).matches(text) is fnmatchcase(text, pattern)
 
 
-@pytest.mark.req("POL-5")
 @given(pattern=PIECES)
 def test_an_exact_pattern_matches_itself_and_nothing_else(pattern: str) -> None:
     glob = Glob(pattern)
@@ -35,7 +33,6 @@ def test_an_exact_pattern_matches_itself_and_nothing_else(pattern: str) -> None:
         assert not glob.matches(pattern + "a")
 
 
-@pytest.mark.req("POL-5")
 @pytest.mark.parametrize(
     ("pattern", "exact", "literals", "prefix", "core"),
     [

@@ -17,7 +17,6 @@ def dependency(name: str, status: HealthStatus, **changes: object) -> Dependency
     return msgspec.structs.replace(base, **changes)
 
 
-@pytest.mark.req("HLT-3")
 @pytest.mark.parametrize(
     ("statuses", "rolled"),
     [
@@ -29,13 +28,11 @@ def test_statuses_roll_up(statuses: list[HealthStatus], rolled: HealthStatus) ->
     assert roll_up(statuses) is rolled
 
 
-@pytest.mark.req("HLT-3")
 @given(st.lists(st.sampled_from(list(HealthStatus)), min_size=1, max_size=6))
 def test_only_all_healthy_is_healthy(statuses: list[HealthStatus]) -> None:
     assert (roll_up(statuses) is H) == all(status is H for status in statuses)
 
 
-@pytest.mark.req("HLT-1")
 def test_a_failing_authority_makes_the_whole_unavailable() -> None:
     others = [dependency("observer:a", H, observer=True), dependency("store", H, authority=True)]
     evidence = assess([*others, dependency("registry", U, authority=True)], 100)
@@ -45,7 +42,6 @@ def test_a_failing_authority_makes_the_whole_unavailable() -> None:
     assert not evidence.autoscaling_ready
 
 
-@pytest.mark.req("HLT-1")
 def test_one_of_several_observers_failing_is_partial_and_all_of_them_unavailable() -> None:
     store = dependency("store", H, authority=True)
     a, b = dependency("observer:a", U, observer=True), dependency("observer:b", H, observer=True)
@@ -53,7 +49,6 @@ def test_one_of_several_observers_failing_is_partial_and_all_of_them_unavailable
     assert assess([store, a], 100).status is U
 
 
-@pytest.mark.req("HLT-3")
 def test_evidence_that_is_too_old_counts_as_unavailable() -> None:
     store = dependency("store", H, authority=True)
     assert assess([store], 150).status is H
@@ -62,7 +57,6 @@ def test_evidence_that_is_too_old_counts_as_unavailable() -> None:
     assert "too old" in late.dependencies["store"].diagnostics[0]
 
 
-@pytest.mark.req("HLT-1")
 def test_diagnostics_are_bounded_and_the_schema_is_named() -> None:
     loud = dependency("store", H, authority=True, diagnostics=tuple("x" * 500 for _ in range(9)))
     evidence = assess([loud], 100)

@@ -20,7 +20,6 @@ APPROVAL_MOVES = {("pending", "granted"), ("granted", "closed"), ("granted", "vo
 WORK_MOVES = {("ready", "leased"), ("leased", "leased"), ("leased", "ready"), ("leased", "done"), ("leased", "dead")}
 
 
-@pytest.mark.req("PRO-13", "AUT-14", "RUN-2")
 @pytest.mark.parametrize(
     ("lifecycle", "states", "moves"),
     [(OUTBOX, OutboxState, OUTBOX_MOVES), (APPROVAL, ApprovalState, APPROVAL_MOVES), (WORK, WorkState, WORK_MOVES)],

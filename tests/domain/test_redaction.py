@@ -13,7 +13,6 @@ from fleetwarden.domain.redaction import MASK, redact
 SECRET = "s3cr3t-Value_42"
 
 
-@pytest.mark.req("ACT-6")
 @pytest.mark.parametrize(
     "line",
     [
@@ -54,7 +53,6 @@ def test_what_looks_like_a_secret_is_masked(line: str) -> None:
     assert MASK in clean
 
 
-@pytest.mark.req("ACT-6")
 @pytest.mark.parametrize(
     "line",
     [

@@ -97,7 +97,6 @@ BLOCKS: list[Mapping[str, Any]] = [
 ]
 
 
-@pytest.mark.req("ASC-14")
 @settings(max_examples=15, deadline=None)
 @given(st.sampled_from(BLOCKS), st.integers(0, 2**32), st.integers(0, 12))
 def test_a_replay_matches_the_autoscalers_own_components(fields: Any, seed: int, first: int) -> None:
@@ -113,7 +112,6 @@ def test_a_replay_matches_the_autoscalers_own_components(fields: Any, seed: int,
     assert run.replicas.tolist() == by_the_live_parts(one, seen, first)
 
 
-@pytest.mark.req("ASC-14", "ASC-6")
 def test_the_cooldown_is_over_at_its_very_end_and_samples_count_meanwhile() -> None:
     one = block(cooldown_s=60, scale_down_stabilization_samples=3)
     run = play(one, [50, 20, 20, 20, 20, 20, 20, 20, 20, 20], replicas=3)
@@ -121,7 +119,6 @@ def test_the_cooldown_is_over_at_its_very_end_and_samples_count_meanwhile() -> N
     assert run.reasons["skip_cooldown"] == 1  # at 45 s: the third sample in a row, 15 s too early
 
 
-@pytest.mark.req("ASC-14", "ASC-5")
 def test_a_missing_sample_keeps_the_count_and_resets_the_streak() -> None:
     one = block(cooldown_s=0)
     run = play(one, [50, 20, 20, None, 20, 20, 20], replicas=5)
@@ -129,7 +126,6 @@ def test_a_missing_sample_keeps_the_count_and_resets_the_streak() -> None:
     assert (run.unknown_s, run.reasons["skip_metrics"]) == (15, 1)
 
 
-@pytest.mark.req("ASC-14")
 def test_the_sums_are_those_that_one_does_by_hand() -> None:
     one = block(max=6, cooldown_s=60, scale_down_stabilization_samples=1, deadband=0,
                 cost={"per_replica_hour": "0.36", "ceiling_per_hour": "99"})  # fmt: skip
@@ -143,7 +139,6 @@ def test_the_sums_are_those_that_one_does_by_hand() -> None:
     assert str(cost_of(run)) == "0.19"  # 32 minutes of a replica
 
 
-@pytest.mark.req("ASC-14", "ASC-18", "ASC-13")
 def test_new_replicas_may_take_a_while_and_growing_waits_for_them() -> None:
     one = block(cooldown_s=0, max=20)
     run = play(one, [20, 50, 90, 90, 90, 90, 90], replicas=2, ready_after_s=45)
@@ -153,7 +148,6 @@ def test_new_replicas_may_take_a_while_and_growing_waits_for_them() -> None:
     assert (changes(down)[1], down.ready.tolist()) == ((30, 5, 3), [2, 2, 2, 2])  # the youngest go first
 
 
-@pytest.mark.req("ASC-14", "ASC-13")
 def test_warm_up_and_pause_of_a_block_hold_in_a_replay_too() -> None:
     average = {"q": Aggregation.PER_REPLICA}
     seen = ticks([20, 20, 40, 40, 40, 40], replicas=[2, 2, 2, 2, 2, 2])
@@ -165,7 +159,6 @@ def test_warm_up_and_pause_of_a_block_hold_in_a_replay_too() -> None:
     assert backtest(paused, load_of(seen, paused, average), replicas=2).actions == ()
 
 
-@pytest.mark.req("ASC-14")
 def test_an_average_needs_the_number_that_it_was_taken_over() -> None:
     one, average = block(cooldown_s=0), {"q": Aggregation.PER_REPLICA}
     with pytest.raises(Misconfigured, match="average over replicas") as caught:
@@ -177,7 +170,6 @@ def test_an_average_needs_the_number_that_it_was_taken_over() -> None:
     assert backtest(one, known, replicas=8).actions == ()
 
 
-@pytest.mark.req("ASC-14")
 def test_all_blocks_are_measured_against_the_demand_of_the_first() -> None:
     blocks = [("declared", block()), ("lazy", block(target=40))]
     found = compare("shop", "load.csv", ticks([50] * 5), blocks, {})
@@ -187,7 +179,6 @@ def test_all_blocks_are_measured_against_the_demand_of_the_first() -> None:
         compare("shop", "load.csv", ticks([50] * 5), [("a", block()), ("a", block())], {})
 
 
-@pytest.mark.req("ASC-14", "ASC-5")
 def test_a_row_that_is_read_again_counts_once_as_it_does_live() -> None:
     run = reread(block(cooldown_s=0, deadband=0), [50, 10, 10, 10, 10], replicas=5)
     assert changes(run) == [(180, 5, 1)]  # the third measurement that says so
@@ -196,13 +187,11 @@ def test_a_row_that_is_read_again_counts_once_as_it_does_live() -> None:
     assert reread(block(cooldown_s=0, deadband=0), [50, 10, None, None, None, 10, 10, 10], replicas=5).downs == 1
 
 
-@pytest.mark.req("ASC-14", "ASC-5")
 def test_samples_from_before_a_change_are_not_used_after_it() -> None:
     one = block(cooldown_s=0, deadband=0, scale_up_step=1)
     assert changes(reread(one, [90, 90, 90], replicas=5)) == [(0, 5, 6), (60, 6, 7), (120, 7, 8)]
 
 
-@pytest.mark.req("ASC-12", "ASC-14")
 def test_a_replay_says_which_bound_held_the_count() -> None:
     run = play(block(max=6, cooldown_s=0, deadband=0), [200, 200, 200, 60, 1, 1, 1, 1, 1], replicas=6)
     assert run.reasons["at_max"] == 3

@@ -31,7 +31,6 @@ def declared(folder: Path, service: str = "shop") -> ScalingBlock | None:
     return declared_block(folder / "fleet.yml", folder / "desired-state.yml", folder, service)
 
 
-@pytest.mark.req("ASC-14")
 def test_the_declared_block_is_that_of_both_files(folder: Path) -> None:
     found = declared(folder)
     assert found is not None
@@ -45,7 +44,6 @@ def test_the_declared_block_is_that_of_both_files(folder: Path) -> None:
     assert again.max == 9
 
 
-@pytest.mark.req("ASC-14")
 @pytest.mark.parametrize(
     ("service", "words"),
     [("shp", "did you mean 'shop'"), ("other-thing", "shop have a scaling block"), ("broken", ":7  scaling.targt")],
@@ -58,7 +56,6 @@ def test_a_service_that_cannot_be_replayed_is_reported_with_its_location(
     assert words in str(caught.value)
 
 
-@pytest.mark.req("ASC-14")
 def test_changes_are_laid_over_the_declared_block_and_null_takes_a_key_out(folder: Path) -> None:
     own = declared(folder)
     name, found = alternative("{cooldown_s: 60, scale_down_step: '50%'}", "shop", own)
@@ -72,7 +69,6 @@ def test_changes_are_laid_over_the_declared_block_and_null_takes_a_key_out(folde
         alternative("{behavior: {}, deadband: 0.1}", "shop", own)
 
 
-@pytest.mark.req("ASC-14")
 @pytest.mark.parametrize(
     "text",
     [
@@ -88,7 +84,6 @@ def test_a_file_is_a_block_or_holds_one(folder: Path, text: str) -> None:
     assert (name, found.max, found.cooldown_up_s) == ("other.yml", 8, 300)
 
 
-@pytest.mark.req("ASC-14")
 @pytest.mark.parametrize(
     ("text", "words"),
     [

@@ -14,8 +14,6 @@ from fleetwarden.domain.errors import Misconfigured, Refused
 from fleetwarden.lab.campaign import evidence, fleet, runner
 from fleetwarden.testing import FakeSubstrate
 
-pytestmark = pytest.mark.req("RUN-10")
-
 
 @pytest.fixture(autouse=True)
 def no_log_file(monkeypatch):

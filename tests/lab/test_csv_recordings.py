@@ -32,7 +32,6 @@ def same(one: float, other: float | None) -> bool:
     return math.isnan(one) if other is None else one == other
 
 
-@pytest.mark.req("ASC-14")
 @given(ROWS, st.sampled_from(["\n", "\r\n"]), st.sampled_from(["", "\ufeff"]), st.booleans())
 def test_values_round_trip_and_an_empty_cell_is_a_gap(
     rows: list[tuple[int, float | None]], ending: str, mark: str, iso: bool
@@ -52,7 +51,6 @@ def _iso(at: int) -> str:
     return datetime.fromtimestamp(at, UTC).isoformat().replace("+00:00", "Z")
 
 
-@pytest.mark.req("ASC-14")
 @given(
     st.lists(st.sampled_from(["ok", "x,1", "{at},abc", "{at},1_0", "{at}", "{at},1,2", "5,1", "{at},0x1f"]), min_size=1)
 )
@@ -83,7 +81,6 @@ def test_any_file_gives_a_recording_or_a_clear_error(text: str, signals: tuple[s
     assert all(later > earlier for earlier, later in pairwise(times))
 
 
-@pytest.mark.req("ASC-14")
 @pytest.mark.parametrize(
     ("text", "signals", "line", "words"),
     [
@@ -105,7 +102,6 @@ def test_refusals_say_where_and_why(text: str, signals: list[str], line: int, wo
     assert (where, words in why) == (line, True), why
 
 
-@pytest.mark.req("ASC-14")
 def test_several_columns_a_plain_value_column_and_no_header_at_all() -> None:
     wide = parse_csv("Time,other,cpu,q,Replicas\n10,x,0.5,7,3\n25,y,,8,4\n", "load.csv", ["q", "cpu"])
     assert (list(wide.values["q"]), wide.values["cpu"][0], wide.replicas) == ([7, 8], 0.5, [3, 4])
@@ -116,7 +112,6 @@ def test_several_columns_a_plain_value_column_and_no_header_at_all() -> None:
     assert [str(one) for one in odd.values["q"]] == ["nan", "-1.0", "inf"]  # what a source said; judged later
 
 
-@pytest.mark.req("ASC-14")
 def test_unreadable_files_are_reported(tmp_path: Path) -> None:
     for path, words in ((tmp_path / "none.csv", "does not exist"), (tmp_path, "not a regular file")):
         with pytest.raises(Misconfigured, match="cannot be read") as caught:
@@ -128,7 +123,6 @@ def test_unreadable_files_are_reported(tmp_path: Path) -> None:
     assert (list(found.times), list(found.values["q"])) == ([1_000_000, 3_000_000], [2, 4])
 
 
-@pytest.mark.req("ASC-14")
 def test_a_line_of_spaces_is_empty_and_a_time_at_the_end_of_the_calendar_is_named() -> None:
     assert len(parse_csv("0,1\n15,2\n  \n", "load.csv", ["q"]).times) == 2
     with pytest.raises(Misconfigured, match="1 invalid line"):

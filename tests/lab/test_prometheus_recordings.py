@@ -81,7 +81,6 @@ def ask(server: Server, *, definition: Definition = QUEUE, seconds: int = 60, st
     return [(at // S - START, value) for at, value in zip(recording.times, values, strict=True)], notes
 
 
-@pytest.mark.req("ASC-14", "SGP-7")
 def test_values_keep_their_age_and_repeats_are_not_samples(server: Server) -> None:
     def answer(form: dict[str, str]) -> tuple[int, Any]:
         at = points(form)
@@ -99,7 +98,6 @@ def test_values_keep_their_age_and_repeats_are_not_samples(server: Server) -> No
     assert "timestamp(jobs)" in server.asked[0]["query"]
 
 
-@pytest.mark.req("ASC-14")
 def test_long_ranges_are_queried_in_parts_and_gaps_are_kept(server: Server) -> None:
     def answer(form: dict[str, str]) -> tuple[int, Any]:
         at = [one for one in points(form) if not START + 9_000 <= one < START + 12_000]
@@ -119,7 +117,6 @@ def test_long_ranges_are_queried_in_parts_and_gaps_are_kept(server: Server) -> N
     assert "it is unknown when" in notes[0]
 
 
-@pytest.mark.req("ASC-14")
 def test_a_short_history_is_not_padded_with_idle_time(server: Server) -> None:
     server.answer = lambda form: (200, matrix(({}, [(one, 1) for one in points(form)[2:4]]), warnings=["partial"]))
     plain = Definition(
@@ -132,7 +129,6 @@ def test_a_short_history_is_not_padded_with_idle_time(server: Server) -> None:
     assert any("warns: partial" in one for one in notes)
 
 
-@pytest.mark.req("ASC-14", "SGP-5")
 @pytest.mark.parametrize(
     ("status", "body", "error", "words"),
     [
@@ -170,7 +166,6 @@ def test_a_source_by_name_brings_its_credentials_and_so_does_its_url(server: Ser
         source_of("other", document, tmp_path)
 
 
-@pytest.mark.req("ASC-14")
 def test_invalid_ranges_and_queries_are_refused_before_any_request() -> None:
     for span, words in (
         (Range(2 * S, S, S), "is empty"),

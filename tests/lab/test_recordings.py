@@ -31,7 +31,6 @@ def told(ticks: Ticks, name: str = "q") -> list[tuple[float, float | None]]:
     return [(at / S, None if math.isnan(one) else one) for at, one in zip(ticks.times.tolist(), column, strict=True)]
 
 
-@pytest.mark.req("ASC-14", "SGP-4")
 def test_a_gap_gets_ticks_without_a_sample_and_never_a_zero() -> None:
     found = at_ticks(recording([0, 15, 30, 90, 105], [5, 0, 7, 8, 9]))
     assert told(found) == [(0, 5), (15, 0), (30, 7), (45, NONE), (60, NONE), (75, NONE), (90, 8), (105, 9)]
@@ -40,7 +39,6 @@ def test_a_gap_gets_ticks_without_a_sample_and_never_a_zero() -> None:
     assert (late.filled, [at for at, _ in told(late)]) == (0, [0, 15, 30.4, 45, 60])
 
 
-@pytest.mark.req("ASC-14", "ASC-5")
 def test_ticks_of_their_own_pace_see_the_newest_row_that_is_not_too_old() -> None:
     rows = recording([0, 60, 120, 600], [1, 2, 3, 9])
     assert told(at_ticks(rows, every_us=60 * S))[:4] == [(0, 1), (60, 2), (120, 3), (180, 3)]
@@ -53,13 +51,11 @@ def test_ticks_of_their_own_pace_see_the_newest_row_that_is_not_too_old() -> Non
     assert told(at_ticks(rows, every_us=200 * S, max_age_s=60)) == [(0, 1), (200, NONE), (400, NONE), (600, 9)]
 
 
-@pytest.mark.req("ASC-14", "SGP-4")
 def test_unusable_numbers_are_counted_as_gaps() -> None:
     found = at_ticks(recording([0, 15, 30, 45, 60], [1, -1, math.inf, 1e16, NONE]))
     assert ([value for _, value in told(found)], found.unusable) == ([1, NONE, NONE, NONE, NONE], 3)
 
 
-@pytest.mark.req("ASC-14")
 @pytest.mark.parametrize(
     ("times", "values", "every", "words"),
     [
@@ -76,7 +72,6 @@ def test_an_unusable_recording_is_refused(
         at_ticks(recording(times, values), every_us=None if every is None else every * S)
 
 
-@pytest.mark.req("ASC-14")
 @given(st.lists(st.integers(1, 400), min_size=1, max_size=60), st.sampled_from([None, 5, 15, 60]))
 def test_ticks_go_from_the_first_to_the_last_row_and_lose_no_row_of_their_own(
     gaps: list[int], every: int | None

@@ -46,7 +46,6 @@ def comparison(count: int = 200, name: str = "declared", **fields: object) -> Co
     return compare("shop", "load.csv", ticks(values), blocks, {}, notes=["a <b>note</b>"])
 
 
-@pytest.mark.req("ASC-14")
 def test_the_page_is_complete_and_loads_no_external_resources() -> None:
     text = page(comparison(name="<script>alert(1)</script>"))
     read = Strict()
@@ -62,7 +61,6 @@ def test_the_page_is_complete_and_loads_no_external_resources() -> None:
     assert "cost" not in "".join(read.text)  # no block names a price
 
 
-@pytest.mark.req("ASC-14")
 @pytest.mark.parametrize("count", [2, 200, 5_000])
 def test_the_picture_shows_need_replicas_gaps_and_actions(count: int) -> None:
     found = comparison(max(count, 2)) if count > 80 else compare(
@@ -87,7 +85,6 @@ def test_durations_use_a_fitting_unit() -> None:
     assert [span_words(one) for one in (0, 119, 3600, 10_800, 400_000)] == ["0 s", "119 s", "60 min", "3.0 h", "4.6 d"]
 
 
-@pytest.mark.req("ASC-14")
 @pytest.mark.parametrize("top", [1, 9, 10, 99, 250_001, 2**31])
 def test_a_picture_of_any_height_has_a_few_grid_lines(top: int) -> None:
     assert 2 <= "".join(_grid(top, lambda _: 0.0)).count("<path") <= 6

@@ -20,7 +20,6 @@ def never(*_: Any, **__: Any) -> Any:
     raise AssertionError("the walk-through asked the machine")
 
 
-@pytest.mark.req("ORC-6", "ORC-2", "ORC-5", "ASC-6")
 def test_every_step_is_as_expected_twice_the_same_and_without_sleep_or_network(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -39,7 +38,6 @@ def test_every_step_is_as_expected_twice_the_same_and_without_sleep_or_network(
     assert told["with one it stays"] != told["without a window it falls and comes back"]
 
 
-@pytest.mark.req("ORC-6")
 def test_a_product_that_does_something_else_fails_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(walkthrough, "REGISTRY", walkthrough.REGISTRY.replace("max: 4", "max: 9"))
     ended = CliRunner().invoke(app, ["lab", "--json"])

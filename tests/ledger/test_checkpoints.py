@@ -16,7 +16,6 @@ from fleetwarden.store.factory import open_store
 from fleetwarden.testing.system import FakeClock
 from tests.store.records import decide
 
-pytestmark = pytest.mark.req("RUN-8")
 HOUR_S = CHECKPOINT_EVERY // SECOND + 1
 
 

@@ -24,7 +24,6 @@ from tests.ledger import ledgers
 from tests.ledger.mutations import MUTATIONS, tampered
 from tests.ledger.replaying import Replay, verified
 
-pytestmark = pytest.mark.req("RUN-8")
 ROUNDS = {"full": 100_000}.get(DEPTH, 3_000)
 WHOLE_EVERY = 20
 FILES = {"full": 400}.get(DEPTH, 60)

@@ -21,7 +21,6 @@ def value(signals: FakeSignals, pair: Pair) -> float | SampleFault:
     return found.value if isinstance(found, Sample) else found.fault
 
 
-@pytest.mark.req("ORC-6")
 def test_values_are_copied_and_an_unset_signal_is_an_error() -> None:
     own = {("web", "q"): 5.0}
     signals = FakeSignals(own)
@@ -33,7 +32,6 @@ def test_values_are_copied_and_an_unset_signal_is_an_error() -> None:
     assert (value(signals, WEB), value(signals, API)) == (5.0, SampleFault.MISSING)
 
 
-@pytest.mark.req("ORC-6")
 def test_values_ages_errors_and_failures_can_be_set_and_cleared() -> None:
     signals = FakeSignals()
     signals.set("web", "q", 3, age_s=40)
@@ -51,7 +49,6 @@ def test_values_ages_errors_and_failures_can_be_set_and_cleared() -> None:
     assert (value(signals, WEB), signals.asked, signals.last_batch) == (4, 5, (WEB,))
 
 
-@pytest.mark.req("ORC-6")
 def test_threads_can_set_and_read_concurrently() -> None:
     signals = FakeSignals()
     names = [f"s{number}" for number in range(8)]

@@ -32,7 +32,6 @@ def sequence(policy: Any, *requests: tuple[str, str]) -> list[str]:
     return [entry["verdict"] for entry in ledger]
 
 
-@pytest.mark.req("POL-5")
 def test_the_result_is_json_and_names_rule_source_and_numbers() -> None:
     answer = evaluate(AUTO, RESTART, ledger=[row("restart_service", "web", at="2026-12-02T11:59:00Z")], now=NOON)
     assert json.loads(json.dumps(answer)) == answer
@@ -46,19 +45,16 @@ def test_the_result_is_json_and_names_rule_source_and_numbers() -> None:
     assert "error" not in answer
 
 
-@pytest.mark.req("POL-3")
 def test_a_rate_limit_of_one_allows_once() -> None:
     one = "rules:\n- {kind: r, target: '*', tier: auto, rate_limit: {max: 1, window_s: 3600}}\n"
     assert sequence(one, ("r", "a"), ("r", "a"), ("r", "b")) == ["allow", "deny", "allow"]
 
 
-@pytest.mark.req("POL-3", "POL-19")
 def test_an_automatic_default_keeps_the_built_in_limits() -> None:
     verdicts = sequence({"defaults": {"tier": "auto"}, "rules": []}, *(("r", f"t{number}") for number in range(5)))
     assert verdicts == ["allow", "allow", "allow", "queue_approval", "queue_approval"]
 
 
-@pytest.mark.req("POL-3")
 @pytest.mark.parametrize("verdict", ["queue_approval", "deny"])
 def test_queued_and_denied_rows_use_no_budget(verdict: str) -> None:
     ledger = [row("restart_service", "web", verdict) for _ in range(9)]
@@ -67,7 +63,6 @@ def test_queued_and_denied_rows_use_no_budget(verdict: str) -> None:
     assert evaluate(AUTO, RESTART, ledger=allowed, now=NOON)["code"] == "rate"
 
 
-@pytest.mark.req("POL-14", "POL-4")
 @pytest.mark.parametrize(
     "policy",
     [
@@ -92,7 +87,6 @@ def test_an_invalid_policy_falls_back_to_the_built_in_one_and_reports_the_error(
     assert answer["error"]
 
 
-@pytest.mark.req("POL-13", "POL-2")
 @pytest.mark.parametrize(
     ("request_", "reason"),
     [
@@ -122,7 +116,6 @@ def test_a_malformed_request_is_denied(request_: Any, reason: str) -> None:
         assert reason in answer["reason"]
 
 
-@pytest.mark.req("POL-5")
 def test_group_and_substrate_come_from_the_fleet_and_not_from_the_request() -> None:
     policy = {"rules": [{"kind": "restart_service", "group": "web", "substrate": "process", "tier": "auto"}]}
     fleet = {
@@ -138,7 +131,6 @@ def test_group_and_substrate_come_from_the_fleet_and_not_from_the_request() -> N
     )  # not in the fleet, so the request's values are used
 
 
-@pytest.mark.req("POL-5")
 @pytest.mark.parametrize(
     ("params", "more"),
     [
@@ -159,7 +151,6 @@ def test_the_direction_of_a_scale_is_derived_from_the_current_count(
     assert evaluate(policy, down, fleet=fleet, now=NOON)["verdict"] == "queue_approval"
 
 
-@pytest.mark.req("POL-3")
 def test_times_accept_any_zone_and_default_to_utc() -> None:
     one = AUTO.replace("auto}", "auto, rate_limit: {max: 1, window_s: 60}}")
     east = timezone(timedelta(hours=2))
@@ -176,7 +167,6 @@ def test_times_accept_any_zone_and_default_to_utc() -> None:
     assert evaluate(one, RESTART, now=NOON.replace(tzinfo=None))["verdict"] == "allow"
 
 
-@pytest.mark.req("POL-2")
 @pytest.mark.parametrize(
     "given_",
     [
@@ -199,7 +189,6 @@ def test_an_unreadable_context_is_a_denial(given_: dict[str, Any]) -> None:
     assert (answer["verdict"], answer["code"]) == ("deny", "error")
 
 
-@pytest.mark.req("POL-4", "POL-12")
 def test_overrides_and_freezes_are_evaluated() -> None:
     forbidding = {"id": "stop", "kind": "*", "tier": "forbidden", "scope": "action_policy"}
     answer = evaluate(AUTO, RESTART, overrides=[forbidding], now=NOON)
@@ -208,7 +197,6 @@ def test_overrides_and_freezes_are_evaluated() -> None:
     assert evaluate(AUTO, RESTART, freezes=["frozen by ann"], now=NOON)["code"] == "freeze"
 
 
-@pytest.mark.req("POL-3")
 @pytest.mark.parametrize(
     ("window", "clock", "verdict"),
     [
@@ -233,7 +221,6 @@ JSON = st.recursive(
 )
 
 
-@pytest.mark.req("POL-2")
 @given(
     policy=JSON | st.just(AUTO),
     request=JSON | st.fixed_dictionaries({"kind": JSON, "target": JSON, "params": JSON}),
@@ -248,7 +235,6 @@ def test_arbitrary_values_never_raise_and_are_never_allowed(policy: Any, request
 # The record form
 
 
-@pytest.mark.req("POL-9", "RUN-16")
 def test_the_record_form_decides_and_reads_options() -> None:
     policy = ActionPolicy.from_text(AUTO + "options: {watch_scale_down: true}\n", "policy.yml")
     request = ActionRequest(kind="restart_service", target="web", source="api", requested_by="ann", key="k")

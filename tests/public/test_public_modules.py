@@ -35,7 +35,6 @@ NAMES = {
 }  # fmt: skip
 
 
-@pytest.mark.req("RUN-16")
 @pytest.mark.parametrize(("module", "name"), [(module, name) for module, names in NAMES.items() for name in names])
 def test_every_public_name_exists_and_is_documented(module: str, name: str) -> None:
     found = getattr(import_module(f"fleetwarden.{module}"), name)
@@ -64,7 +63,6 @@ class Constant:
         }
 
 
-@pytest.mark.req("RUN-16", "SGP-2", "ASC-1")
 def test_a_custom_provider_drives_a_manual_tick(tmp_path: Path) -> None:
     (tmp_path / "fleet.yml").write_text(
         "version: 1\nservices: [{name: web, scaling: {min: 1, max: 6, signal: q, target: 10, scale_up_step: 9}}]\n"
@@ -99,7 +97,6 @@ def test_a_custom_provider_drives_a_manual_tick(tmp_path: Path) -> None:
         plane.stop()
 
 
-@pytest.mark.req("RUN-16", "CON-5")
 def test_a_catalogue_is_checked_as_a_whole() -> None:
     pool = contract.ResourcePool(name="edge", capacity=4, failure_domain="hall")
     unit = contract.ScaleUnit(
@@ -131,7 +128,6 @@ class Pager:
         return True
 
 
-@pytest.mark.req("RUN-16")
 def test_a_custom_notice_uses_the_default_notifier() -> None:
     pager = Pager()
     notice = notify.Notice(severity="warning", subject="shop", summary="the till is open")

@@ -81,7 +81,6 @@ def asked(*names: str) -> list[signals.Pair]:
     return [signals.Pair(service=name, signal="waiting") for name in names]
 
 
-@pytest.mark.req("RUN-16", "SIG-2", "SIG-6", "SIG-7")
 def test_a_remote_source_is_read_attested_and_summarised(keyed: authority.KeyedAuthenticator) -> None:
     meter = Meter(*[signed(sample(f"s{number}", number)) for number in range(7)], sample("s7", 7.0))
     reader = authority.SignalReader(meter, authenticator=keyed, monotonic=time.monotonic)
@@ -97,7 +96,6 @@ def test_a_remote_source_is_read_attested_and_summarised(keyed: authority.KeyedA
     assert "waits" not in json.dumps(evidence.graph_projection())
 
 
-@pytest.mark.req("RUN-16", "SIG-10")
 def test_the_fixture_authenticator_is_for_this_process_only() -> None:
     fixture = authority.OpaqueReferenceAuthenticator()
     with pytest.raises(Misconfigured, match="remote"):
@@ -106,7 +104,6 @@ def test_the_fixture_authenticator_is_for_this_process_only() -> None:
         authority.PagedSignals(Meter(), {}, authenticator=fixture, monotonic=time.monotonic)
 
 
-@pytest.mark.req("RUN-16", "SIG-4", "SIG-5")
 def test_a_paged_provider_returns_the_newest_sample_or_a_reason_for_each_pair(
     keyed: authority.KeyedAuthenticator,
 ) -> None:
@@ -142,7 +139,6 @@ def test_a_paged_provider_returns_the_newest_sample_or_a_reason_for_each_pair(
     assert all(reading.reason for reading in found.values() if isinstance(reading, signals.NoSample))
 
 
-@pytest.mark.req("SIG-2", "SIG-9")
 def test_a_truncated_read_reports_no_data_for_unread_pairs(
     keyed: authority.KeyedAuthenticator,
 ) -> None:
@@ -161,7 +157,6 @@ class Liar(Meter):
         return authority.SourcePage(query_digest="sha256:" + "0" * 64, snapshot="today")
 
 
-@pytest.mark.req("SIG-4")
 def test_a_response_to_another_query_is_rejected(keyed: authority.KeyedAuthenticator) -> None:
     provider = authority.PagedSignals(Liar(), {"waiting": definition()}, authenticator=keyed, monotonic=time.monotonic)
     with pytest.raises(Refused) as refused:

@@ -19,7 +19,6 @@ def clean() -> Iterator[None]:
     wiring.reset()
 
 
-@pytest.mark.req("ACT-2", "OBS-2")
 def test_an_injected_component_applies_to_the_next_plane_and_replaces_the_previous_one() -> None:
     first, second = FakeSubstrate(FakeClock()), FakeSubstrate(FakeClock())
     for component in (first, second):
@@ -33,7 +32,6 @@ def test_an_injected_component_applies_to_the_next_plane_and_replaces_the_previo
     assert injected().actuators == {}
 
 
-@pytest.mark.req("ACT-1", "OBS-1")
 def test_an_incomplete_component_is_refused_naming_the_missing_member() -> None:
     with pytest.raises(Misconfigured, match="observe"):
         wiring.set_fleet_observer(object())  # type: ignore[arg-type]

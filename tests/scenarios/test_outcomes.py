@@ -26,7 +26,6 @@ def test_a_crash(scenario):
     expect(scenario, scenario.repairs("web"))
 
 
-@pytest.mark.req("REC-6")
 def test_a_five_second_fault(scenario):
     scenario.start()
     scenario.stage.set_fault("web", active=True)
@@ -38,7 +37,6 @@ def test_a_five_second_fault(scenario):
     expect(scenario, scenario.repairs("web", "web"), pages=1)
 
 
-@pytest.mark.req("REC-6")
 def test_a_crash_loop(scenario):
     scenario.start()
     scenario.stage.set_fault("web", active=True)
@@ -48,7 +46,6 @@ def test_a_crash_loop(scenario):
     expect(scenario, scenario.repairs("web", "web"), pages=1)
 
 
-@pytest.mark.req("REC-10")
 def test_a_rolling_restart(scenario):
     scenario.start()
     scenario.post("/actions", {"kind": "restart_service", "target": "web", "reason": "maintenance"})
@@ -57,7 +54,6 @@ def test_a_rolling_restart(scenario):
     expect(scenario, ["restart web"])
 
 
-@pytest.mark.req("DWH-9")
 def test_a_bad_release(scenario):
     scenario.start()
     scenario.watches_end()
@@ -69,7 +65,6 @@ def test_a_bad_release(scenario):
     assert [entry["version"] for entry in scenario.items("/quarantines")] == [scenario.stage.version("bad")]
 
 
-@pytest.mark.req("DWH-9")
 def test_two_good_releases_in_a_row(scenario):
     scenario.start()
     for release in ("2", "3"):
@@ -79,7 +74,6 @@ def test_two_good_releases_in_a_row(scenario):
     assert scenario.items("/quarantines") == []
 
 
-@pytest.mark.req("DWH-8")
 def test_overload(scenario):
     scenario.load = {"queue": 300, "request": 0}
     scenario.start(scaling=SCALING, watch={"checks": [{"signal": "errors", "max": 0.01}]})
@@ -114,7 +108,6 @@ def test_a_monitoring_outage(scenario):
     expect(scenario, [], ready=3)
 
 
-@pytest.mark.req("REC-2", "POL-14")
 def test_a_configuration_typo(scenario):
     scenario.start()
     scenario.watches_end()

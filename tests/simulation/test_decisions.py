@@ -132,7 +132,6 @@ class History:
         return {name for name, happened in effects.items() if happened}
 
 
-@pytest.mark.req("POL-22", "REC-2", "AUT-25")
 @pytest.mark.parametrize(
     "first", [0, *(pytest.param(first, marks=pytest.mark.slow) for first in range(4, HISTORIES, 4))]
 )

@@ -190,7 +190,6 @@ def histories(folder: Any, number: int) -> Iterator[tuple[int, list[str]]]:
             yield seed, history.run()
 
 
-@pytest.mark.req("PLB-5")
 def test_exactly_the_notices_are_sent_or_counted_at_least_once(tmp_path: Any) -> None:
     assert [(seed, found) for seed, found in histories(tmp_path, HISTORIES) if found] == []
 
@@ -220,7 +219,6 @@ def _settled_before(_: Callable[..., bool]) -> Callable[..., bool]:
     return send
 
 
-@pytest.mark.req("PLB-5")
 @pytest.mark.parametrize(
     ("owner", "name", "fault"),
     [(NotificationRouter, "_spread", _mark_first), (NotificationSender, "_send", _settled_before)],

@@ -79,11 +79,6 @@ BEGIN_AT = {
 }
 
 
-@pytest.mark.req(
-    "PRO-1", "PRO-2", "PRO-3", "PRO-5", "PRO-6", "PRO-7", "PRO-8", "PRO-9", "PRO-10", "PRO-12", "PRO-13", "PRO-14",
-    "PRO-15", "AUT-4", "AUT-6", "AUT-11", "AUT-13", "AUT-18", "DWH-1", "DWH-2", "EVT-1", "EVT-2",
-    "EVT-5", "PLB-1", "PLB-2", "PLB-3", "PLB-4", "PLB-5",
-)  # fmt: skip
 @pytest.mark.parametrize("fault", ALL, ids=lambda fault: fault.__name__)
 @pytest.mark.slow
 def test_the_planted_fault_is_caught(fault) -> None:

@@ -30,7 +30,6 @@ class Wrapped:
         self._store.close()
 
 
-@pytest.mark.req("AUT-17")
 def test_the_built_in_stores_pass_the_capability_check_which_leaves_no_rows(store):
     assert require_capabilities(store) is store
     for rows in (
@@ -41,14 +40,12 @@ def test_the_built_in_stores_pass_the_capability_check_which_leaves_no_rows(stor
         assert rows == []
 
 
-@pytest.mark.req("AUT-17")
 @pytest.mark.parametrize("impostor", [object(), {}, None])
 def test_an_object_that_is_not_a_store_is_refused_naming_what_it_lacks(impostor):
     with pytest.raises(Misconfigured, match="lacks transact, read, health, close"):
         require_capabilities(impostor)
 
 
-@pytest.mark.req("AUT-17")
 def test_a_store_without_an_outbox_is_refused(store):
     class WithoutOutbox(Wrapped):
         def transact(self, name, fn):
@@ -63,7 +60,6 @@ def test_a_store_without_an_outbox_is_refused(store):
         require_capabilities(WithoutOutbox(store))
 
 
-@pytest.mark.req("AUT-17")
 def test_a_store_without_compare_and_swap_is_refused(store):
     """It reads the state, finds it was right, and writes: twice."""
 
@@ -79,7 +75,6 @@ def test_a_store_without_compare_and_swap_is_refused(store):
         require_capabilities(ReadThenWrite(store))
 
 
-@pytest.mark.req("AUT-17")
 def test_a_store_that_opens_two_records_of_a_target_is_refused(store):
     class TwoOpen(Wrapped):
         def transact(self, name, fn):
@@ -102,7 +97,6 @@ def test_a_store_that_opens_two_records_of_a_target_is_refused(store):
         require_capabilities(TwoOpen(store))
 
 
-@pytest.mark.req("AUT-17")
 def test_a_store_that_does_not_roll_back_is_refused(sqlite):
     store = sqlite.open()
 
@@ -123,7 +117,6 @@ def test_a_store_that_does_not_roll_back_is_refused(sqlite):
         require_capabilities(Keeps(store))
 
 
-@pytest.mark.req("AUT-17")
 def test_a_store_that_swallows_errors_is_refused(store):
     class Swallows(Wrapped):
         def transact(self, name, fn):
@@ -136,7 +129,6 @@ def test_a_store_that_swallows_errors_is_refused(store):
         require_capabilities(Swallows(store))
 
 
-@pytest.mark.req("AUT-17")
 def test_a_broken_store_is_refused_and_an_unreachable_one_is_unavailable(store):
     class Breaks(Wrapped):
         def __init__(self, store, error):

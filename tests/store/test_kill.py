@@ -6,15 +6,12 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from fleetwarden.ports.stores import Page
 
 ROOT = Path(__file__).resolve().parents[2]
 ENOUGH = 400
 
 
-@pytest.mark.req("AUT-20", "RUN-1")
 def test_after_kill_9_every_acknowledged_transaction_is_there(database):
     database.open().close()
     command = [sys.executable, "-m", "tests.store.writer_process", database.url]

@@ -18,7 +18,6 @@ def journal(tx, **changed):
     return tx.journal.write(**{"topic": "notice", "actor": "test", "summary": "x", **changed})
 
 
-@pytest.mark.req("POL-6")
 @pytest.mark.parametrize(
     ("act", "named"),
     [
@@ -55,7 +54,6 @@ def test_a_value_at_its_limit_is_stored_whole(store):
     assert store.read(lambda tx: tx.journal.list(Page(limit=1))) == [nul]
 
 
-@pytest.mark.req("POL-6")
 def test_the_evidence_of_many_services_is_kept_whole(store):
     """The evidence of a decision over thirty services must not be truncated."""
     facts = {f"service-{number}": {"status": "down", "since": number, "pids": [number] * 8} for number in range(500)}
@@ -63,7 +61,6 @@ def test_the_evidence_of_many_services_is_kept_whole(store):
     assert store.read(lambda tx: tx.decisions.get(written.seq)).numbers == facts
 
 
-@pytest.mark.req("POL-7")
 def test_an_approval_whose_votes_no_longer_fit_is_refused_and_unchanged(store):
     approval = store.transact("file", file_approval)
 
@@ -76,7 +73,6 @@ def test_an_approval_whose_votes_no_longer_fit_is_refused_and_unchanged(store):
     assert store.read(lambda tx: tx.approvals.get(approval.seq)) == approval
 
 
-@pytest.mark.req("POL-4")
 def test_a_row_that_cannot_be_read_is_an_error_and_never_left_out(store, database):
     store.transact("put", lambda tx: tx.overrides.put("o1", {"tier": "auto"}, active=True, by="ann"))
     decision = store.transact("decide", decide)

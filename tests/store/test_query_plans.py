@@ -135,7 +135,6 @@ def asked(store, query):
     return found
 
 
-@pytest.mark.req("POL-6")
 @pytest.mark.parametrize("query", QUERIES.values(), ids=QUERIES)
 def test_on_sqlite_no_large_table_is_scanned(sqlite, query):
     store = sqlite.open()
@@ -151,7 +150,6 @@ def test_on_sqlite_no_large_table_is_scanned(sqlite, query):
         assert all(any(item in step for item in OPEN) for step in along), steps
 
 
-@pytest.mark.req("POL-6")
 @pytest.mark.needs("postgresql")
 @pytest.mark.parametrize("query", QUERIES.values(), ids=QUERIES)
 def test_on_postgresql_no_large_table_is_scanned(server, query):
@@ -178,7 +176,6 @@ def nodes(plan):
         yield from nodes(child)
 
 
-@pytest.mark.req("POL-6")
 def test_a_budget_query_reads_the_window_and_not_the_ledger(sqlite):
     """Counted in SQLite's own steps: a ledger ten times as long costs no more."""
     store = sqlite.open()
@@ -212,7 +209,6 @@ def test_a_budget_query_reads_the_window_and_not_the_ledger(sqlite):
     assert steps() <= small * 1.5 + 5
 
 
-@pytest.mark.req("PRO-3")
 @pytest.mark.parametrize("name", ["open of each", "last called of each", "rebuild"])
 def test_per_target_queries_use_the_target_index(sqlite, name):
     store = sqlite.open()
@@ -224,7 +220,6 @@ def test_per_target_queries_use_the_target_index(sqlite, name):
     assert all("(target=?" in step for step in searches), searches
 
 
-@pytest.mark.req("AUT-16", "POL-6")
 def test_the_search_for_a_lost_execution_reads_only_its_target_and_period(sqlite):
     """Every admission runs this search. Counted as above."""
     store = sqlite.open()

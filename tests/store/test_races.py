@@ -52,7 +52,6 @@ def errors(ends):
     return [end for end in ends if isinstance(end, FleetError)]
 
 
-@pytest.mark.req("POL-6")
 def test_two_admissions_never_both_take_the_last_slot(store):
     def admit(tx):
         tx.lock_admission(exclusive=True)
@@ -63,14 +62,12 @@ def test_two_admissions_never_both_take_the_last_slot(store):
     assert verdicts == {Verdict.ALLOW: 3, Verdict.DENY: 5}
 
 
-@pytest.mark.req("PRO-3")
 def test_one_of_many_prepares_a_target(store):
     ends = race(store, *[prepare] * 6)
     assert [type(end) for end in errors(ends)] == [TargetBusy] * 5
     assert len(store.read(lambda tx: tx.outbox.in_state(OutboxState.PREPARED))) == 1
 
 
-@pytest.mark.req("AUT-14", "AUT-20")
 def test_a_redelivered_request_becomes_one_record(store):
     asked = request()
     decision = store.transact("decide", lambda tx: decide(tx, asked))
@@ -78,14 +75,12 @@ def test_a_redelivered_request_becomes_one_record(store):
     assert len({end.seq for end in ends}) == 1
 
 
-@pytest.mark.req("AUT-20")
 def test_one_of_many_executors_fences_a_record(store):
     record = store.transact("prepare", prepare)
     ends = race(store, *[lambda tx: start(tx, record)] * 6)
     assert [type(end) for end in errors(ends)] == [IllegalMove] * 5
 
 
-@pytest.mark.req("AUT-20")
 def test_an_outcome_and_a_settlement_never_both_count(store):
     running = store.transact("start", lambda tx: start(tx, prepare(tx)))
     ends = race(
@@ -96,7 +91,6 @@ def test_an_outcome_and_a_settlement_never_both_count(store):
     assert [type(end) for end in errors(ends)] == [IllegalMove]
 
 
-@pytest.mark.req("RUN-2")
 def test_every_due_item_goes_to_exactly_one_claimant(store):
     drafts = [WorkDraft(kind="watch", key=f"w{number}", payload={}) for number in range(40)]
     store.transact("enqueue", lambda tx: [tx.work.enqueue(draft) for draft in drafts])
@@ -108,13 +102,11 @@ def test_every_due_item_goes_to_exactly_one_claimant(store):
     assert set(claimed.values()) == {1}
 
 
-@pytest.mark.req("RUN-2")
 def test_concurrent_enqueues_of_one_key_create_one_item(store):
     ends = race(store, *[lambda tx: tx.work.enqueue(WorkDraft(kind="drain", key="a", payload={}))] * 6)
     assert len({item.seq for item in ends}) == 1
 
 
-@pytest.mark.req("RUN-1")
 def test_one_of_many_takes_an_expired_lease(store, database):
     store.transact("acquire", lambda tx: tx.leases.acquire("tick", "0", "gone", 1_000))
     database.lapse()
@@ -123,14 +115,12 @@ def test_one_of_many_takes_an_expired_lease(store, database):
     assert [fence.token for fence in fences] == [2]
 
 
-@pytest.mark.req("POL-7")
 def test_concurrent_requests_file_one_approval(store):
     ends = race(store, *[file_approval] * 6)
     assert [type(end) for end in errors(ends)] == [Conflict] * 5
     assert len(store.read(lambda tx: tx.approvals.list(Page()))) == 1
 
 
-@pytest.mark.req("POL-7")
 def test_of_a_grant_a_rejection_and_an_expiry_one_wins(store):
     approval = store.transact("file", file_approval)
 
@@ -142,7 +132,6 @@ def test_of_a_grant_a_rejection_and_an_expiry_one_wins(store):
     assert all(isinstance(error, Conflict) for error in errors(ends))
 
 
-@pytest.mark.req("POL-7")
 def test_no_vote_is_lost_among_voters(store):
     approval = store.transact("file", lambda tx: file_approval(tx, needed=5))
     race(store, *[lambda tx, name=name: tx.approvals.vote(approval.seq, vote(name)) for name in "abcde"])
@@ -150,7 +139,6 @@ def test_no_vote_is_lost_among_voters(store):
     assert sorted(vote.by for vote in votes) == list("abcde")
 
 
-@pytest.mark.req("PRO-12", "PRO-1")
 @pytest.mark.parametrize("attempt", range(5))
 def test_a_fence_and_the_expiry_of_its_approval_never_both_succeed(store, attempt):
     approval = store.transact("file", file_approval)
@@ -169,7 +157,6 @@ def test_a_fence_and_the_expiry_of_its_approval_never_both_succeed(store, attemp
     }
 
 
-@pytest.mark.req("AUT-20", "RUN-1")
 def test_a_takeover_waits_for_a_write_under_the_fence_or_the_write_is_refused(store, database):
     """At READ COMMITTED, a fence that is only read would let the writer commit concurrently with the takeover."""
     fence = store.transact("acquire", lambda tx: tx.leases.acquire("tick", "0", "old", 1_000))
@@ -257,14 +244,12 @@ def interleaved(store, first, second):
     return order, end
 
 
-@pytest.mark.req("AUT-20")
 def test_a_record_read_in_a_write_transaction_is_locked_until_it_ends(store):
     record = store.transact("prepare", prepare)
     order, _ = interleaved(store, lambda tx: tx.outbox.get(record.seq), lambda tx: start(tx, record))
     assert order == ["first", "second"]
 
 
-@pytest.mark.req("PRO-12")
 def test_while_a_fence_is_being_committed_its_approval_cannot_end(store):
     approval = store.transact("file", file_approval)
     store.transact("grant", lambda tx: grant(tx, approval))
@@ -278,7 +263,6 @@ def test_while_a_fence_is_being_committed_its_approval_cannot_end(store):
     assert isinstance(end, Conflict)
 
 
-@pytest.mark.req("PRO-1")
 def test_while_the_end_of_an_approval_is_being_committed_its_action_cannot_be_fenced(store):
     approval = store.transact("file", file_approval)
     store.transact("grant", lambda tx: grant(tx, approval))

@@ -19,7 +19,6 @@ def held(store):
     return fence, item
 
 
-@pytest.mark.req("RUN-2", "RUN-5")
 def test_leases_of_an_earlier_owner_are_free_when_the_file_is_opened(sqlite):
     fence, item = held(sqlite.open())
     sqlite.close()
@@ -37,7 +36,6 @@ def test_leases_of_an_earlier_owner_are_free_when_the_file_is_opened(sqlite):
             store.transact("late", late)
 
 
-@pytest.mark.req("RUN-2")
 @pytest.mark.needs("postgresql")
 def test_on_postgresql_nothing_is_voided_because_another_plane_may_be_alive(server):
     fence, item = held(server.open())

@@ -141,7 +141,6 @@ def test_a_failure_after_the_commit_is_logged_and_neither_undoes_nor_hides_it(st
     assert (record.getMessage(), record.transaction) == ("an after-commit call failed", "write")
 
 
-@pytest.mark.req("PRO-1")
 def test_time_is_one_value_for_the_whole_transaction(store, database):
     def run(tx):
         first = tx.now()
@@ -159,7 +158,6 @@ def run_twice(tx):
     return tx.now() == tx.now()
 
 
-@pytest.mark.req("POL-6")
 def test_the_admission_lock_must_be_taken_before_reading_the_time(store):
     def late(tx):
         tx.now()
@@ -186,7 +184,6 @@ def test_the_admission_lock_is_reentrant_but_cannot_be_upgraded(store):
         store.transact("raise", raised)
 
 
-@pytest.mark.req("PRO-1")
 def test_an_exclusive_admission_waits_for_a_shared_one(store):
     """On SQLite because there is one writer, on PostgreSQL because of the lock."""
     order, inside, go = [], threading.Event(), threading.Event()
@@ -214,7 +211,6 @@ def test_an_exclusive_admission_waits_for_a_shared_one(store):
     assert order == ["shared", "exclusive"]
 
 
-@pytest.mark.req("POL-7")
 def test_a_closed_store_is_unavailable_and_never_empty(store):
     store.transact("write", write)
     store.close()

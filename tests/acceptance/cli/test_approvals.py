@@ -25,7 +25,6 @@ def asking(world: World) -> World:
     return world
 
 
-@pytest.mark.req("RUN-5", "POL-7", "POL-8", "POL-17")
 def test_an_approved_action_runs_once_and_a_rejected_one_never(asking: World) -> None:
     plane = asking.up(until="Try:")
     assert "? web  0 of 1 ready" in plane.text
@@ -68,7 +67,6 @@ def test_an_approved_action_runs_once_and_a_rejected_one_never(asking: World) ->
     assert "pending, granted, rejected" in wrong.err
 
 
-@pytest.mark.req("RUN-5", "POL-12")
 def test_a_freeze_holds_while_it_lasts_and_is_seen_everywhere(world: World) -> None:
     plane = world.up(until="Try:")
     on = world.run("freeze", "on", "--reason", "lunch [b]", "--for", "2h")
@@ -113,7 +111,6 @@ def test_a_freeze_holds_while_it_lasts_and_is_seen_everywhere(world: World) -> N
     eventually(lambda: len(world.pids("worker")) == 1)
 
 
-@pytest.mark.req("POL-12")
 def test_a_fleet_can_be_frozen_before_its_first_plane_and_by_a_file(world: World) -> None:
     assert world.run("freeze", "on", "--reason", "not yet").code == 0
     assert world.data.stat().st_mode & 0o777 == 0o700
@@ -128,7 +125,6 @@ def test_a_fleet_can_be_frozen_before_its_first_plane_and_by_a_file(world: World
     eventually(lambda: len(world.pids("web")) == 2)
 
 
-@pytest.mark.req("POL-12")
 def test_a_service_freeze_covers_only_an_existing_service(world: World) -> None:
     for scope, name, code in (("--group", "nowhere", 1), ("--kind", "restart_servce", 2)):
         refused = world.run("freeze", "on", scope, name)
@@ -148,7 +144,6 @@ def test_status_reports_a_broken_registry_while_the_last_good_one_applies(world:
     eventually(lambda: world.ask("/services/worker/explain")["reason"] == "as declared")
 
 
-@pytest.mark.req("RUN-14")
 def test_a_rotated_secret_expires_at_once_unless_an_overlap_is_requested(world: World) -> None:
     world.up()
     first = world.run("token", "create", "eve", "--role", "viewer").lines[1]
@@ -161,7 +156,6 @@ def test_a_rotated_secret_expires_at_once_unless_an_overlap_is_requested(world: 
     assert world.run("status", FLEET_TOKEN=second).code == 0
 
 
-@pytest.mark.req("RUN-3", "RUN-14")
 def test_a_token_grants_its_role_until_it_is_revoked(world: World) -> None:
     plane = world.up()
     made = world.run("token", "create", "eve", "--role", "viewer", "--for", "1h")
@@ -195,7 +189,6 @@ def test_a_token_grants_its_role_until_it_is_revoked(world: World) -> None:
     assert "revoked" in listed
 
 
-@pytest.mark.req("RUN-14")
 def test_a_lost_admin_token_is_replaced_by_the_owner_of_the_data_folder(world: World) -> None:
     plane = world.up()
     (world.data / "admin.token").unlink()
@@ -213,7 +206,6 @@ def test_a_lost_admin_token_is_replaced_by_the_owner_of_the_data_folder(world: W
     assert world.run("status").code == 0
 
 
-@pytest.mark.req("RUN-14")
 def test_an_admin_token_can_be_given_and_is_then_neither_printed_nor_kept(world: World) -> None:
     secret = "fw_given_by_the_environment_0123456789"
     plane = world.up(FLEET_ADMIN_TOKEN=secret)
@@ -224,7 +216,6 @@ def test_an_admin_token_can_be_given_and_is_then_neither_printed_nor_kept(world:
     assert world.run("status", FLEET_ADMIN_TOKEN=secret).code == 0
 
 
-@pytest.mark.req("RUN-14")
 def test_a_crash_before_the_first_token_is_stored_causes_no_lockout(world: World) -> None:
     world.data.mkdir(mode=0o700)
     (world.data / "admin.token").write_text("fw_kept_right_before_the_crash_0123456789\n")
@@ -232,7 +223,6 @@ def test_a_crash_before_the_first_token_is_stored_causes_no_lockout(world: World
     assert world.run("status").code == 0
 
 
-@pytest.mark.req("RUN-14")
 def test_no_secret_is_in_the_log_or_on_a_later_screen(world: World) -> None:
     first = world.up(until="Try:")
     secret = first.token
@@ -249,7 +239,6 @@ def test_no_secret_is_in_the_log_or_on_a_later_screen(world: World) -> None:
         assert file.stat().st_mode & 0o777 == 0o600
 
 
-@pytest.mark.req("RUN-3")
 def test_a_plane_that_is_named_gets_the_local_token_only_if_it_is_the_local_one(world: World) -> None:
     plane = world.up()
     assert world.run("--url", plane.url, "status").code == 0
@@ -270,7 +259,6 @@ def test_an_unreachable_address_is_reported(world: World) -> None:
     assert "no plane answers at http://127.0.0.1:9" in ran.err
 
 
-@pytest.mark.req("RUN-15")
 def test_a_stop_that_waits_for_a_person_keeps_the_plane_up_and_names_the_command(world: World) -> None:
     world.write("fleet.yml", ONE)
     world.write("policy.yml", AUTO + '  - {kind: stop_service, target: "*", tier: approval_required}\n')
@@ -294,7 +282,6 @@ def test_python_m_is_the_same_program(world: World) -> None:
     assert "→ start one: python -m fleetwarden up" in ran.err
 
 
-@pytest.mark.req("POL-15", "RUN-5")
 def test_a_storm_is_shown_denied_and_closed_by_a_person(world: World) -> None:
     names = ("one", "two", "three")
     services = "".join(f"  - {{name: {name}, process: {{command: [sleep, '600']}}}}\n" for name in names)
@@ -318,7 +305,6 @@ def test_a_storm_is_shown_denied_and_closed_by_a_person(world: World) -> None:
     assert world.run("storm").out.strip() == "no storm"
 
 
-@pytest.mark.req("PLB-4", "RUN-5", "REC-14")
 def test_playbooks_are_checked_and_listed_and_a_broken_file_is_reported(asking: World) -> None:
     good = "version: 1\nplaybooks:\n  - {name: gentle, on: [grafana], steps: [confirm, {wait: 30}, notify]}\n"
     asking.write("playbooks.yml", good)
@@ -339,7 +325,6 @@ def test_playbooks_are_checked_and_listed_and_a_broken_file_is_reported(asking: 
     assert "konfirm" in asking.run("doctor").out
 
 
-@pytest.mark.req("DWH-1", "DWH-7", "RUN-5")
 def test_watches_and_quarantines_can_be_listed_and_there_is_nothing_to_clear(world: World) -> None:
     world.write("fleet.yml", ONE)
     world.write("policy.yml", AUTO)

@@ -35,7 +35,6 @@ while True:
 RESTART = ("action", "propose", "restart", "web", "--reason", "test", "--wait")
 
 
-@pytest.mark.req("REC-10")
 def test_a_restart_keeps_two_of_three_replicas_serving_also_if_new_ones_fail(world):
     port = free_ports(3)
     world.write("server.py", SERVER)
@@ -139,7 +138,6 @@ def test_gunicorn_is_restarted_once_after_its_master_is_killed(world):
         assert (response.status, restarts(world), before & set(world.pids("web"))) == (200, [True], set())
 
 
-@pytest.mark.req("POL-22")
 def test_a_repair_runs_the_last_definition_and_an_edited_one_is_judged_as_a_deploy(world):
     def ran():
         return (world.config / "ran").read_text().split()
@@ -176,7 +174,6 @@ def test_a_deleted_log_is_drained_also_by_the_next_plane_which_raises_its_descri
     assert psutil.Process(plane.process.pid).rlimit(psutil.RLIMIT_NOFILE) == (4096, 4096)
 
 
-@pytest.mark.req("SGP-12")
 def test_cpu_and_ram_of_child_processes_drive_scaling_without_a_metrics_server(world):
     world.write("busy", "")
     signals = [{"signal": "cpu", "target": 2}, {"signal": "ram", "target": 1e9}]

@@ -50,7 +50,6 @@ def shop(world: World) -> World:
     return world
 
 
-@pytest.mark.req("ASC-14", "RUN-5")
 def test_a_recorded_load_is_played_against_two_blocks(shop: World) -> None:
     file = load(shop.folder / "load.csv")
     page = shop.folder / "out.html"
@@ -76,7 +75,6 @@ def test_a_recorded_load_is_played_against_two_blocks(shop: World) -> None:
     assert body["recording"]["ticks_without_sample"] == 10
 
 
-@pytest.mark.req("ASC-14")
 def test_errors_are_named_and_nothing_is_written(shop: World) -> None:
     bad = shop.folder / "bad.csv"
     bad.write_text("time,jobs_waiting\n1790000000,5\n1790000060,many\n1790000030,7\n", encoding="utf-8")
@@ -102,7 +100,6 @@ def test_errors_are_named_and_nothing_is_written(shop: World) -> None:
 
 
 @pytest.mark.needs("prometheus")
-@pytest.mark.req("ASC-14", "SGP-7")
 def test_a_range_of_a_real_prometheus_is_played(shop: World, tmp_path: Path) -> None:
     shop.write(
         "signals.yml",
@@ -136,7 +133,6 @@ def test_a_range_of_a_real_prometheus_is_played(shop: World, tmp_path: Path) -> 
     assert not any("it is unknown when" in one for one in declared["notes"])
 
 
-@pytest.mark.req("ORC-6", "RUN-5")
 def test_the_lab_shows_scaling_step_by_step_and_leaves_nothing_behind(shop: World) -> None:
     before = sorted(shop.folder.rglob("*"))
     ran = shop.run("lab")

@@ -86,7 +86,6 @@ def broken(world: World) -> Broken:
     return Broken(world)
 
 
-@pytest.mark.req("DWH-2", "DWH-6", "REC-6")
 def test_a_broken_version_goes_back_to_the_verified_one_and_stays_away(broken: Broken, world: World) -> None:
     broken.verified()
     others = world.pids("worker")
@@ -100,7 +99,6 @@ def test_a_broken_version_goes_back_to_the_verified_one_and_stays_away(broken: B
     assert "quarantine" in world.run("explain", "web").out
 
 
-@pytest.mark.req("DWH-2", "DWH-7")
 @pytest.mark.smoke
 def test_a_version_that_never_comes_up_stops_at_its_first_replica_and_goes_back(broken: Broken, world: World) -> None:
     broken.verified()
@@ -113,7 +111,6 @@ def test_a_version_that_never_comes_up_stops_at_its_first_replica_and_goes_back(
     assert (len(broken.asked("deploy_service")), len(broken.asked("rollback_service"))) == (1, 1)
 
 
-@pytest.mark.req("DWH-2", "DWH-6", "REC-12")
 def test_a_rollback_that_requires_approval_waits_and_notifies(broken: Broken, world: World) -> None:
     world.write("policy.yml", ROLLBACK_ASKS)
     broken.verified()
@@ -129,7 +126,6 @@ def test_a_rollback_that_requires_approval_waits_and_notifies(broken: Broken, wo
     assert [one["approval_id"] for one in done] == [waiting["short_id"]]
 
 
-@pytest.mark.req("DWH-2", "DWH-6")
 def test_without_a_verified_version_there_is_a_notification_and_no_rollback(broken: Broken, world: World) -> None:
     broken.window_s = 300  # 2.0 comes before anybody could say that 1.0 is good
     broken.declare("1.0")
@@ -140,7 +136,6 @@ def test_without_a_verified_version_there_is_a_notification_and_no_rollback(brok
     assert broken.asked("rollback_service") == []
 
 
-@pytest.mark.req("DWH-5", "RUN-5")
 def test_a_person_who_names_no_version_goes_back_to_the_verified_one_and_no_further(
     broken: Broken, world: World
 ) -> None:

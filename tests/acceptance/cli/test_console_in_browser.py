@@ -79,7 +79,6 @@ def check_every_page(page):
                 page.screenshot(path=f"{folder}/{width}-{scheme}-{re.sub(r'[^a-z]', '', path)[:16]}.png")
 
 
-@pytest.mark.req("RUN-4")
 def test_an_incident(world, page):
     def click(name, role="button"):
         page.get_by_role(role, name=name).first.click()

@@ -4,7 +4,6 @@ import asyncio
 import shutil
 
 import httpx2
-import pytest
 from mcp import Client, StdioServerParameters
 
 from tests.acceptance.cli.world import AUTO, REGISTRY, eventually
@@ -12,7 +11,6 @@ from tests.acceptance.cli.world import AUTO, REGISTRY, eventually
 GUARDED = AUTO + "  - {kind: restart_service, target: worker, tier: approval_required}"
 
 
-@pytest.mark.req("RUN-5")
 def test_verbs_act_and_up_prints_them(world):
     plane = world.up(until="Try:")
     world.wait_until_up("web")
@@ -51,7 +49,6 @@ def test_a_basic_password_is_a_token_for_events_only(world):
         assert client.get(f"{url}/status").status_code == 401
 
 
-@pytest.mark.req("RUN-9")
 def test_an_mcp_client_explains_and_proposes(world):
     world.write("policy.yml", GUARDED)
     world.write("fleet.yml", REGISTRY + "    scaling: {max: 3, signal: backlog, target: 5}")

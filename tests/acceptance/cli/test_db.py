@@ -15,7 +15,6 @@ def ended(world: World, pid: int) -> bool:
     return pid not in world.pids("web")
 
 
-@pytest.mark.req("RUN-13")
 def test_a_restored_plane_touches_nothing_until_an_admin_releases_it(world: World) -> None:
     plane = world.up(until="Try:")
     eventually(lambda: len(world.pids("web")) == 2)
@@ -60,7 +59,6 @@ def test_a_restored_plane_touches_nothing_until_an_admin_releases_it(world: Worl
     assert world.run("ledger", "verify").code == 0  # the chain goes on over the restore
 
 
-@pytest.mark.req("RUN-13")
 @pytest.mark.needs("postgresql")
 def test_a_plane_moves_to_postgresql_and_repeats_nothing(world: World, postgresql: Cluster) -> None:
     url = postgresql.url(postgresql.empty_database())
@@ -91,7 +89,6 @@ def test_a_plane_moves_to_postgresql_and_repeats_nothing(world: World, postgresq
     assert world.run("db", "migrate", "--check").code == 0
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_that_cannot_reach_the_store_names_the_file_that_needs_none(world: World) -> None:
     world.write(".env", f"{SETTINGS}FLEET_STORE_URL=postgresql://nobody@127.0.0.1:1/none\n")
     refused = world.run("freeze", "on")

@@ -79,7 +79,6 @@ def follows_its_queue(world: World) -> None:
     assert own["roles"] == ["ingest"]
 
 
-@pytest.mark.req("RUN-1", "RUN-5", "REC-3", "ACT-3", "AUT-2", "ASC-12", "SIG-8")
 @pytest.mark.smoke
 def test_the_quickstart_starts_from_nothing_repairs_a_killed_replica_and_follows_its_load(world: World) -> None:
     ports = bring(world, "01-quickstart")
@@ -112,7 +111,6 @@ def deploys(world: World) -> list[dict[str, Any]]:
     return [one for one in world.ask("/executions")["items"] if one["kind"] == "deploy_service" and one["ok"]]
 
 
-@pytest.mark.req("REC-3", "ACT-1", "ACT-3", "ACT-6")
 def test_the_quickstart_deploys_its_second_version_once_granted_and_rolls_back(world: World) -> None:
     ports = bring(world, "01-quickstart")
     world.up(until="Try:")
@@ -143,7 +141,6 @@ def test_the_quickstart_deploys_its_second_version_once_granted_and_rolls_back(w
     assert world.run("down", "--services").code == 0
 
 
-@pytest.mark.req("RUN-1", "RUN-5", "RUN-15")
 def test_make_up_runs_and_its_printed_commands_work_in_another_terminal(world: World) -> None:
     bring(world, "01-quickstart")
     ours = Path(sys.executable).parent
@@ -168,7 +165,6 @@ def test_make_up_runs_and_its_printed_commands_work_in_another_terminal(world: W
     assert [world.pids(name) for name in ("web", "worker", "load", "clumsy")] == [[], [], [], []]
 
 
-@pytest.mark.req("POL-4", "POL-7", "POL-8")
 @pytest.mark.smoke
 def test_the_approvals_example_requests_approval_once_and_restarts_once(world: World) -> None:
     bring(world, "02-approvals")

@@ -14,7 +14,6 @@ from fleetwarden import ledger_verifier
 from tests.acceptance.cli.world import World, eventually
 
 
-@pytest.mark.req("RUN-8")
 @pytest.mark.smoke
 def test_a_changed_row_is_named_and_an_untouched_ledger_is_sound(world: World) -> None:
     plane = world.up(until="Try:")

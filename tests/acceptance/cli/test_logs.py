@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from tests.acceptance.cli.world import World, eventually
 
 REGISTRY = """\
@@ -21,7 +19,6 @@ services:
 """
 
 
-@pytest.mark.req("RUN-5", "RUN-14")
 def test_the_last_lines_of_each_replica_are_shown_without_secrets(world: World) -> None:
     world.write("fleet.yml", REGISTRY)
     world.up()

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
-
 from tests.acceptance.cli.world import ASKS, SETTINGS, World, eventually
 
 
-@pytest.mark.req("REC-5")
 def test_only_approved_actions_are_executed(world: World) -> None:
     world.write(".env", SETTINGS.replace("FLEET_RECONCILER=true", "FLEET_RECONCILER=false"))
     world.write("policy.yml", ASKS)

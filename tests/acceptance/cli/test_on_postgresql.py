@@ -10,7 +10,6 @@ from tests.acceptance.cli.world import SETTINGS, World
 from tests.postgresql import Cluster
 
 
-@pytest.mark.req("RUN-1", "RUN-5")
 @pytest.mark.needs("postgresql")
 @pytest.mark.smoke
 def test_commands_find_the_plane_and_the_store_of_a_data_folder(world: World, postgresql: Cluster) -> None:

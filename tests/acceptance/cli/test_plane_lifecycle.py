@@ -38,7 +38,6 @@ def plane(shared: World) -> Running:
     return shared.planes[0]
 
 
-@pytest.mark.req("RUN-5", "OBS-2", "REC-3")
 def test_up_starts_the_fleet_from_nothing_and_says_so(shared: World, plane: Running) -> None:
     world = shared
     lines = plane.text.splitlines()
@@ -54,7 +53,6 @@ def test_up_starts_the_fleet_from_nothing_and_says_so(shared: World, plane: Runn
     assert status.lines[0].endswith("nothing frozen")
 
 
-@pytest.mark.req("RUN-5")
 def test_everything_it_says_to_try_works_as_printed(shared: World, plane: Running) -> None:
     world = shared
     tries = plane.tries()
@@ -68,7 +66,6 @@ def test_everything_it_says_to_try_works_as_printed(shared: World, plane: Runnin
     eventually(lambda: len(world.pids("web")) == 2 and world.pids("web") != before)
 
 
-@pytest.mark.req("RUN-5", "POL-6", "REC-10")
 @pytest.mark.smoke
 def test_a_killed_replica_comes_back_by_one_governed_action_that_explain_accounts_for(shared: World) -> None:
     world = shared
@@ -88,7 +85,6 @@ def test_a_killed_replica_comes_back_by_one_governed_action_that_explain_account
     assert [one["ok"] for one in restarts[: len(restarts) - len(done)]] == [True]
 
 
-@pytest.mark.req("RUN-5")
 def test_every_id_that_is_printed_can_be_given_back(shared: World) -> None:
     world = shared
     for topic in ("decisions", "executions", "actions", "reports", "journal"):
@@ -106,7 +102,6 @@ def test_every_id_that_is_printed_can_be_given_back(shared: World) -> None:
     assert world.run("decisions", "show", "X-1").code == 2
 
 
-@pytest.mark.req("RUN-5")
 def test_json_output_equals_the_http_response(shared: World) -> None:
     for words, path in (
         (["decisions"], "/decisions"),
@@ -145,7 +140,6 @@ def test_a_port_in_use_is_refused_before_anything_is_done(world: World) -> None:
     assert not list(world.folder.rglob("admin.token")), "a token that was made and never shown is lost"
 
 
-@pytest.mark.req("RUN-5", "RUN-15")
 def test_ctrl_c_leaves_the_services_running_and_the_next_plane_takes_them_over(world: World) -> None:
     plane = world.up(until="Try:")
     before = world.pids("web")
@@ -182,7 +176,6 @@ def test_a_killed_plane_does_not_block_the_next_start(world: World) -> None:
     assert world.pids("web") == before
 
 
-@pytest.mark.req("RUN-5", "RUN-15")
 def test_down_ends_the_plane_and_with_services_also_them(world: World) -> None:
     plane = world.up(until="Try:")
     ended = world.run("down")
@@ -200,7 +193,6 @@ def test_down_ends_the_plane_and_with_services_also_them(world: World) -> None:
     assert sorted(one["target"] for one in stops) == ["web", "worker"]
 
 
-@pytest.mark.req("RUN-15")
 def test_services_that_a_plane_left_are_stopped_without_one(world: World) -> None:
     world.up(until="Try:").ends(signal.SIGTERM)
     assert len(world.pids("web")) == 2
@@ -211,7 +203,6 @@ def test_services_that_a_plane_left_are_stopped_without_one(world: World) -> Non
     assert world.run("down", "--services").lines[-1] == "nothing runs here"
 
 
-@pytest.mark.req("REC-14")
 def test_the_configuration_is_read_again_on_sighup_and_bad_files_are_named(world: World) -> None:
     world.write(".env", (world.config / ".env").read_text().replace("POLL_S=0.3", "POLL_S=3600"))
     plane = world.up(until="Try:")
@@ -226,7 +217,6 @@ def test_the_configuration_is_read_again_on_sighup_and_bad_files_are_named(world
     assert told in world.run("status").out
 
 
-@pytest.mark.req("ORC-1")
 def test_a_dry_run_says_would_everywhere(world: World) -> None:
     world.write(".env", (world.config / ".env").read_text().replace("FLEET_ACTUATOR=process\n", ""))
     plane = world.up(until="Try:")
@@ -243,7 +233,6 @@ def test_a_dry_run_says_would_everywhere(world: World) -> None:
     assert plane.text.splitlines()[-1] == "the plane has ended"
 
 
-@pytest.mark.req("ORC-1")
 def test_a_reconciler_that_is_off_and_a_scaling_block_that_nothing_consumes_are_named(world: World) -> None:
     world.write(".env", (world.config / ".env").read_text().replace("FLEET_RECONCILER=true", "FLEET_RECONCILER=false"))
     world.write("fleet.yml", REGISTRY_WITH_SCALING)

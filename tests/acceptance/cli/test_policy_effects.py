@@ -3,14 +3,11 @@
 import os
 import signal
 
-import pytest
-
 from tests.acceptance.cli.world import AUTO, eventually
 
 REGISTRY = 'version: 1\nservices: [{name: web, version: "N", process: {versions: {"N": {command: [sleep, "100N"]}}}}]'
 
 
-@pytest.mark.req("POL-22")
 def test_a_restart_does_not_bring_in_a_version_whose_deploy_is_forbidden(world):
     world.write("policy.yml", AUTO + "  - {kind: deploy_service, target: web, tier: forbidden}\n")
     world.write("fleet.yml", REGISTRY.replace("N", "1"))

@@ -41,7 +41,6 @@ def page() -> Iterator[str]:
             thread.join()
 
 
-@pytest.mark.req("POL-11", "POL-20", "RUN-16")
 def test_a_pipeline_merges_after_approval(world: World) -> None:
     plane = world.up()
     secret = world.run("token", "create", "pipeline", "--role", "operator").lines[1].strip()
@@ -66,7 +65,6 @@ def test_a_pipeline_merges_after_approval(world: World) -> None:
     assert "executed" in shown.out
 
 
-@pytest.mark.req("POL-11", "POL-20")
 def test_an_invalid_response_never_counts_as_approval(world: World) -> None:
     plane = world.up()
     none = GovernedAutoMerger(ActionsOverHttp(plane.url, "fw_wrong"), lambda *_: pytest.fail("merged"))
@@ -83,7 +81,6 @@ def test_an_invalid_response_never_counts_as_approval(world: World) -> None:
             ActionsOverHttp(*wrong)
 
 
-@pytest.mark.req("POL-11", "POL-20")
 def test_unusable_input_is_refused_with_a_reason(world: World) -> None:
     plane = world.up()
     secret = world.run("token", "create", "pipeline", "--role", "operator").lines[1].strip()
@@ -98,7 +95,6 @@ def test_unusable_input_is_refused_with_a_reason(world: World) -> None:
     assert (told.state, "reason" in told.reason) == (MergeState.BLOCKED, True)
 
 
-@pytest.mark.req("POL-20")
 def test_a_person_claims_and_reports_at_a_terminal(world: World) -> None:
     world.up()
     own = ("--token", world.run("token", "create", "bob", "--role", "operator").lines[1].strip())

@@ -24,7 +24,6 @@ def answer(url: str, path: str, token: str) -> str:
         return str(body.read().decode())
 
 
-@pytest.mark.req("RUN-14")
 @pytest.mark.needs("postgresql")
 def test_a_canary_shows_nowhere(world: World, postgresql: Cluster) -> None:
     url = postgresql.url(postgresql.empty_database()).replace("postgres@", f"postgres:{PASSWORD}@")

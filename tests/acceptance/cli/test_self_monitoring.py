@@ -41,7 +41,6 @@ def receiver():
 
 
 @pytest.mark.needs("prometheus")
-@pytest.mark.req("RUN-6")
 def test_the_shipped_queries(world):
     world.write("fleet.yml", SCALED)
     world.write("policy.yml", AUTO + "  - {kind: start_service, target: web, tier: approval_required}")
@@ -59,7 +58,6 @@ def test_the_shipped_queries(world):
         eventually(lambda: [rule["alert"] for rule in rules if query(rule["expr"])] == ["FleetwardenApprovalsPending"])
 
 
-@pytest.mark.req("RUN-6", "RUN-11")
 def test_heartbeat_traces_links_and_headers(world, receiver):
     url, received = receiver
     tenant = f'url: "{url}", headers: {{X-Scope-OrgID: 7}}'

@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-import pytest
-
 from tests.acceptance.cli.test_examples import bring
 from tests.acceptance.cli.world import Ran, World, eventually
 
@@ -39,7 +37,6 @@ def as_(world: World, secret: str, *words: str) -> Ran:
     return world.run(*words, FLEET_TOKEN=secret)
 
 
-@pytest.mark.req("POL-18", "RUN-5", "POL-11")
 def test_one_person_runs_a_fleet_from_the_page_alone(world: World) -> None:
     configure(world, "one-person-fleet.md")
     assert world.run("policy", "check").code == 0
@@ -57,7 +54,6 @@ def test_one_person_runs_a_fleet_from_the_page_alone(world: World) -> None:
     assert world.pids("hello") == [], before
 
 
-@pytest.mark.req("POL-18", "POL-7", "POL-12", "RUN-14")
 def test_two_teams_each_answer_for_their_own(world: World) -> None:
     bring(world, "03-two-teams")
     readme = (ROOT / "examples" / "03-two-teams" / "README.md").read_text(encoding="utf-8")
@@ -102,7 +98,6 @@ def test_two_teams_each_answer_for_their_own(world: World) -> None:
     assert as_(world, people["wendy"], "freeze", "off", "--group", "front").code == 0
 
 
-@pytest.mark.req("POL-18", "RUN-14")
 def test_the_page_about_two_teams_configures_them(world: World) -> None:
     configure(world, "two-teams.md")
     assert world.run("policy", "check").code == 0
@@ -116,7 +111,6 @@ def test_the_page_about_two_teams_configures_them(world: World) -> None:
     assert "needs 2 of team dba" in world.run("approvals", "show", "A-1").out
 
 
-@pytest.mark.req("RUN-5", "POL-11")
 def test_waiting_ends_with_the_outcome_and_a_repeated_key_changes_nothing(world: World) -> None:
     world.up()
     eventually(lambda: world.ask("/status")["services_by_status"]["up"] == 2)

@@ -9,7 +9,7 @@ from tests.acceptance.cli.world import eventually
 from tests.acceptance.containers.test_compose_healing import actions, await_passes
 from tests.docker_rig import IMAGE, ROOT, SCRIPT, code_blocks
 
-pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("OBS-2")]
+pytestmark = pytest.mark.needs("docker")
 QUICK = {"FLEET_DATA_DIR": "fleet/data", "FLEET_HTTP_PORT": "0", "FLEET_RECONCILER_INTERVAL": "0.3"}
 
 
@@ -78,7 +78,6 @@ def test_the_compose_example_follows_labelled_containers_and_heals_them(world, r
 
 
 @pytest.mark.needs("prometheus")
-@pytest.mark.req("ACT-3", "REC-9")
 def test_the_swarm_example_scales_on_load_and_reports_a_stack_deploy_as_drift(world, rig):
     (deploy, prometheus, up), (load, explain) = example(world, "05-swarm-autoscaling")
 

@@ -7,7 +7,7 @@ import pytest
 from tests.acceptance.cli.world import eventually
 from tests.docker_rig import IMAGE, NEXT_IMAGE
 
-pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("OBS-2", "ACT-3")]
+pytestmark = pytest.mark.needs("docker")
 
 
 def manage(world, project, fields="", **env):
@@ -38,7 +38,6 @@ def await_passes(world):
 
 
 @pytest.mark.smoke
-@pytest.mark.req("REC-10", "REC-7")
 def test_only_the_unhealthy_replica_is_restarted_once_and_explain_says_why(world, rig):
     project, names = rig.compose()
     before = rig.started(*names)
@@ -71,7 +70,6 @@ def test_under_the_built_in_policy_the_restart_waits_for_approval(world, rig):
     assert rig.started(*names)[1:] == before[1:]
 
 
-@pytest.mark.req("ACT-2")
 def test_an_engine_outage_leaves_the_service_unobserved_and_healing_resumes_afterwards(world, rig):
     project, names = rig.compose(replicas=2, restart="always")
     manage(world, project)
@@ -110,7 +108,6 @@ def test_doctor_names_a_wrong_container_and_an_unreachable_engine(world):
     assert "cannot reach Docker" in world.run("doctor", DOCKER_HOST=f"unix://{world.folder}/none").out
 
 
-@pytest.mark.req("REC-9")
 def test_a_manual_scale_of_a_declared_count_is_drift_until_it_is_reasserted(world, rig):
     project, _ = rig.compose(replicas=1, probe=False)
     manage(world, project, "replicas: 1, ")
@@ -153,7 +150,6 @@ def test_a_release_that_swarm_rolls_back_itself_is_quarantined_and_not_deployed_
     assert [kind for kind, *_ in actions(world)].count("deploy_service") == 1
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.deep
 def test_a_manual_stop_of_a_declared_service_survives_a_restart_of_the_plane(world, rig):
     project, names = rig.compose(replicas=2, probe=False)
@@ -167,7 +163,6 @@ def test_a_manual_stop_of_a_declared_service_survives_a_restart_of_the_plane(wor
     assert (actions(world), rig.docker("ps", "--quiet")) == ([], "")
 
 
-@pytest.mark.req("REC-11")
 def test_docker_autoheal_goes_first_until_it_is_stopped(world, rig):
     project, [name] = rig.compose(replicas=1, labels={"autoheal": "true"})
     rig.docker("tag", "localhost/busybox:1", "localhost/autoheal:1")

@@ -11,12 +11,7 @@ from tests.acceptance.cli.world import AUTO, eventually
 from tests.architecture.test_deploy import compose, instructions, unit
 from tests.docker_rig import NEXT_IMAGE, ROOT, SCRIPT, TOOLS, code_blocks
 
-pytestmark = [
-    pytest.mark.needs("docker"),
-    pytest.mark.needs("debootstrap"),
-    pytest.mark.deep,
-    pytest.mark.req("RUN-15"),
-]
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("debootstrap"), pytest.mark.deep]
 BUILD, HEAL, FULL = code_blocks(ROOT / "docs/how-to/run-in-containers.md")
 PYTHON = dict(instructions())["ARG"].removeprefix("PYTHON=")
 STAND_INS = {

@@ -10,7 +10,7 @@ from tests.acceptance.cli.world import eventually
 from tests.docker_proxy import proxy_to
 from tests.docker_rig import NEXT_IMAGE
 
-pytestmark = [pytest.mark.needs("docker"), pytest.mark.deep, pytest.mark.req("ACT-3")]
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.deep]
 # The replicas before, the declared change, and its number of writes.
 CHANGES = [(1, {"version": NEXT_IMAGE}, 7), (1, {"replicas": 2}, 2), (2, {"replicas": 1}, 2)]
 

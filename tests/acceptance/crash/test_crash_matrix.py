@@ -19,11 +19,6 @@ from tests.acceptance.crash.depth import FULL, KINDS, TWICE, on
 from tests.acceptance.crash.scenarios import ANYWHERE, SCENARIOS, Scenario, stage
 from tests.acceptance.crash.world import NeverCame, World
 
-PROMISES = pytest.mark.req(
-    "AUT-7", "AUT-8", "AUT-10", "AUT-14", "AUT-15", "AUT-16", "AUT-20", "PRO-3", "PRO-6", "PRO-10", "PRO-11", "PRO-14",
-    "PRO-15", "POL-6", "POL-8", "RUN-5",
-)  # fmt: skip
-
 
 class Case(NamedTuple):
     """A plane of that scenario on that database dies at `kill`."""
@@ -93,7 +88,6 @@ def on_databases() -> list[object]:
     ]
 
 
-@PROMISES
 @pytest.mark.parametrize("case", parameters(cases_of_this_depth()))
 def test_a_kill_at_any_step_neither_loses_nor_repeats_an_action(case: Case, make_world: Callable[..., World]) -> None:
     world = make_world(case.database, **case.scenario.settings)
@@ -101,7 +95,6 @@ def test_a_kill_at_any_step_neither_loses_nor_repeats_an_action(case: Case, make
     checked(world, case.scenario)
 
 
-@pytest.mark.req("AUT-20")
 @pytest.mark.parametrize(("scenario", "database"), on_databases())
 def test_every_step_of_a_scenario_is_a_kill_point(
     scenario: Scenario, database: str, make_world: Callable[..., World]
@@ -117,7 +110,6 @@ def test_every_step_of_a_scenario_is_a_kill_point(
 
 
 @pytest.mark.deep
-@PROMISES
 @pytest.mark.slow
 @pytest.mark.parametrize(("scenario", "database"), on_databases())
 def test_a_plane_survives_a_kill_at_every_later_occurrence_of_a_step(

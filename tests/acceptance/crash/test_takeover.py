@@ -41,7 +41,6 @@ def approvals(world: World) -> list[str]:
     return [row["status"] for row in world.database.rows("SELECT status FROM approvals ORDER BY seq")]
 
 
-@pytest.mark.req("RUN-2", "AUT-20", "PRO-14")
 @pytest.mark.parametrize(("story", "kill"), [(story, kill) for story, kills in AT_ONCE.items() for kill in kills])
 def test_on_sqlite_the_leases_of_a_dead_plane_are_free_at_once(
     story: str, kill: str, make_world: Callable[..., World]
@@ -56,7 +55,6 @@ def test_on_sqlite_the_leases_of_a_dead_plane_are_free_at_once(
     assert slots(world) == [("queue", 0), ("shop", 0), ("shop", 1)]
 
 
-@pytest.mark.req("PRO-6", "PRO-8", "AUT-10", "AUT-14")
 @ON_BOTH
 def test_an_action_that_may_still_take_effect_is_neither_repeated_nor_failed(
     database: str, make_world: Callable[..., World]
@@ -95,7 +93,6 @@ def command(world: World, *words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.CompletedProcess(words, process.returncode, output)
 
 
-@pytest.mark.req("PRO-7", "PRO-11", "PRO-12", "AUT-10", "AUT-15")
 @ON_BOTH_IN_FULL
 def test_an_operator_settles_an_action_as_succeeded(database: str, make_world: Callable[..., World]) -> None:
     world = make_world(database)
@@ -115,7 +112,6 @@ def test_an_operator_settles_an_action_as_succeeded(database: str, make_world: C
     assert audit(gather(world, {"shop": 2, "queue": 1}, persons=frozenset({action}))) == []
 
 
-@pytest.mark.req("PRO-7", "PRO-11", "AUT-10", "AUT-15")
 @ON_BOTH_IN_FULL
 def test_an_operator_settles_an_action_as_failed(database: str, make_world: Callable[..., World]) -> None:
     world = make_world(database)
@@ -130,7 +126,6 @@ def test_an_operator_settles_an_action_as_failed(database: str, make_world: Call
     assert audit(gather(world, {"shop": 2, "queue": 1}, persons=frozenset({action}))) == []
 
 
-@pytest.mark.req("PRO-7")
 def test_an_operator_cannot_settle_as_failed_before_the_horizon(make_world: Callable[..., World]) -> None:
     world = make_world("sqlite", FLEET_FENCE_GAP_MAX_S="60", FLEET_LEASE_TTL_S="90")  # it may land for over a minute
     action = killed_in_a_granted_restart(world, "call.before#1")
@@ -141,7 +136,6 @@ def test_an_operator_cannot_settle_as_failed_before_the_horizon(make_world: Call
     assert "may still land" in early.stdout
 
 
-@pytest.mark.req("POL-12", "PRO-1", "AUT-20")
 @ON_BOTH
 def test_a_freeze_names_what_is_in_flight_and_outlives_the_plane(
     database: str, make_world: Callable[..., World]
@@ -160,7 +154,6 @@ def test_a_freeze_names_what_is_in_flight_and_outlives_the_plane(
     assert audit(gather(world, {"shop": 2, "queue": 1})) == []
 
 
-@pytest.mark.req("POL-6", "POL-21")
 @ON_BOTH
 def test_an_authorisation_that_expired_while_no_plane_ran_releases_its_budget(
     database: str, make_world: Callable[..., World]
@@ -176,7 +169,6 @@ def test_an_authorisation_that_expired_while_no_plane_ran_releases_its_budget(
     assert audit(gather(world, {"shop": 2, "queue": 1}, rate_max=1)) == []
 
 
-@pytest.mark.req("AUT-20", "POL-6")
 @pytest.mark.parametrize("kill", ["commit_1.before#1", "call.after#1", "commit_2.after#1"])
 def test_a_clock_set_back_while_no_plane_ran_frees_no_budget(kill: str, make_world: Callable[..., World]) -> None:
     """SQLite has no clock of its own: its time is never less than what the ledger has seen."""

@@ -45,7 +45,6 @@ def findings_of_up(world: World, declared: dict[str, int]) -> list[str]:
     return [found for found in findings(world, declared) if not found.startswith("every_notice_reaches_people")]
 
 
-@pytest.mark.req("AUT-20", "PRO-14", "POL-8", "RUN-2")
 @pytest.mark.slow
 @pytest.mark.parametrize(("story", "kill", "database"), deaths())
 def test_killing_a_threaded_plane_neither_loses_nor_repeats_an_action(
@@ -65,7 +64,6 @@ def avenging(world: World) -> Service:
     return Service("shop", 2, first=f'[ -e "{note}" ] && read pid < "{note}" && rm "{note}" && kill -9 $pid; ')
 
 
-@pytest.mark.req("AUT-20", "RUN-1")
 @pytest.mark.slow
 @ON_BOTH_IN_FULL
 def test_up_recovers_from_being_killed_by_a_replica_that_it_just_started(
@@ -91,7 +89,6 @@ def test_up_recovers_from_being_killed_by_a_replica_that_it_just_started(
     assert findings_of_up(world, {"shop": 2, "queue": 1}) == []
 
 
-@pytest.mark.req("RUN-1", "PRO-15", "AUT-20")
 @pytest.mark.slow
 @pytest.mark.needs("postgresql")
 def test_of_two_planes_one_dies_and_the_other_takes_over(make_world: Callable[..., World]) -> None:

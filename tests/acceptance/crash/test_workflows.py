@@ -20,9 +20,6 @@ from tests.acceptance.crash.stories import STORIES, Story
 from tests.acceptance.crash.world import World
 
 SIDES = ("before", "after")
-PROMISES = pytest.mark.req(
-    "AUT-20", "RUN-1", "RUN-2", "PLB-1", "PLB-4", "DWH-1", "DWH-2", "DWH-5", "DWH-7", "POL-20", "ASC-1", "ASC-12",
-)  # fmt: skip
 
 
 class Death(NamedTuple):
@@ -57,7 +54,6 @@ def told_once() -> list[object]:
     ]
 
 
-@PROMISES
 @pytest.mark.parametrize("death", parameters())
 def test_the_next_plane_resumes_in_the_original_window_and_repeats_nothing(
     death: Death, make_world: Callable[..., World]
@@ -67,7 +63,6 @@ def test_the_next_plane_resumes_in_the_original_window_and_repeats_nothing(
     checked(world, death.story)
 
 
-@PROMISES
 @pytest.mark.parametrize(("story", "database"), told_once())
 def test_an_uninterrupted_workflow_passes_its_listed_kill_points(
     story: Story, database: str, make_world: Callable[..., World]

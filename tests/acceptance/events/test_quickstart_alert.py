@@ -83,7 +83,6 @@ def posted(url: str) -> None:
         assert answer.status == 200
 
 
-@pytest.mark.req("EVT-1", "EVT-2", "EVT-4", "PLB-1", "PLB-4", "RUN-1")
 def test_a_broken_health_endpoint_is_reported_restarted_watched_and_its_end_closes_the_alert(world: World) -> None:
     firsts = bring(world, "01-quickstart")
     registry = (world.config / "fleet.yml").read_text()

@@ -55,7 +55,6 @@ def plane(tmp_path: Path) -> Iterator[tuple[Plane, str]]:
     made.stop()
 
 
-@pytest.mark.req("EVT-1", "EVT-2", "EVT-4", "OBS-2")
 def test_an_alert_arrives_once_and_its_end_closes_it(
     plane: tuple[Plane, str], exporter: Exporter, tmp_path: Path
 ) -> None:
@@ -85,7 +84,6 @@ def test_an_alert_arrives_once_and_its_end_closes_it(
     assert fired.ended_at == over.event.ends_at
 
 
-@pytest.mark.req("EVT-3")
 def test_polling_follows_the_routing_and_closes_an_alert_that_resolved_while_silenced(plane, exporter, tmp_path):
     made, address = plane
     intake = made.remedies.events

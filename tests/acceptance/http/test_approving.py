@@ -10,7 +10,6 @@ from fleetwarden.testing import a_policy
 from tests.acceptance.http.world import World
 
 
-@pytest.mark.req("POL-7", "POL-8")
 def test_an_approved_restart_runs_exactly_once(world: World) -> None:
     job_id = world.ask_for_restart()
     assert world.called() == []
@@ -25,7 +24,6 @@ def test_an_approved_restart_runs_exactly_once(world: World) -> None:
     assert world.client().get(f"/approvals/{job_id}").json()["status"] == "closed"
 
 
-@pytest.mark.req("POL-17")
 def test_who_decided_when_and_why_is_recorded(world: World) -> None:
     job_id = world.ask_for_restart()
     body = {"job_id": job_id, "decision": "approved", "reason": "it is only the cache"}
@@ -37,7 +35,6 @@ def test_who_decided_when_and_why_is_recorded(world: World) -> None:
     assert line["detail"]["reason"] == "it is only the cache"
 
 
-@pytest.mark.req("POL-17")
 @pytest.mark.parametrize(
     "body",
     [
@@ -64,7 +61,6 @@ def test_a_grant_without_an_explicit_decision_is_refused_and_decides_nothing(wor
     assert world.called() == []
 
 
-@pytest.mark.req("POL-7")
 def test_a_second_answer_is_a_conflict_that_says_so(world: World) -> None:
     job_id = world.ask_for_restart()
     approver = world.client(Role.APPROVER)
@@ -75,7 +71,6 @@ def test_a_second_answer_is_a_conflict_that_says_so(world: World) -> None:
     assert again.json()["code"] == "already_decided"
 
 
-@pytest.mark.req("POL-7")
 @pytest.mark.parametrize("path", ["/approvals/reject", "/approvals/grant"])
 def test_a_rejection_by_either_route_is_final(world: World, path: str) -> None:
     job_id = world.ask_for_restart()
@@ -117,7 +112,6 @@ def test_an_expired_approval_cannot_be_granted(world: World) -> None:
     assert answer.json()["code"] == "expired"
 
 
-@pytest.mark.req("POL-7")
 def test_one_can_be_named_by_its_job_id_its_short_id_or_its_number(world: World) -> None:
     job_id = world.ask_for_restart()
     assert job_id.startswith("action_approval:")

@@ -12,7 +12,6 @@ from tests.acceptance.http.test_roles import MATRIX, address
 from tests.acceptance.http.world import World
 
 
-@pytest.mark.req("POL-17")
 @pytest.mark.parametrize("topic", ["approvals", "decisions", "executions", "actions", "work", "journal", "recover"])
 @pytest.mark.parametrize("reads_before", [0, 1], ids=["at once", "after the token was read"])
 def test_a_list_that_cannot_be_read_is_a_503_and_never_empty(world: World, topic: str, reads_before: int) -> None:

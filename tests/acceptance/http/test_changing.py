@@ -14,7 +14,6 @@ from fleetwarden.testing.substrate import Delivery
 from tests.acceptance.http.world import API, World
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_names_owner_reason_and_end_and_stops_what_policy_allows(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     world.substrate.boot("web", 2)
@@ -33,7 +32,6 @@ def test_a_freeze_names_owner_reason_and_end_and_stops_what_policy_allows(world:
     assert world.called() == ["restart_service web"]
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_names_what_is_in_flight(world: World) -> None:
     told: list[list[str]] = []
 
@@ -49,7 +47,6 @@ def test_a_freeze_names_what_is_in_flight(world: World) -> None:
     assert told == [["X-1"]]
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_file_shows_and_is_not_lifted_by_a_command(world: World) -> None:
     world.configuration.freeze("/srv/FREEZE")
     client = world.client()
@@ -81,7 +78,6 @@ def test_an_unknown_outcome_is_listed_and_settled_by_a_person_with_a_reason(worl
     assert again.status_code == 409
 
 
-@pytest.mark.req("PRO-7")
 def test_an_action_cannot_be_settled_as_failed_while_it_may_still_run(world: World, unknown: str) -> None:
     answer = world.client().post(f"/recover/{unknown}", json={"as": "failed", "reason": "too slow for me"})
     assert answer.status_code == 409
@@ -104,7 +100,6 @@ def test_a_settlement_without_outcome_or_reason_settles_nothing(world: World, un
     assert world.client().get(f"/actions/{unknown}").json()["state"] == "recovery_pending"
 
 
-@pytest.mark.req("POL-4")
 def test_an_override_holds_for_the_next_decision_and_is_journalled(world: World) -> None:
     admin = world.client()
     rule = {"kind": "restart_service", "target": "web", "tier": "auto"}
@@ -125,7 +120,6 @@ RULE = {"kind": "restart_service", "target": "web", "tier": "auto", "final": Fal
 RECORD = {"type": "governance_rule", "scope": "action_policy"}
 
 
-@pytest.mark.req("POL-19")
 @pytest.mark.parametrize("active", [True, False])
 @pytest.mark.parametrize(
     "body",
@@ -139,7 +133,6 @@ def test_an_override_may_be_flat_or_hold_its_rule_as_a_payload(world: World, bod
     assert (stored["rule"], stored["active"]) == (RULE, active)
 
 
-@pytest.mark.req("POL-19")
 @pytest.mark.parametrize(
     "body",
     [
@@ -186,7 +179,6 @@ def test_the_policy_is_one_object_in_the_files_own_shape(world: World) -> None:
     assert told["error"] is None
 
 
-@pytest.mark.req("RUN-3")
 def test_a_new_token_works_its_secret_is_shown_once_and_is_nowhere_else(world: World) -> None:
     admin = world.client()
     made = admin.post("/tokens", json={"name": "grafana", "roles": ["viewer"], "person": "wall screen"})
@@ -223,7 +215,6 @@ def test_a_token_without_a_name_or_a_known_role_is_not_made(world: World, body: 
     assert world.client().get("/tokens").json() == before
 
 
-@pytest.mark.req("HLT-1")
 def test_health_is_a_200_only_while_it_is_healthy(world: World) -> None:
     world.substrate.boot("web", 2)
     world.look()
@@ -241,7 +232,6 @@ def test_health_is_a_200_only_while_it_is_healthy(world: World) -> None:
     assert world.bare.get("/readyz").status_code == 503
 
 
-@pytest.mark.req("RUN-3")
 def test_an_admin_shutdown_is_recorded_and_then_executed(world: World) -> None:
     answer = world.client().post("/shutdown", json={"services": False, "reason": "new kernel"})
     assert (answer.status_code, answer.json()["ending"]) == (202, True)

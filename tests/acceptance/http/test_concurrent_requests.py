@@ -45,7 +45,6 @@ def grant(world: World, said: Any) -> None:
     passes(world)
 
 
-@pytest.mark.req("POL-13", "AUT-12")
 @pytest.mark.parametrize("tier", STRICT)
 def test_a_start_does_not_get_a_count_past_the_rules_of_scaling(world: World, tier: Tier) -> None:
     running(world, "scale_service", tier)
@@ -55,7 +54,6 @@ def test_a_start_does_not_get_a_count_past_the_rules_of_scaling(world: World, ti
     assert propose(world, "start_service", replicas=2)["decision"] == "allow"
 
 
-@pytest.mark.req("POL-18")
 def test_a_start_does_not_get_a_count_past_the_quorum_of_scaling(world: World) -> None:
     asks = Tier.APPROVAL_REQUIRED
     rule = Rule(kind="scale_service", target="web", tier=asks, approvers=Approvers(count=2), where="p:1")
@@ -64,7 +62,6 @@ def test_a_start_does_not_get_a_count_past_the_quorum_of_scaling(world: World) -
     assert propose(world, "start_service")["decision"] == "queue_approval"
 
 
-@pytest.mark.req("POL-13")
 @pytest.mark.parametrize("tier", STRICT)
 def test_a_rollback_does_not_get_a_new_version_past_the_rules_of_deploying(world: World, tier: Tier) -> None:
     running(world, "deploy_service", Tier.AUTO)
@@ -77,7 +74,6 @@ def test_a_rollback_does_not_get_a_new_version_past_the_rules_of_deploying(world
     assert propose(world, "rollback_service", version="1")["decision"] == "allow"
 
 
-@pytest.mark.req("REC-3", "AUT-12")
 @pytest.mark.parametrize("tier", STRICT)
 @pytest.mark.parametrize("count", [1, 3])
 def test_a_dead_replica_is_repaired_while_another_count_is_not_allowed(world: World, tier: Tier, count: int) -> None:
@@ -89,7 +85,6 @@ def test_a_dead_replica_is_repaired_while_another_count_is_not_allowed(world: Wo
     assert world.substrate.instances("web") == {0: True, 1: True}
 
 
-@pytest.mark.req("REC-3", "AUT-12")
 def test_a_down_service_scaled_to_zero_is_not_restarted_first(world: World) -> None:
     running(world, "scale_service", Tier.AUTO)
     for index in (0, 1):
@@ -99,7 +94,6 @@ def test_a_down_service_scaled_to_zero_is_not_restarted_first(world: World) -> N
     assert world.called() == ["scale_service web"]
 
 
-@pytest.mark.req("POL-12")
 def test_the_glass_can_be_broken_for_a_request_that_waits_already(world: World) -> None:
     running(world, "restart_service", Tier.APPROVAL_REQUIRED)
     propose(world, "restart_service")
@@ -111,7 +105,6 @@ def test_the_glass_can_be_broken_for_a_request_that_waits_already(world: World) 
     assert world.called() == ["restart_service web"]
 
 
-@pytest.mark.req("POL-7")
 def test_the_next_pass_keeps_a_manually_requested_count(world: World) -> None:
     running(world, "scale_service", Tier.APPROVAL_REQUIRED)
     override(world, 3)
@@ -122,7 +115,6 @@ def test_the_next_pass_keeps_a_manually_requested_count(world: World) -> None:
     assert len(world.substrate.instances("web")) == 5
 
 
-@pytest.mark.req("POL-7")
 def test_a_persons_request_is_not_voided_with_an_equal_one_that_the_reconciler_needs_no_more(world: World) -> None:
     running(world, "scale_service", Tier.APPROVAL_REQUIRED)
     override(world, 3)
@@ -132,7 +124,6 @@ def test_a_persons_request_is_not_voided_with_an_equal_one_that_the_reconciler_n
     assert len(world.substrate.instances("web")) == 3
 
 
-@pytest.mark.req("AUT-12")
 def test_scaling_does_not_start_a_stopped_service(world: World) -> None:
     running(world, "start_service", Tier.FORBIDDEN)
     propose(world, "stop_service")
@@ -140,7 +131,6 @@ def test_scaling_does_not_start_a_stopped_service(world: World) -> None:
     assert propose(world, "scale_service", replicas=2)["code"] == "stopped"
 
 
-@pytest.mark.req("AUT-12")
 @pytest.mark.parametrize(("port", "told"), [(9098, "9100, which belongs to db"), (65_534, "does not exist")])
 def test_a_count_whose_ports_are_not_free_for_it_is_refused(world: World, port: int, told: str) -> None:
     ports = {"web": port, "db": 9100}

@@ -48,7 +48,6 @@ class Seen(HTMLParser):
         return [attributes for name, attributes in self.tags if name == tag]
 
 
-@pytest.mark.req("RUN-3", "RUN-4")
 @pytest.mark.smoke
 def test_without_a_session_there_is_a_form_for_a_token_and_nothing_of_the_fleet(world: World) -> None:
     world.ask_for_restart()
@@ -59,7 +58,6 @@ def test_without_a_session_there_is_a_form_for_a_token_and_nothing_of_the_fleet(
     assert (form["method"], form["action"]) == ("post", "/login")
 
 
-@pytest.mark.req("RUN-3")
 def test_signing_in_sets_a_cookie_that_no_script_reads_and_no_other_site_sends(world: World) -> None:
     answer = Browser(world).sign_in(world.secrets[Role.VIEWER])
     assert (answer.status_code, answer.headers["location"]) == (303, "/")
@@ -85,7 +83,6 @@ def test_a_token_without_read_access_opens_no_session(world: World) -> None:
     assert "needs the role viewer" in html.unescape(answer.text)
 
 
-@pytest.mark.req("RUN-3")
 def test_a_session_ends_with_its_token_its_time_or_by_signing_out(world: World) -> None:
     admin = world.client()
     revoked, old, left = Browser(world), Browser(world), world.browser(Role.VIEWER)
@@ -113,7 +110,6 @@ def test_a_form_of_a_session_whose_token_was_revoked_does_nothing(world: World) 
     assert world.client().get("/freeze").json()["frozen"] is False
 
 
-@pytest.mark.req("RUN-4")
 def test_the_console_explains_a_pending_approval_in_plain_words(world: World) -> None:
     world.ask_for_restart()
     browser = world.browser(Role.VIEWER)
@@ -134,7 +130,6 @@ def test_the_console_explains_a_pending_approval_in_plain_words(world: World) ->
         assert word not in text
 
 
-@pytest.mark.req("RUN-4", "POL-7")
 def test_granting_on_the_page_restarts_exactly_once(world: World) -> None:
     job_id = world.ask_for_restart()
     browser = world.browser(Role.APPROVER)
@@ -149,7 +144,6 @@ def test_granting_on_the_page_restarts_exactly_once(world: World) -> None:
     assert (vote["by"], vote["reason"]) == ("approver-person", "only the cache")
 
 
-@pytest.mark.req("RUN-4", "POL-7")
 def test_denying_on_the_page_ends_it(world: World) -> None:
     job_id = world.ask_for_restart()
     browser = world.browser(Role.APPROVER)
@@ -158,7 +152,6 @@ def test_denying_on_the_page_ends_it(world: World) -> None:
     assert world.client().get(f"/approvals/{job_id}").json()["status"] == "rejected"
 
 
-@pytest.mark.req("RUN-4")
 def test_a_refusal_is_shown_with_its_reason_and_hint(world: World) -> None:
     job_id = world.ask_for_restart()
     self_made = Browser(world)
@@ -171,7 +164,6 @@ def test_a_refusal_is_shown_with_its_reason_and_hint(world: World) -> None:
     assert "A-1 is not executed" in browser.message()
 
 
-@pytest.mark.req("POL-17")
 @pytest.mark.parametrize("decision", [None, "", "yes"])
 def test_a_form_without_a_decision_decides_nothing(world: World, decision: str | None) -> None:
     job_id = world.ask_for_restart()
@@ -184,7 +176,6 @@ def test_a_form_without_a_decision_decides_nothing(world: World, decision: str |
     assert world.client().get(f"/approvals/{job_id}").json()["status"] == "pending"
 
 
-@pytest.mark.req("POL-12")
 def test_one_click_freezes_everything_and_one_lifts_it(world: World) -> None:
     browser = world.browser(Role.OPERATOR)
     browser.send("/page/freeze", on="yes")
@@ -198,7 +189,6 @@ def test_one_click_freezes_everything_and_one_lifts_it(world: World) -> None:
     assert "nothing was changed" in browser.message()
 
 
-@pytest.mark.req("POL-12")
 def test_the_button_lifts_the_freeze_of_the_fleet_and_leaves_those_of_parts(world: World) -> None:
     world.client().post("/freeze", json={"on": True, "service": "web"})
     browser = world.browser(Role.OPERATOR)
@@ -210,7 +200,6 @@ def test_the_button_lifts_the_freeze_of_the_fleet_and_leaves_those_of_parts(worl
     assert [(one["scope"], one["value"]) for one in left] == [("service", "web")]
 
 
-@pytest.mark.req("RUN-3")
 def test_a_viewer_gets_no_buttons_and_a_forged_form_changes_nothing(world: World) -> None:
     job_id = world.ask_for_restart()
     viewer = world.browser(Role.VIEWER)

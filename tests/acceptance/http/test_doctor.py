@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from fleetwarden.app.auth.identity import Role, local_admin
 from fleetwarden.app.auth.rotation import rotate
 from fleetwarden.controllers.maintenance.epochs import begin_restored
@@ -22,7 +20,6 @@ def findings(world: World) -> dict[str, list[tuple[str, str]]]:
     return found
 
 
-@pytest.mark.req("RUN-11")
 def test_a_plane_in_order_has_nothing_to_put_right(world: World) -> None:
     for name in world.plane.loop.states:
         world.plane.tick(name)
@@ -32,7 +29,6 @@ def test_a_plane_in_order_has_nothing_to_put_right(world: World) -> None:
     assert world.bare.get("/readyz").json()["stalled"] == []
 
 
-@pytest.mark.req("RUN-11")
 def test_an_overdue_pass_is_named_by_doctor_and_by_the_probe(world: World) -> None:
     world.plane.tick("fleet_reconciler")
     world.clock.advance(3600)
@@ -42,7 +38,6 @@ def test_an_overdue_pass_is_named_by_doctor_and_by_the_probe(world: World) -> No
     assert any("fleet_reconciler is overdue" in one for one in world.bare.get("/readyz").json()["stalled"])
 
 
-@pytest.mark.req("RUN-11")
 def test_an_unheld_lease_is_reported(world: World) -> None:
     world.plane.tick("fleet_reconciler")
     assert findings(world)["lease"][0][0] == "ok"
@@ -51,7 +46,6 @@ def test_an_unheld_lease_is_reported(world: World) -> None:
     assert "lease: nobody holds the lease of fleet_reconciler" in world.bare.get("/readyz").json()["stalled"]
 
 
-@pytest.mark.req("RUN-11")
 def test_a_queue_that_does_not_drain_is_named(world: World) -> None:
     world.store.transact("work", lambda tx: tx.work.enqueue(WorkDraft(kind="nobody", key="k", payload={})))
     world.clock.advance(60)
@@ -63,7 +57,6 @@ def test_a_queue_that_does_not_drain_is_named(world: World) -> None:
     assert any("does not drain" in one for one in world.bare.get("/readyz").json()["stalled"])
 
 
-@pytest.mark.req("RUN-11", "POL-12")
 def test_each_freeze_is_shown_with_the_command_that_lifts_it(world: World) -> None:
     for scope in ({}, {"service": "web"}):
         world.client().post("/freeze", json={"on": True, **scope})
@@ -71,7 +64,6 @@ def test_each_freeze_is_shown_with_the_command_that_lifts_it(world: World) -> No
     assert hints == {"fleetwarden freeze off", "fleetwarden freeze off --service web"}
 
 
-@pytest.mark.req("RUN-11", "RUN-13")
 def test_a_restored_store_is_distinguished_from_a_freeze(world: World) -> None:
     world.plane.administration.freeze(local_admin(), reason="lunch", for_s=None)
     world.store.transact("restore", lambda tx: begin_restored(tx, {}, at=1, highest={}, by="test"))
@@ -90,7 +82,6 @@ def test_a_restored_store_is_distinguished_from_a_freeze(world: World) -> None:
     assert (epoch["kind"], epoch["reason"]) == ("restored", "looked")
 
 
-@pytest.mark.req("RUN-11", "RUN-14")
 def test_expired_tokens_and_the_lack_of_a_valid_admin_are_named(world: World) -> None:
     world.token("brief", "viewer", for_s=3600)
     assert any("brief expires at" in told for _, told in findings(world)["tokens"])
@@ -98,7 +89,6 @@ def test_expired_tokens_and_the_lack_of_a_valid_admin_are_named(world: World) ->
     assert ("warning", "brief") in [(level, told.split()[2]) for level, told in findings(world)["tokens"]]
 
 
-@pytest.mark.req("RUN-11")
 def test_an_unreadable_store_is_reported_first(world: World) -> None:
     world.store.breaks_after(1)  # who asks is still known
     body = world.client(Role.VIEWER).get("/doctor").json()
@@ -106,7 +96,6 @@ def test_an_unreadable_store_is_reported_first(world: World) -> None:
     assert any("store" in one for one in world.bare.get("/readyz").json()["stalled"])
 
 
-@pytest.mark.req("RUN-11", "RUN-14")
 def test_a_secret_that_a_rotation_replaced_ends_without_a_warning(world: World) -> None:
     world.store.transact("add", lambda tx: tx.tokens.add(name="ci", secret_digest="d", roles=("admin",), person="ci"))
     rotate(world.store, local_admin(), "ci", overlap_s=60, for_s=None)
@@ -115,7 +104,6 @@ def test_a_secret_that_a_rotation_replaced_ends_without_a_warning(world: World) 
         assert [level for level, _ in findings(world)["tokens"]] == ["ok"]
 
 
-@pytest.mark.req("RUN-11")
 def test_a_service_that_is_not_up_is_a_warning(world: World) -> None:
     world.plane.tick("fleet_reconciler")  # it has looked, and nothing is started yet
     assert {level for level, _ in findings(world)["service"]} == {"warning"}

@@ -41,7 +41,6 @@ def signed(key: str, body: bytes) -> str:
     return hmac.new(key.encode(), body, hashlib.sha256).hexdigest()
 
 
-@pytest.mark.req("EVT-1", "EVT-2", "EVT-4", "PLB-4")
 def test_an_alert_is_kept_answered_and_given_its_step(world: World) -> None:
     down = alert(labels={"service": "web", "token": "hunter2"})
     answer = sending(world).post("/events", json=group(down, alert(labels={"service": "nobody"}, fingerprint="ff")))
@@ -74,7 +73,6 @@ def test_an_alert_is_kept_answered_and_given_its_step(world: World) -> None:
     assert 'fleetwarden_events_accepted_total{severity="critical",source="alertmanager"} 2.0' in metrics
 
 
-@pytest.mark.req("EVT-1")
 @pytest.mark.parametrize(
     ("body", "status", "code"),
     [
@@ -99,7 +97,6 @@ def test_a_bad_body_is_refused_with_a_reason_and_changes_nothing(
     assert refusing.client(Role.VIEWER).get("/status").status_code == 200
 
 
-@pytest.mark.req("RUN-3")
 def test_who_sends_needs_a_token_with_the_role(refusing: World) -> None:
     body = encoded(group(alert()))
     assert refusing.bare.post(f"{API}/events", content=body).status_code == 401
@@ -109,7 +106,6 @@ def test_who_sends_needs_a_token_with_the_role(refusing: World) -> None:
     assert refusing.client(Role.VIEWER).get("/events").json()["items"] == []
 
 
-@pytest.mark.req("RUN-3", "RUN-14")
 def test_two_keys_may_sign_and_nothing_else_opens(world: World, tmp_path: Path) -> None:
     declared(world, tmp_path)
     body = encoded(group(alert()))
@@ -132,7 +128,6 @@ def test_two_keys_may_sign_and_nothing_else_opens(world: World, tmp_path: Path) 
     assert send(signed("third secret", body)) == 202
 
 
-@pytest.mark.req("RUN-3")
 def test_a_signed_time_has_to_be_about_now(world: World, tmp_path: Path) -> None:
     declared(world, tmp_path)
     body = encoded(group(alert()))
@@ -151,7 +146,6 @@ def test_a_signed_time_has_to_be_about_now(world: World, tmp_path: Path) -> None
     ]
 
 
-@pytest.mark.req("EVT-1")
 def test_a_source_with_a_name_brings_its_kind_and_its_mapping(world: World, tmp_path: Path) -> None:
     declared(world, tmp_path)
     client = sending(world)
@@ -171,7 +165,6 @@ def test_a_source_with_a_name_brings_its_kind_and_its_mapping(world: World, tmp_
     assert client.post("/events?sorce=x", json=group(alert())).status_code == 400
 
 
-@pytest.mark.req("EVT-1", "EVT-3")
 def test_a_store_that_does_not_answer_is_a_503_that_may_come_again(world: World) -> None:
     body = group(alert())
     world.store.breaks_after(1)  # the token can still be read
@@ -181,7 +174,6 @@ def test_a_store_that_does_not_answer_is_a_503_that_may_come_again(world: World)
     assert sending(world).post("/events", json=body).json()["accepted"] == 1
 
 
-@pytest.mark.req("EVT-1")
 def test_old_events_are_forgotten_after_their_days(world: World) -> None:
     sending(world).post("/events", json=group(alert()))
     world.clock.advance(29 * 86_400)

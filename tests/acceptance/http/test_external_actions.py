@@ -44,7 +44,6 @@ def state(world: World, said: Any) -> str:
     return str(world.client(Role.VIEWER).get(f"/actions/{said['action_id']}").json()["state"])
 
 
-@pytest.mark.req("POL-11", "POL-13", "POL-20")
 @pytest.mark.smoke
 def test_an_allowed_action_is_claimed_and_ended_once_and_recorded(free: World) -> None:
     said = ask(free, params={"version": "7", "risk": "low"}).json()
@@ -63,7 +62,6 @@ def test_an_allowed_action_is_claimed_and_ended_once_and_recorded(free: World) -
     assert free.called() == [], "no actuator of ours has anything to do with it"
 
 
-@pytest.mark.req("POL-11", "POL-20")
 def test_an_approval_is_queued_once_and_closed_once(world: World) -> None:
     said = ask(world, idempotency_key="k1").json()
     assert (said["decision"], said["state"]) == ("queue_approval", "waiting")
@@ -88,7 +86,6 @@ def test_an_approval_is_queued_once_and_closed_once(world: World) -> None:
     assert ask(world, idempotency_key="k1").json()["state"] == "succeeded", "the same key is the same request"
 
 
-@pytest.mark.req("POL-20")
 def test_a_grant_may_be_closed_by_its_result_alone(world: World) -> None:
     said = ask(world).json()
     grant(world, said)
@@ -98,7 +95,6 @@ def test_a_grant_may_be_closed_by_its_result_alone(world: World) -> None:
     assert result(world, said).status_code == 409
 
 
-@pytest.mark.req("POL-11")
 def test_a_denied_action_has_nothing_to_claim(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.FORBIDDEN))
     said = ask(world).json()
@@ -109,7 +105,6 @@ def test_a_denied_action_has_nothing_to_claim(world: World) -> None:
     assert world.client().get("/executions").json()["items"] == []
 
 
-@pytest.mark.req("POL-11", "POL-12", "AUT-24")
 @pytest.mark.parametrize("granted", [True, False])
 def test_policy_is_evaluated_again_at_the_claim(world: World, granted: bool) -> None:
     if not granted:
@@ -132,7 +127,6 @@ def test_policy_is_evaluated_again_at_the_claim(world: World, granted: bool) -> 
     assert world.client().get("/executions").json()["items"] == []
 
 
-@pytest.mark.req("POL-11", "POL-7")
 def test_a_claimed_action_is_never_superseded(world: World) -> None:
     first = ask(world, params={"version": "7"}).json()
     grant(world, first)
@@ -150,7 +144,6 @@ def test_a_claimed_action_is_never_superseded(world: World) -> None:
     assert world.client().get(f"/approvals/{first['approval_id']}").json()["status"] == "closed"
 
 
-@pytest.mark.req("POL-11", "POL-2")
 def test_a_notifying_tier_notifies_at_the_claim(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO_NOTIFY))
     said = ask(world).json()
@@ -163,7 +156,6 @@ def test_a_notifying_tier_notifies_at_the_claim(world: World) -> None:
     assert any("goes ahead, executed by operator-person" in one for one in told())
 
 
-@pytest.mark.req("POL-20")
 def test_only_its_claimant_says_how_it_ended(free: World) -> None:
     said = ask(free).json()
     claim(free, said)
@@ -172,7 +164,6 @@ def test_only_its_claimant_says_how_it_ended(free: World) -> None:
     assert state(free, said) == "running"
 
 
-@pytest.mark.req("POL-20", "AUT-10")
 def test_a_claim_that_is_never_answered_becomes_an_unknown_outcome_and_is_not_claimed_again(free: World) -> None:
     said = ask(free).json()
     claim(free, said)
@@ -193,7 +184,6 @@ def test_a_claim_that_is_never_answered_becomes_an_unknown_outcome_and_is_not_cl
     assert state(free, said) == "succeeded"
 
 
-@pytest.mark.req("POL-20")
 def test_a_late_result_of_its_claimant_ends_an_unknown_outcome(free: World) -> None:
     said = ask(free).json()
     claim(free, said)
@@ -203,7 +193,6 @@ def test_a_late_result_of_its_claimant_ends_an_unknown_outcome(free: World) -> N
     assert result(free, said).status_code == 409
 
 
-@pytest.mark.req("POL-11", "POL-7")
 def test_an_authorisation_expires(world: World) -> None:
     waits = ask(world, "model-8").json()
     grant(world, waits)
@@ -218,7 +207,6 @@ def test_an_authorisation_expires(world: World) -> None:
     assert state(world, said) == "lapsed"
 
 
-@pytest.mark.req("POL-6", "POL-11")
 def test_allowed_actions_use_the_budget_even_if_unclaimed(free: World) -> None:
     free.configuration.declare(policy=a_policy(Tier.AUTO, rate=(3, 3600)))
     verdicts = [ask(free).json()["decision"] for _ in range(4)]
@@ -227,7 +215,6 @@ def test_allowed_actions_use_the_budget_even_if_unclaimed(free: World) -> None:
     assert claim(free, said).json()["state"] == "running", "a claim does not count itself"
 
 
-@pytest.mark.req("POL-11", "POL-13")
 @pytest.mark.parametrize(
     ("body", "status", "code"),
     [
@@ -250,7 +237,6 @@ def test_an_invalid_request_is_refused_without_a_decision(
     assert free.client().get("/decisions").json()["items"] == []
 
 
-@pytest.mark.req("POL-11", "AUT-14")
 def test_the_same_key_with_another_body_is_a_conflict(free: World) -> None:
     ask(free, idempotency_key="k1")
     for other in ({"params": {"version": "8"}}, {"reason": "another"}, {"kind": "merge_other"}):
@@ -258,7 +244,6 @@ def test_the_same_key_with_another_body_is_a_conflict(free: World) -> None:
         assert (refused.status_code, refused.json()["code"]) == (409, "outbox_conflict"), other
 
 
-@pytest.mark.req("POL-11", "POL-18")
 def test_a_group_scoped_role_cannot_propose_outside_its_group(free: World) -> None:
     limited = free.client_of(free.token("shopper", "operator:shop"))
     body = {"kind": "merge_promotion", "target": "model-7", "reason": "green"}
@@ -268,7 +253,6 @@ def test_a_group_scoped_role_cannot_propose_outside_its_group(free: World) -> No
     assert free.client(Role.VIEWER).post(f"/actions/{said['action_id']}/result", json={"ok": True}).status_code == 403
 
 
-@pytest.mark.req("POL-11")
 def test_nothing_is_claimed_while_the_store_is_down(free: World) -> None:
     said = ask(free).json()
     free.store.breaks_after(1)  # the token is read
@@ -288,7 +272,6 @@ def test_a_fleet_record_is_not_shown_as_an_external_action(free: World) -> None:
     assert free.client().get(f"/actions/{said['decision_id']}").status_code == 404
 
 
-@pytest.mark.req("POL-11", "POL-13")
 def test_a_custom_kind_with_arbitrary_params_is_shown_everywhere(world: World) -> None:
     world.substrate.boot("web", 2)
     world.look()
@@ -316,7 +299,6 @@ def test_a_custom_kind_with_arbitrary_params_is_shown_everywhere(world: World) -
             assert result(world, said, ok=False, detail="no").json()["state"] == "failed"
 
 
-@pytest.mark.req("POL-12", "POL-11")
 def test_a_custom_kind_can_be_frozen_before_its_first_request(free: World) -> None:
     said, other = ask(free).json(), ask(free, "model-8", kind="restart_pods").json()
     frozen = free.client(OPERATOR).post("/freeze", json={"on": True, "kind": "merge_promotion", "reason": "incident"})
@@ -331,7 +313,6 @@ def test_a_custom_kind_can_be_frozen_before_its_first_request(free: World) -> No
         assert told.status_code == status, (kind, told.text)
 
 
-@pytest.mark.req("POL-11", "POL-20", "ACT-2")
 @pytest.mark.parametrize("mode", [Mode.DRY_RUN, Mode.OBSERVE])
 def test_nothing_is_authorised_for_a_service_that_is_not_live(free: World, mode: Mode) -> None:
     said = ask(free, target="web").json()

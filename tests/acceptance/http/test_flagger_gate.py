@@ -33,7 +33,6 @@ def a_gate(tier: Tier) -> Rule:
     return Rule(tier=tier, kind="canary_rollout", target="shop", where="policy.yml:1")
 
 
-@pytest.mark.req("RUN-12", "POL-11")
 def test_a_gate_that_is_allowed_opens_and_asking_again_costs_nothing(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.FORBIDDEN, a_gate(Tier.AUTO), rate=(2, 3600)))
     for _ in range(5):
@@ -46,7 +45,6 @@ def test_a_gate_that_is_allowed_opens_and_asking_again_costs_nothing(world: Worl
     assert hook(world, "90cd").status_code == 403, "a third revision is beyond the rate limit"
 
 
-@pytest.mark.req("RUN-12", "POL-7", "POL-20")
 def test_a_gate_waits_for_a_person_once_and_opens_for_that_revision(world: World) -> None:
     for _ in range(3):
         halted = hook(world)
@@ -65,7 +63,6 @@ def test_a_gate_waits_for_a_person_once_and_opens_for_that_revision(world: World
     assert hook(world, "77aa").status_code == 403, "another revision is another question"
 
 
-@pytest.mark.req("RUN-12", "POL-12")
 def test_a_freeze_shuts_an_open_gate_and_a_thaw_opens_it_again(world: World) -> None:
     hook(world)
     answer_to(world, "approved")
@@ -81,7 +78,6 @@ def test_a_freeze_shuts_an_open_gate_and_a_thaw_opens_it_again(world: World) -> 
     assert hook(world).status_code == 403
 
 
-@pytest.mark.req("RUN-12", "POL-2")
 def test_an_unchanged_denial_is_written_once_and_a_changed_policy_is_seen(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.FORBIDDEN))
     for _ in range(3):
@@ -91,7 +87,6 @@ def test_an_unchanged_denial_is_written_once_and_a_changed_policy_is_seen(world:
     assert hook(world).status_code == 200
 
 
-@pytest.mark.req("RUN-12", "POL-7")
 def test_a_rejection_suppresses_new_requests_for_a_while(world: World) -> None:
     hook(world)
     answer_to(world, "denied")
@@ -103,7 +98,6 @@ def test_a_rejection_suppresses_new_requests_for_a_while(world: World) -> None:
     assert len(world.client().get("/approvals").json()["items"]) == 2
 
 
-@pytest.mark.req("RUN-12", "POL-20")
 def test_a_gate_approval_cannot_be_claimed_by_another_caller(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     told = hook(world).json()
@@ -113,7 +107,6 @@ def test_a_gate_approval_cannot_be_claimed_by_another_caller(world: World) -> No
     assert (taken.status_code, taken.json()["code"]) == (409, "already_reported")
 
 
-@pytest.mark.req("RUN-12")
 def test_a_gate_waits_for_actions_in_progress_on_its_target(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     body = {"kind": "merge_promotion", "target": "shop", "reason": "green"}
@@ -127,7 +120,6 @@ def test_a_gate_waits_for_actions_in_progress_on_its_target(world: World) -> Non
     assert len(decisions(world)) == 2
 
 
-@pytest.mark.req("RUN-12", "POL-6")
 @pytest.mark.parametrize("tier", [Tier.AUTO, Tier.APPROVAL_REQUIRED, Tier.FORBIDDEN])
 def test_canaries_of_one_name_in_two_namespaces_do_not_flood_the_ledger(world: World, tier: Tier) -> None:
     world.configuration.declare(policy=a_policy(tier, rate=(9, 3600)))
@@ -142,7 +134,6 @@ def test_canaries_of_one_name_in_two_namespaces_do_not_flood_the_ledger(world: W
         assert hook(world, "77aa", namespace="test").json()["reason"] != answers[1].json()["reason"]
 
 
-@pytest.mark.req("RUN-12")
 def test_an_open_gate_closes_in_the_end(world: World) -> None:
     hook(world)
     answer_to(world, "approved")
@@ -151,7 +142,6 @@ def test_an_open_gate_closes_in_the_end(world: World) -> None:
     assert hook(world).status_code == 403
 
 
-@pytest.mark.req("RUN-12", "RUN-3")
 def test_the_token_may_be_in_the_body_and_is_never_stored(world: World) -> None:
     secret = world.secrets[Role.OPERATOR]
     metadata = {"token": secret, "test": "all", "dbPassword": "hunter22"}
@@ -167,7 +157,6 @@ def test_the_token_may_be_in_the_body_and_is_never_stored(world: World) -> None:
         assert "hunter22" not in told
 
 
-@pytest.mark.req("RUN-12")
 def test_metadata_names_another_kind_and_target(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     metadata = {"kind": "canary_promotion", "target": "web"}
@@ -181,7 +170,6 @@ def test_metadata_names_another_kind_and_target(world: World) -> None:
     assert (forged.status_code, forged.json()["code"]) == (400, "misconfigured")
 
 
-@pytest.mark.req("RUN-12")
 @pytest.mark.parametrize(
     "body",
     [{}, {"name": ""}, {"name": 7}, {"name": "shop", "metadata": {"a": 1}}, {"name": "shop", "phase": "x" * 65}],
@@ -191,7 +179,6 @@ def test_a_body_that_cannot_be_read_halts_and_decides_nothing(world: World, body
     assert decisions(world) == []
 
 
-@pytest.mark.req("RUN-12", "POL-11")
 def test_a_gate_is_shut_while_the_store_is_down(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     assert hook(world).status_code == 200
@@ -202,7 +189,6 @@ def test_a_gate_is_shut_while_the_store_is_down(world: World) -> None:
     assert hook(world, namespace="test", later_field=1).status_code == 200
 
 
-@pytest.mark.req("RUN-12", "POL-20")
 def test_a_yes_for_a_revision_that_the_sender_does_not_name_opens_the_gate_once(world: World) -> None:
     assert hook(world, "").status_code == 403
     answer_to(world, "approved")
@@ -213,13 +199,11 @@ def test_a_yes_for_a_revision_that_the_sender_does_not_name_opens_the_gate_once(
     assert asked_anew.json()["decision"] == "queue_approval"
 
 
-@pytest.mark.req("RUN-12", "POL-11")
 def test_without_a_revision_each_yes_of_policy_counts(world: World) -> None:
     world.configuration.declare(policy=a_policy(Tier.FORBIDDEN, a_gate(Tier.AUTO), rate=(2, 3600)))
     assert [hook(world, "").status_code for _ in range(3)] == [200, 200, 403]
 
 
-@pytest.mark.req("RUN-12", "POL-11")
 def test_concurrent_identical_requests_are_decided_once(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     world.configuration.declare(policy=a_policy(Tier.FORBIDDEN, a_gate(Tier.AUTO), rate=(2, 3600)))
     gate = world.plane.remedies.gates._gate

@@ -81,7 +81,6 @@ def answered(world: World, event: str) -> dict[str, Any]:
     return found
 
 
-@pytest.mark.req("EVT-1", "EVT-2", "PLB-1")
 @pytest.mark.parametrize("body", [ALERTMANAGER, KUMA, GRAFANA, PORTAINER, GENERIC])
 @pytest.mark.smoke
 def test_a_down_alert_makes_the_playbook_restart_once(world: World, body: dict[str, Any]) -> None:
@@ -101,7 +100,6 @@ def test_a_down_alert_makes_the_playbook_restart_once(world: World, body: dict[s
     assert found["remediation_status"] in ("running", "succeeded", "recovered")
 
 
-@pytest.mark.req("PLB-1", "EVT-5")
 def test_a_service_that_is_well_is_left_alone_and_the_end_closes_the_alert(world: World) -> None:
     sender = world.client(Role.INGEST)
     [event] = sender.post("/events", json=ALERTMANAGER).json()["events"]

@@ -19,8 +19,6 @@ from fleetwarden.ports.stores import Tx
 from tests.acceptance.http.test_reading import busy
 from tests.acceptance.http.world import World
 
-pytestmark = pytest.mark.req("RUN-8")
-
 
 @pytest.fixture
 def eventful(tmp_path: Any) -> Any:

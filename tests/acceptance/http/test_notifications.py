@@ -57,7 +57,6 @@ def tell(world: World) -> None:
     world.plane.tick("messages")
 
 
-@pytest.mark.req("PLB-5", "RUN-14")
 @pytest.mark.smoke
 def test_sent_and_queued_messages_are_listed_without_addresses(world: World) -> None:
     tell(world)
@@ -81,7 +80,6 @@ def test_sent_and_queued_messages_are_listed_without_addresses(world: World) -> 
     assert SECRET not in "".join(everything) + metrics
 
 
-@pytest.mark.req("PLB-5")
 def test_a_test_message_reports_its_result(world: World) -> None:
     client = world.client(Role.OPERATOR)
     assert client.post("/notify/test", json={"target": "good"}).json() == {
@@ -95,7 +93,6 @@ def test_a_test_message_reports_its_result(world: World) -> None:
     assert world.client(Role.VIEWER).post("/notify/test", json={"target": "good"}).status_code == 403
 
 
-@pytest.mark.req("PLB-5", "REC-14")
 def test_a_bad_file_is_a_warning_and_the_last_good_one_holds(world: World, tmp_path: Path) -> None:
     (tmp_path / "notify.yml").write_text("version: 1\nrouts: []\n")
     world.plane.tick("configuration")

@@ -35,7 +35,6 @@ def service(world, name="web"):
     return world.client().get(f"/services/{name}").json()
 
 
-@pytest.mark.req("AUT-12")
 def test_an_override_outranks_the_files_until_it_is_cleared(free):
     made = put(free, replicas=3)
     assert made.status_code == 200, made.text
@@ -61,7 +60,6 @@ def test_an_override_outranks_the_files_until_it_is_cleared(free):
     assert service(free)["overrides"] is None
 
 
-@pytest.mark.req("AUT-12")
 def test_an_override_ends_by_itself_and_says_so(free):
     assert put(free, state="stopped", for_s=3600).status_code == 200
     later(free)
@@ -76,7 +74,6 @@ def test_an_override_ends_by_itself_and_says_so(free):
     assert any("has expired" in one for one in told)
 
 
-@pytest.mark.req("AUT-12")
 def test_an_override_passes_the_policy_gate_without_self_approval(tmp_path):
     world = World(tmp_path, a_service("web", replicas=1))
     try:
@@ -98,7 +95,6 @@ def test_an_override_passes_the_policy_gate_without_self_approval(tmp_path):
         world.close()
 
 
-@pytest.mark.req("AUT-11")
 def test_only_an_override_sets_the_count_of_a_service_with_a_scaling_block(tmp_path):
     scaled = a_service("web", replicas=1, scaling=ScalingBlock(line=3))
     world = World(tmp_path, scaled, tier=Tier.AUTO)
@@ -113,7 +109,6 @@ def test_only_an_override_sets_the_count_of_a_service_with_a_scaling_block(tmp_p
         world.close()
 
 
-@pytest.mark.req("AUT-12")
 @pytest.mark.parametrize(
     ("name", "body", "status", "says"),
     [
@@ -137,7 +132,6 @@ def test_an_override_that_makes_no_sense_is_refused_and_changes_nothing(free, na
     assert free.client(Role.OPERATOR).delete("/services/web/override").status_code == 404
 
 
-@pytest.mark.req("AUT-12")
 @pytest.mark.parametrize(
     ("fields", "says"),
     [
@@ -156,7 +150,6 @@ def test_an_override_that_could_have_no_effect_is_refused_naming_why(tmp_path, f
         world.close()
 
 
-@pytest.mark.req("REC-9")
 def test_drift_is_shown_with_the_commands_that_resolve_it(free):
     free.substrate.scaled("web", 5, by="joe")
     later(free)
@@ -179,7 +172,6 @@ def test_drift_is_shown_with_the_commands_that_resolve_it(free):
     assert free.client(Role.OPERATOR).post("/services/web/adopt", json={}).status_code == 404
 
 
-@pytest.mark.req("REC-9")
 def test_an_override_resolves_drift_of_the_same_field(free):
     free.substrate.scaled("web", 5)
     later(free)
@@ -191,7 +183,6 @@ def test_an_override_resolves_drift_of_the_same_field(free):
     assert (change["state"], change["note"]) == ("replaced", "override O-1")
 
 
-@pytest.mark.req("RUN-5")
 def test_the_plan_previews_a_pass_without_acting(free):
     free.configuration.declare_service(a_service("web", replicas=4))
     free.configuration.declare_service(a_service("api", desired=DesiredState.STOPPED))
@@ -211,7 +202,6 @@ def test_the_plan_previews_a_pass_without_acting(free):
     assert sorted(free.called()) == ["scale_service web", "stop_service api"]
 
 
-@pytest.mark.req("RUN-5")
 def test_the_plan_detects_drift(free):
     free.substrate.scaled("web", 9)
     free.clock.advance(60)
@@ -221,7 +211,6 @@ def test_the_plan_detects_drift(free):
     assert free.client().get("/foreign").json()["items"] == []
 
 
-@pytest.mark.req("RUN-5")
 def test_history_is_one_timeline_of_everything_page_by_page(free):
     put(free, replicas=3)
     later(free)

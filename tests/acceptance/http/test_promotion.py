@@ -65,7 +65,6 @@ def decide(world: World, approval: str, decision: str) -> None:
     assert world.client(Role.APPROVER).post("/approvals/grant", json=body).status_code == 200
 
 
-@pytest.mark.req("POL-20", "POL-11", "RUN-16")
 def test_an_allowed_merge_runs_once(world: World, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, _ = merger(world, pipeline)
@@ -78,7 +77,6 @@ def test_an_allowed_merge_runs_once(world: World, pipeline: Pipeline) -> None:
     assert (row["kind"], row["ok"], row["source"]) == ("merge_promotion", True, "api")
 
 
-@pytest.mark.req("POL-20", "POL-11")
 def test_a_grant_is_waited_for_and_a_no_is_a_no(world: World, pipeline: Pipeline) -> None:
     one, _ = merger(world, pipeline)
     asked = ask(one)
@@ -94,7 +92,6 @@ def test_a_grant_is_waited_for_and_a_no_is_a_no(world: World, pipeline: Pipeline
     assert pipeline.made == ["model-7"]
 
 
-@pytest.mark.req("POL-20", "POL-12")
 def test_a_freeze_blocks_approved_actions(world: World, pipeline: Pipeline) -> None:
     one, _ = merger(world, pipeline)
     decide(world, ask(one).approval_id, "approved")
@@ -106,7 +103,6 @@ def test_a_freeze_blocks_approved_actions(world: World, pipeline: Pipeline) -> N
     assert ask(one).merged
 
 
-@pytest.mark.req("POL-20", "POL-12")
 def test_a_request_made_during_a_freeze_waits_for_its_end(world: World, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     world.client(Role.OPERATOR).post("/freeze", json={"on": True, "reason": "an incident"})
@@ -122,7 +118,6 @@ def test_a_request_made_during_a_freeze_waits_for_its_end(world: World, pipeline
     assert ask(one, "9f").state is MergeState.BLOCKED, "what policy forbids is no hold that ends"
 
 
-@pytest.mark.req("POL-20")
 def test_a_failed_merge_is_reported_and_not_retried(world: World, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, _ = merger(world, pipeline)
@@ -135,7 +130,6 @@ def test_a_failed_merge_is_reported_and_not_retried(world: World, pipeline: Pipe
     assert pipeline.made == ["model-7", "model-7"]
 
 
-@pytest.mark.req("POL-20", "POL-11")
 def test_a_lost_claim_merges_nothing_and_a_lost_report_is_resent(world: World, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, way = merger(world, pipeline)
@@ -157,7 +151,6 @@ def test_a_lost_claim_merges_nothing_and_a_lost_report_is_resent(world: World, p
     assert states["model-8"] == "executed"
 
 
-@pytest.mark.req("POL-11", "POL-20")
 def test_nothing_is_merged_without_a_reachable_plane(world: World, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, _ = merger(world, pipeline)
@@ -175,7 +168,6 @@ class Unspeakable(Exception):
         raise ValueError("there are no words")
 
 
-@pytest.mark.req("POL-20")
 @pytest.mark.parametrize(
     ("said", "detail"),
     [
@@ -202,7 +194,6 @@ def test_a_merge_outcome_is_recorded_with_any_message(world: World, said: Any, d
     assert (shown["ok"], shown["detail"]) == (told.merged, detail)
 
 
-@pytest.mark.req("POL-20")
 def test_an_unacknowledged_merge_outcome_is_resent_even_after_its_deadline(world: World, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, way = merger(world, pipeline)

@@ -29,7 +29,6 @@ def propose(world: World, kind: str, role: Role = OPERATOR, **more: Any) -> Any:
     return world.client(role).post("/actions", json=body)
 
 
-@pytest.mark.req("POL-11", "RUN-3", "RUN-5")
 def test_an_allowed_proposal_is_done_once_and_attributed_to_its_person(free: World) -> None:
     said = propose(free, "restart_service").json()
     assert (said["decision"], said["requested_by"], said["approval_id"]) == ("allow", "operator-person", None)
@@ -45,7 +44,6 @@ def test_an_allowed_proposal_is_done_once_and_attributed_to_its_person(free: Wor
     assert "operator" not in {one["actor"] for one in journal}
 
 
-@pytest.mark.req("POL-11", "AUT-14")
 def test_the_same_key_is_the_same_request_and_with_another_body_a_conflict(free: World) -> None:
     first = propose(free, "restart_service", idempotency_key="k1").json()
     free.work()
@@ -69,7 +67,6 @@ def test_the_same_key_is_the_same_request_and_with_another_body_a_conflict(free:
     assert free.called() == ["restart_service web"] * 2
 
 
-@pytest.mark.req("POL-7", "POL-18")
 def test_an_approval_is_queued_with_its_quorum_and_excludes_the_requester(world: World) -> None:
     world.substrate.boot("web", 2)
     world.look()
@@ -91,7 +88,6 @@ def test_an_approval_is_queued_with_its_quorum_and_excludes_the_requester(world:
     assert world.called() == ["restart_service web"]
 
 
-@pytest.mark.req("POL-13", "POL-11")
 @pytest.mark.parametrize(
     ("body", "status", "code"),
     [
@@ -113,7 +109,6 @@ def test_an_invalid_proposal_is_refused_without_a_decision(
     assert len(free.client().get("/decisions").json()["items"]) == before
 
 
-@pytest.mark.req("POL-13")
 @pytest.mark.parametrize("replicas", [True, "3", -1, 1.5, None])
 def test_a_count_that_is_none_is_denied_on_record(free: World, replicas: Any) -> None:
     said = propose(free, "scale_service", params={"replicas": replicas}).json()
@@ -123,7 +118,6 @@ def test_a_count_that_is_none_is_denied_on_record(free: World, replicas: Any) ->
     assert free.called() == []
 
 
-@pytest.mark.req("POL-11", "REC-9")
 @pytest.mark.parametrize(
     ("kind", "params", "asked"),
     [
@@ -147,7 +141,6 @@ def test_a_stop_and_a_count_are_held_by_an_override_of_the_person(
     assert free.called() == [f"{kind} web"]
 
 
-@pytest.mark.req("POL-11")
 def test_a_start_after_a_stop_persists_and_keeps_the_requested_count(free: World) -> None:
     propose(free, "scale_service", params={"replicas": 3})
     free.work()
@@ -165,7 +158,6 @@ def test_a_start_after_a_stop_persists_and_keeps_the_requested_count(free: World
     assert free.called()[-1] == "start_service web", said
 
 
-@pytest.mark.req("POL-11")
 def test_a_dry_run_holds_nothing(free: World) -> None:
     free.configuration.declare(fleet=a_fleet(a_service("web", replicas=2, mode=Mode.DRY_RUN)))
     said = propose(free, "stop_service").json()
@@ -175,14 +167,12 @@ def test_a_dry_run_holds_nothing(free: World) -> None:
     assert free.called() == []
 
 
-@pytest.mark.req("POL-11")
 def test_a_version_that_is_not_declared_is_not_deployed_only_to_be_put_back(free: World) -> None:
     refused = propose(free, "deploy_service", params={"version": "9"})
     assert (refused.status_code, refused.json()["code"]) == (409, "not_declared")
     assert free.called() == []
 
 
-@pytest.mark.req("POL-12")
 def test_break_glass_bypasses_freezes_and_notifies(free: World) -> None:
     free.client().post("/freeze", json={"on": True, "reason": "audit"})
     free.configuration.freeze("/somewhere/FREEZE")
@@ -198,7 +188,6 @@ def test_break_glass_bypasses_freezes_and_notifies(free: World) -> None:
     assert loud["summary"].startswith("admin-person used break-glass for restart_service web (allow): maintenance")
 
 
-@pytest.mark.req("POL-12")
 def test_breaking_the_glass_never_passes_forbidden(free: World) -> None:
     free.configuration.declare(policy=a_policy(Tier.FORBIDDEN))
     said = propose(free, "restart_service", ADMIN, break_glass=True).json()

@@ -136,7 +136,6 @@ def test_a_service_shows_desired_state_observation_decision_and_open_action(live
     assert client.get("/services/none").status_code == 404
 
 
-@pytest.mark.req("OBS-1")
 def test_an_unobserved_service_is_unknown_and_never_down(world: World) -> None:
     world.substrate.boot("web", 2)
     world.substrate.hidden.add("web")

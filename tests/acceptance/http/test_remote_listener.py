@@ -53,7 +53,6 @@ def certificate(tmp_path: Path) -> tuple[Path, Path]:
     return made
 
 
-@pytest.mark.req("RUN-14")
 def test_with_a_certificate_it_answers_by_tls_and_only_so(world: World, certificate: tuple[Path, Path]) -> None:
     with served(world, "0.0.0.0", server.Beyond(*certificate)) as url:
         assert url.startswith("https://127.0.0.1:")
@@ -64,7 +63,6 @@ def test_with_a_certificate_it_answers_by_tls_and_only_so(world: World, certific
             client.get(url.replace("https://", "http://") + "/livez")
 
 
-@pytest.mark.req("RUN-14")
 def test_a_certificate_that_cannot_be_used_is_refused_before_anything_is_served(world: World, tmp_path: Path) -> None:
     (tmp_path / "cert.pem").write_text("no certificate")
     beyond = server.Beyond(tmp_path / "cert.pem", tmp_path / "cert.pem")
@@ -72,7 +70,6 @@ def test_a_certificate_that_cannot_be_used_is_refused_before_anything_is_served(
         server.serve(world.plane, host="127.0.0.1", port=0, on_ready=lambda _: None, beyond=beyond)
 
 
-@pytest.mark.req("RUN-14")
 @pytest.mark.parametrize(
     ("peer", "status"), [("10.0.0.2", 200), ("127.0.0.1", 200), ("::ffff:10.0.0.2", 200), ("10.0.1.2", 403), ("x", 403)]
 )
@@ -82,7 +79,6 @@ def test_only_the_declared_proxy_and_this_machine_are_answered(world: World, pee
     assert client.get("/livez").status_code == status
 
 
-@pytest.mark.req("RUN-14")
 def test_a_page_that_came_by_tls_through_the_proxy_gets_a_cookie_for_tls_only(world: World) -> None:
     app = BehindProxy(world.app, [ip_network("10.0.0.2/32")])
     form = {"token": world.token("ana", "viewer")}
@@ -93,7 +89,6 @@ def test_a_page_that_came_by_tls_through_the_proxy_gets_a_cookie_for_tls_only(wo
         assert ("Secure" in answer.headers["set-cookie"]) is secure
 
 
-@pytest.mark.req("RUN-14")
 @pytest.mark.parametrize(
     ("env", "told"),
     [

@@ -135,7 +135,6 @@ def test_beside_these_there_are_the_probes_the_document_and_the_page(world: Worl
     assert open_to_all == {"/livez", "/readyz", "/metrics", "/api/openapi.json", *pages}
 
 
-@pytest.mark.req("RUN-3")
 @pytest.mark.parametrize("role", list(Role))
 def test_a_role_grants_only_its_own_routes(world: World, role: Role) -> None:
     client = world.client(role)
@@ -150,7 +149,6 @@ def test_a_role_grants_only_its_own_routes(world: World, role: Role) -> None:
             assert answer.json()["code"] == "forbidden"
 
 
-@pytest.mark.req("RUN-3")
 @pytest.mark.parametrize(
     "headers",
     [
@@ -179,7 +177,6 @@ def test_a_token_in_the_query_or_a_sessions_cookie_opens_no_route(world: World) 
     assert world.browser().http.get(f"{API}/status").status_code == 401
 
 
-@pytest.mark.req("RUN-3")
 def test_a_revoked_token_and_one_past_its_end_open_nothing(world: World) -> None:
     revoked, short = (
         world.client_of(world.token("going", Role.VIEWER)),
@@ -191,7 +188,6 @@ def test_a_revoked_token_and_one_past_its_end_open_nothing(world: World) -> None
     assert revoked.get("/status").status_code == short.get("/status").status_code == 401
 
 
-@pytest.mark.req("RUN-3")
 def test_who_may_not_changes_nothing(world: World) -> None:
     job_id = world.ask_for_restart()
     viewer = world.client(Role.VIEWER)

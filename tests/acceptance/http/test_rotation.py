@@ -23,7 +23,6 @@ def rotated(world: World, name: str, **body: float) -> dict[str, Any]:
     return made
 
 
-@pytest.mark.req("RUN-14")
 def test_both_secrets_are_valid_for_the_overlap_and_then_only_the_new_one(world: World) -> None:
     old = world.token("ana", "viewer", person="Ana", teams=("web",))
     made = rotated(world, "ana", overlap_s=3600)
@@ -37,7 +36,6 @@ def test_both_secrets_are_valid_for_the_overlap_and_then_only_the_new_one(world:
     assert opens(world, made["secret"])
 
 
-@pytest.mark.req("RUN-14")
 def test_without_an_overlap_the_old_secret_ends_at_once(world: World) -> None:
     old = world.token("ana", "viewer")
     made = rotated(world, "ana")
@@ -45,7 +43,6 @@ def test_without_an_overlap_the_old_secret_ends_at_once(world: World) -> None:
     assert (opens(world, old), opens(world, made["secret"])) == (False, True)
 
 
-@pytest.mark.req("RUN-14")
 def test_an_old_secret_can_be_ended_early_and_two_are_the_most(world: World) -> None:
     old = world.token("ana", "viewer")
     new = rotated(world, "ana", overlap_s=3600)["secret"]
@@ -58,7 +55,6 @@ def test_an_old_secret_can_be_ended_early_and_two_are_the_most(world: World) -> 
     rotated(world, "ana", overlap_s=60)
 
 
-@pytest.mark.req("RUN-14")
 def test_an_overlap_does_not_outlive_the_old_secrets_own_end(world: World) -> None:
     old = world.token("ana", "viewer", for_s=600)
     world.clock.advance(300)
@@ -69,7 +65,6 @@ def test_an_overlap_does_not_outlive_the_old_secrets_own_end(world: World) -> No
     assert not opens(world, made["secret"])  # made for as long as the old one was
 
 
-@pytest.mark.req("RUN-14")
 def test_an_invalid_rotation_is_refused_and_keeps_the_token(world: World) -> None:
     old = world.token("ana", "viewer")
     admin = world.client(Role.ADMIN)
@@ -81,7 +76,6 @@ def test_an_invalid_rotation_is_refused_and_keeps_the_token(world: World) -> Non
     assert opens(world, old)
 
 
-@pytest.mark.req("RUN-14")
 def test_an_expired_admin_is_none_the_last_living_one_cannot_be_revoked(world: World) -> None:
     world.token("brief", "admin", for_s=60)
     world.clock.advance(61)
@@ -90,7 +84,6 @@ def test_an_expired_admin_is_none_the_last_living_one_cannot_be_revoked(world: W
     assert "last admin token" in refused.text
 
 
-@pytest.mark.req("RUN-14")
 def test_an_expired_admin_token_does_not_keep_a_plane_from_making_its_first(world: World) -> None:
     world.store.transact("revoke", lambda tx: tx.tokens.revoke("admin"))
     world.store.transact(
@@ -104,7 +97,6 @@ def test_an_expired_admin_token_does_not_keep_a_plane_from_making_its_first(worl
     assert first_admin_token(world.plane.store, world.plane.settings, "fw_" + "x" * 40) is not None
 
 
-@pytest.mark.req("RUN-14")
 def test_a_rotation_is_attributed_and_its_secret_is_nowhere(world: World) -> None:
     world.token("ana", "viewer")
     secret = rotated(world, "ana", overlap_s=60)["secret"]
@@ -114,7 +106,6 @@ def test_a_rotation_is_attributed_and_its_secret_is_nowhere(world: World) -> Non
     assert secret not in str(entries) + str(world.store.read(lambda tx: tx.tokens.all()))
 
 
-@pytest.mark.req("RUN-14")
 @pytest.mark.parametrize(("method", "path"), [("DELETE", "/tokens/ana"), ("POST", "/tokens/ana/rotate")])
 def test_a_token_that_is_ended_at_once_takes_its_earlier_secret_along(world: World, method: str, path: str) -> None:
     old = world.token("ana", "viewer")
@@ -123,7 +114,6 @@ def test_a_token_that_is_ended_at_once_takes_its_earlier_secret_along(world: Wor
     assert (opens(world, old), opens(world, new)) == (False, False)
 
 
-@pytest.mark.req("RUN-14")
 def test_a_previous_secret_is_not_a_second_admin_token(world: World) -> None:
     rotated(world, "admin", overlap_s=60)
     assert world.client().delete("/tokens/admin").status_code == 409

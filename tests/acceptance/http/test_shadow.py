@@ -55,7 +55,6 @@ def kept(world: World) -> int:
     return world.store.transact("kept", write)
 
 
-@pytest.mark.req("ASC-19")
 def test_a_report_covers_the_retained_data_or_a_given_period(world: World) -> None:
     begun = kept(world)
     client = world.client()
@@ -70,7 +69,6 @@ def test_a_report_covers_the_retained_data_or_a_given_period(world: World) -> No
     assert (later["judged_s"], later["agreement"], later["since"]) == (3600, 1.0, since)
 
 
-@pytest.mark.req("ASC-19")
 def test_all_in_shadow_are_listed_by_name_page_by_page(world: World) -> None:
     kept(world)
     client = world.client()
@@ -81,7 +79,6 @@ def test_all_in_shadow_are_listed_by_name_page_by_page(world: World) -> None:
     assert rest["items"][0] == client.get("/services/web/shadow").json()
 
 
-@pytest.mark.req("ASC-19")
 def test_a_service_that_is_not_in_shadow_says_so_and_one_that_never_was_is_not_found(world: World) -> None:
     told = world.client().get("/services/db/shadow").json()
     assert (told["writer"], told["runs"], told["agreement"], told["latest"]) == (None, 0, None, None)

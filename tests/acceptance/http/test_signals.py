@@ -43,7 +43,6 @@ def push(world, *samples):
     return world.client(Role.INGEST).post("/signals", json={"samples": list(samples)})
 
 
-@pytest.mark.req("SIG-8")
 def test_pushed_samples_are_shown(fed):
     made = push(fed, sent(fed, sequence=1))
     assert (made.status_code, made.json()) == (202, {"accepted": 1})
@@ -52,7 +51,6 @@ def test_pushed_samples_are_shown(fed):
     assert push(fed, sent(fed, sequence=1)).status_code == 409
 
 
-@pytest.mark.req("SIG-4", "SIG-8")
 def test_a_refused_batch_names_each_wrong_sample_and_keeps_nothing(fed):
     refused = push(fed, sent(fed, sequence=1), sent(fed, value=-1), sent(fed, service="nobody"))
     assert refused.status_code == 409
@@ -61,7 +59,6 @@ def test_a_refused_batch_names_each_wrong_sample_and_keeps_nothing(fed):
     assert push(fed, sent(fed, sequence=1)).status_code == 202
 
 
-@pytest.mark.req("SIG-4")
 @pytest.mark.parametrize(
     "body",
     [
@@ -81,13 +78,11 @@ def test_an_invalid_batch_is_a_bad_request_with_a_reason(fed, body):
     assert "Traceback" not in made.text
 
 
-@pytest.mark.req("SIG-8", "SIG-9")
 def test_more_than_a_thousand_samples_are_no_batch(fed):
     made = push(fed, *[sent(fed)] * 1001)
     assert made.status_code in (400, 413), made.text
 
 
-@pytest.mark.req("SIG-8")
 def test_an_ingest_token_only_pushes_and_others_do_not_push(fed):
     assert fed.client(Role.INGEST).get("/services").status_code == 403
     assert fed.client(Role.VIEWER).post("/signals", json={"samples": [sent(fed)]}).status_code == 403
@@ -97,7 +92,6 @@ def series(text, name):
     return [line for line in text.splitlines() if line.startswith(name) and not line.startswith("#")]
 
 
-@pytest.mark.req("RUN-6")
 def test_metrics_cover_the_fleet_and_pushed_signals(fed):
     push(fed, sent(fed))
     push(fed, sent(fed, value=-1))
@@ -109,7 +103,6 @@ def test_metrics_cover_the_fleet_and_pushed_signals(fed):
     assert 'source="shop-1"' in refused
 
 
-@pytest.mark.req("SIG-4", "RUN-6", "SEC-1")
 @pytest.mark.parametrize("source", ["https://bot:hunter2@ci.example/x", "password:hunter2", "hunter2 with\nlines"])
 def test_no_metric_label_contains_a_sender_supplied_name(fed, source):
     assert push(fed, sent(fed, source=source, value=-1)).status_code == 409
@@ -140,7 +133,6 @@ def read(world, **query):
     return world.client().get("/signals", params=query)
 
 
-@pytest.mark.req("SIG-2", "SIG-3", "SIG-5")
 def test_signals_are_paged_and_missing_values_are_null(many):
     whole = read(many).json()
     assert (len(whole["items"]), whole["next"]) == (7, None)
@@ -157,7 +149,6 @@ def test_signals_are_paged_and_missing_values_are_null(many):
     assert [one for page in walked for one in page] == whole["items"]
 
 
-@pytest.mark.req("SIG-4")
 def test_a_cursor_that_was_changed_or_is_none_is_a_bad_request_and_one_of_another_snapshot_a_conflict(many, tmp_path):
     cursor = read(many, limit=3).json()["next"]
     for wrong in ("x", cursor[:-2], cursor + "A", "A" * 4096):
@@ -172,7 +163,6 @@ def test_a_cursor_that_was_changed_or_is_none_is_a_bad_request_and_one_of_anothe
     assert len(read(many).json()["items"]) == 6
 
 
-@pytest.mark.req("SIG-2", "SIG-9")
 def test_a_page_is_bounded_by_the_cap_and_a_deployment_tightens_it(many, tmp_path):
     assert read(many, limit=1000).status_code == 200
     for wrong in ("0", "1001", "-1", "1.0", "x", ""):

@@ -41,7 +41,6 @@ def answer(world: World, secret: str, approval: dict[str, Any], decision: str = 
     return world.client_of(secret).post("/approvals/grant", json=body)
 
 
-@pytest.mark.req("POL-18", "POL-7", "POL-17")
 def test_two_of_the_owning_team_grant_and_every_step_is_visible(two: World) -> None:
     approval = asked(two, "db")
     assert approval["needed"] == {"count": 2, "teams": ["dba"], "nobody": False}
@@ -65,7 +64,6 @@ def test_two_of_the_owning_team_grant_and_every_step_is_visible(two: World) -> N
     assert (again.status_code, again.json()["code"]) == (409, "already_decided")
 
 
-@pytest.mark.req("POL-18", "RUN-3", "RUN-14")
 def test_a_role_that_is_limited_to_a_group_changes_nothing_outside_it(two: World) -> None:
     client = two.client_of(two.token("ann", "operator:front", "approver:front", person="ann", teams=("shop", "dba")))
     assert client.get("/services").status_code == 200
@@ -92,7 +90,6 @@ def test_a_role_that_is_limited_to_a_group_changes_nothing_outside_it(two: World
     assert 'value="approved"' in page  # the answer itself is checked when it is sent
 
 
-@pytest.mark.req("RUN-14")
 @pytest.mark.parametrize(
     "body",
     [
@@ -110,7 +107,6 @@ def test_roles_and_teams_that_mean_nothing_make_no_token(two: World, body: dict[
     assert two.client().get("/tokens").json() == before
 
 
-@pytest.mark.req("RUN-14")
 def test_a_token_shows_its_teams(two: World) -> None:
     body = {"name": "fresh", "roles": ["approver:data"], "teams": ["dba", "dba"], "person": "ada"}
     made = two.client().post("/tokens", json=body).json()
@@ -118,7 +114,6 @@ def test_a_token_shows_its_teams(two: World) -> None:
     assert two.client().get("/tokens").json()["items"][0]["teams"] == ["dba"]
 
 
-@pytest.mark.req("POL-12")
 def test_several_freezes_coexist_and_each_shows_its_scope(two: World) -> None:
     client = two.client()
     client.post("/freeze", json={"on": True, "group": "front", "reason": "sale", "for_s": 7200})
@@ -139,7 +134,6 @@ def test_several_freezes_coexist_and_each_shows_its_scope(two: World) -> None:
     assert any(one.startswith("the freeze of group front by admin-person expired") for one in told)
 
 
-@pytest.mark.req("POL-12")
 def test_lifting_one_scope_leaves_the_others(two: World) -> None:
     client = two.client()
     client.post("/freeze", json={"on": True, "service": "db"})
@@ -156,7 +150,6 @@ def test_lifting_one_scope_leaves_the_others(two: World) -> None:
     assert client.post("/freeze", json={"on": False, "all": True}).json()["freezes"] == []
 
 
-@pytest.mark.req("POL-12")
 @pytest.mark.parametrize(
     ("scope", "status"),
     [
@@ -172,7 +165,6 @@ def test_a_freeze_of_an_unknown_scope_is_refused(two: World, scope: dict[str, st
     assert two.client().get("/freeze").json()["freezes"] == []
 
 
-@pytest.mark.req("POL-7")
 def test_expiry_runs_while_the_fleet_is_not_healthy(two: World) -> None:
     approval = asked(two, "db")
     two.substrate.failing = "the network is down"
@@ -181,7 +173,6 @@ def test_expiry_runs_while_the_fleet_is_not_healthy(two: World) -> None:
     assert two.client().get(f"/approvals/{approval['short_id']}").json()["status"] == "expired"
 
 
-@pytest.mark.req("POL-18")
 @pytest.mark.parametrize("person", ["Ada", "ada "])
 def test_another_spelling_of_a_name_makes_no_second_voter(two: World, person: str) -> None:
     two.token("ada", "approver", person="ada")

@@ -34,7 +34,6 @@ def over(world: World, times: int = 3, seconds: float = 16.0) -> None:
         watch.run_deploy_watch(world.plane)
 
 
-@pytest.mark.req("RUN-16", "DWH-1", "DWH-6")
 def test_a_watch_of_ones_own_ends_as_it_saw(world: World) -> None:
     begun = watch.watch_deploy(world.plane, "shop", "1.1", 30, poll_s=5, source="pipeline")
     assert begun.status is watch.WatchStatus.RUNNING
@@ -47,7 +46,6 @@ def test_a_watch_of_ones_own_ends_as_it_saw(world: World) -> None:
     assert listed["id"] == begun.id
 
 
-@pytest.mark.req("RUN-16", "DWH-4", "DWH-5")
 def test_a_custom_watch_uses_the_services_settings_and_version(tmp_path: Path) -> None:
     block = WatchBlock(window_s=600, poll_s=20, grace_s=60)
     shop = a_service("shop", process=True, version="1.1", watch=block)
@@ -64,7 +62,6 @@ def test_a_custom_watch_uses_the_services_settings_and_version(tmp_path: Path) -
         world.close()
 
 
-@pytest.mark.req("DWH-7", "RUN-5")
 def test_a_version_that_failed_is_in_quarantine_until_a_person_clears_it(world: World) -> None:
     watch.watch_deploy(world.plane, "shop", "1.1", 60, poll_s=5, on_fail="escalate")
     over(world, 1, 20.0)
@@ -80,7 +77,6 @@ def test_a_version_that_failed_is_in_quarantine_until_a_person_clears_it(world: 
     assert operator.post("/services/shop/quarantine/clear", json={"reason": "again"}).status_code == 404
 
 
-@pytest.mark.req("DWH-4")
 def test_a_later_watch_takes_the_place_of_a_running_one_visibly(world: World) -> None:
     first = watch.watch_deploy(world.plane, "shop", window_s=60)
     second = watch.watch_deploy(world.plane, "shop", window_s=60)

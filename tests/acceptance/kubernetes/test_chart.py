@@ -11,7 +11,7 @@ import pytest
 from tests.kubernetes_rig.cluster import CHART, ROOT, SCRIPT, render, until
 from tests.kubernetes_rig.image import load_plane_image
 
-pytestmark = [pytest.mark.needs("kubernetes"), pytest.mark.req("K8S-8")]
+pytestmark = pytest.mark.needs("kubernetes")
 POSTGRESQL = """\
 import sys
 from tests.postgresql import cluster
@@ -77,7 +77,6 @@ def test_the_example_scales_a_deployment(install, volume, kube):
 
 
 @pytest.mark.deep
-@pytest.mark.req("ACT-7")
 def test_the_plane_does_not_restart_itself(install, volume, kube):
     entry = {"name": "me", "kubernetes": kube.block("fw", cluster="in-cluster", context="in-cluster")}
     install(service=f"- {json.dumps(entry)}")

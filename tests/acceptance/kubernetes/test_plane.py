@@ -35,7 +35,6 @@ def hand_over(plane, mode):
     return plane.post("/services/web/handover", to=mode)
 
 
-@pytest.mark.req("AUT-18", "ASC-19", "K8S-6", "K8S-9", "K8S-10")
 def test_from_an_hpa_through_a_crash_and_a_rollback_and_back(proxy, plane, kube):
     kube.create(replicas=1, container=PROBED)
     kube.hpa(minimum=2)
@@ -86,7 +85,6 @@ def test_from_an_hpa_through_a_crash_and_a_rollback_and_back(proxy, plane, kube)
     assert plane.run("history", "web", "--limit", "200").out.count("handed over") == 2
 
 
-@pytest.mark.req("K8S-4", "K8S-5", "K8S-9", "SGP-12")
 def test_an_imported_hpa_scales_on_pod_metrics_and_says_what_blocks_it(proxy, plane, kube):
     kube.create(replicas=1, container={"resources": {"requests": {"cpu": "10m"}}})
     kube.hpa()
@@ -116,7 +114,6 @@ def test_an_imported_hpa_scales_on_pod_metrics_and_says_what_blocks_it(proxy, pl
     assert len(plane.items("/intents")) == 2
 
 
-@pytest.mark.req("K8S-9", "K8S-7")
 def test_a_discovered_registry_loads_and_leads_to_no_action(proxy, plane, kube):
     kube.create(replicas=2, wait=False)
     kube.create("db", 0, "StatefulSet", sidecar=True)
@@ -142,7 +139,6 @@ def test_a_discovered_registry_loads_and_leads_to_no_action(proxy, plane, kube):
     assert (kube.replicas(), kube.image()) == (2, V2)
 
 
-@pytest.mark.req("K8S-9", "K8S-5")
 def test_a_handover_keeps_the_count_and_ends_when_the_registry_changes(plane, kube):
     kube.create(replicas=1)
     entry = {"name": "web", "replicas": 1, "kubernetes": kube.block()}
@@ -179,7 +175,6 @@ def test_a_declared_image_replaces_a_failing_one_without_a_restart(plane, kube):
 
 
 @pytest.mark.deep
-@pytest.mark.req("K8S-9")
 def test_an_imported_cron_trigger_wakes_a_workload_from_zero(plane, kube):
     kube.create(replicas=0)
     hour = datetime.now(UTC).hour

@@ -12,7 +12,7 @@ from tests.acceptance.planes.active import ActivePlanes
 from tests.acceptance.planes.world import SLEEPS, eventually
 from tests.postgresql import pgbouncer
 
-pytestmark = [pytest.mark.needs("postgresql"), pytest.mark.req("RUN-1")]
+pytestmark = pytest.mark.needs("postgresql")
 
 
 def test_a_process_is_repaired_on_its_host_whichever_plane_owns_its_shard(make_hosts):

@@ -23,7 +23,6 @@ def free(seq: int, tx: Tx) -> None:
     tx.outbox.abandon(seq, "the slot is free again")
 
 
-@pytest.mark.req("POL-6", "RUN-1")
 @pytest.mark.needs("postgresql")
 def test_two_processes_that_race_for_the_last_slot_never_both_get_it(postgresql: Cluster) -> None:
     url = postgresql.url(postgresql.empty_database())

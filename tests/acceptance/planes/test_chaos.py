@@ -68,7 +68,6 @@ def cause_incidents(planes, affected, stop):
         affected.append(name)
 
 
-@pytest.mark.req("RUN-1", "CON-2")
 @pytest.mark.parametrize(
     ("size", "seconds", "settings"),
     [pytest.param(500, 0, {}, id="short"), pytest.param(10_000, 600, FULL, id="full", marks=pytest.mark.deep)],

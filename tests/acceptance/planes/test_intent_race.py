@@ -18,7 +18,6 @@ RACERS = 4
 ROUNDS = 400 if FULL else 40
 
 
-@pytest.mark.req("AUT-4", "AUT-20")
 @pytest.mark.needs("postgresql")
 def test_one_concurrent_revision_is_accepted_and_the_others_are_stale(postgresql: Cluster) -> None:
     url = postgresql.url(postgresql.empty_database())

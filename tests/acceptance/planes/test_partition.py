@@ -50,7 +50,6 @@ def of(hosts: Hosts, service: str) -> list[tuple[str, str]]:
     return [(kind, state) for kind, target, state in hosts.done() if target == service]
 
 
-@pytest.mark.req("RUN-1", "RUN-17", "OBS-2")
 @pytest.mark.parametrize("many", [2, 3])
 def test_a_partitioned_leader_is_replaced_takes_no_action_and_rejoins(make: Make, many: int) -> None:
     hosts, wires = make(many)

@@ -22,7 +22,6 @@ def leads(hosts: Hosts, plane: Running) -> bool:
     return bool(hosts.h1.ask("/status", plane)["controllers"]["fleet_reconciler"]["leads"])
 
 
-@pytest.mark.req("RUN-1", "RUN-17", "OBS-2")
 def test_the_leader_proposes_and_the_plane_of_the_host_executes(make_hosts: MakeHosts) -> None:
     hosts = make_hosts()
     first = hosts.h1.up(until="Console ")
@@ -60,7 +59,6 @@ def test_the_leader_proposes_and_the_plane_of_the_host_executes(make_hosts: Make
     assert [plane.ends(signal.SIGTERM) for plane in (second, first)] == [0, 0]
 
 
-@pytest.mark.req("RUN-1", "OBS-2")
 def test_a_killed_leader_is_replaced_and_its_processes_are_adopted_on_restart(make_hosts: MakeHosts) -> None:
     hosts = make_hosts(interval_s=60.0)  # leases must not live as long as two intervals
     hosts.both_up()
@@ -84,7 +82,6 @@ def test_a_killed_leader_is_replaced_and_its_processes_are_adopted_on_restart(ma
     assert hosts.leader() is hosts.h2
 
 
-@pytest.mark.req("RUN-1", "RUN-17", "PRO-11")
 def test_a_suspended_leader_resumes_with_a_stale_token_and_is_fenced(make_hosts: MakeHosts) -> None:
     """Stopped in the middle of an action, with another plane of the same host to take over its executor."""
     registry = f"version: 1\nservices:\n  - {{name: stubborn, process: {STUBBORN}}}\n"
@@ -117,7 +114,6 @@ def test_a_suspended_leader_resumes_with_a_stale_token_and_is_fenced(make_hosts:
     assert all(token > int(begun_under) for (token,) in tokens), tokens
 
 
-@pytest.mark.req("RUN-1", "RUN-15")
 def test_down_stops_only_the_local_services_and_the_leader_does_not_restart_them(make_hosts: MakeHosts) -> None:
     hosts = make_hosts()
     hosts.both_up()
@@ -131,7 +127,6 @@ def test_down_stops_only_the_local_services_and_the_leader_does_not_restart_them
     assert hosts.done()[2:] == [("stop_service", "far", "succeeded")]
 
 
-@pytest.mark.req("RUN-1")
 def test_a_plane_of_the_same_host_with_another_folder_is_refused(make_hosts: MakeHosts) -> None:
     """It would not find the processes of the first, and start all of them a second time."""
     hosts = make_hosts()

@@ -99,7 +99,6 @@ def reports_of(plane, action):
     return [report.body for report in reports if action in report.body["prepared"]]
 
 
-@pytest.mark.req("REC-7", "REC-10")
 def test_a_killed_replica_is_repaired_by_a_targeted_pass_of_its_service_alone(plane: Plane) -> None:
     mine: Mapping[str, Any] = {}
     for _ in range(3):  # a pass over everything that was due just then may have come first
@@ -120,7 +119,6 @@ def test_a_killed_replica_is_repaired_by_a_targeted_pass_of_its_service_alone(pl
     assert list(mine["targets"]) == ["web"]
 
 
-@pytest.mark.req("REC-7", "HLT-1")
 def test_without_a_reconciler_services_are_still_seen_and_nothing_is_done(tmp_path: Path) -> None:
     (tmp_path / "fleet.yml").write_text(REGISTRY.format(python=sys.executable))
     (tmp_path / "policy.yml").write_text(POLICY)

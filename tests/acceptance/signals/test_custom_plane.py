@@ -3,8 +3,6 @@
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.acceptance.cli.world import eventually, world_in
 
 SETTINGS = """\
@@ -23,7 +21,6 @@ services:
 """
 
 
-@pytest.mark.req("AUT-1", "RUN-16")
 def test_it_scales_heals_and_notifies_and_leaves_a_delegated_count_alone(tmp_path):
     for name, text in {"web.count": "1", "delegated.count": "8", "delegated.down": "", "notifications": ""}.items():
         (tmp_path / name).write_text(text)

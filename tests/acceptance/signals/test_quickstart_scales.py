@@ -105,7 +105,6 @@ def whole_chain(world: World, intent: dict[str, Any]) -> dict[str, Any]:
 
 
 @pytest.mark.needs("prometheus")
-@pytest.mark.req("AUT-2", "AUT-11", "AUT-20", "ASC-5", "ASC-6", "ASC-12", "CON-4", "CON-12", "ORC-5", "SGP-8")
 def test_a_burst_raises_the_scraped_worker_at_once_and_the_drain_lowers_it_though_planes_are_killed(
     world: World,
 ) -> None:
@@ -177,7 +176,6 @@ def health(world: World) -> Any:
             return json.load(error)
 
 
-@pytest.mark.req("SGP-3", "SGP-4", "HLT-2", "ASC-12")
 def test_under_a_source_that_fails_nothing_scales_restarts_go_on_and_the_plane_ends_cleanly(world: World) -> None:
     reason, over = "cannot be queried", threading.Event()
 

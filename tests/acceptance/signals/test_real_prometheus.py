@@ -69,7 +69,6 @@ def values(address: str, one: Definition, *services: str) -> dict[str, float | N
     return {name: reading.value if isinstance(reading, Sample) else None for name, reading in found.items()}
 
 
-@pytest.mark.req("SGP-3", "SGP-4", "SGP-7", "SGP-8")
 def test_one_query_answers_for_every_service_with_value_and_true_age(server: str, exporter: Exporter) -> None:
     exporter.values = {("jobs", "shop"): 120, ("jobs", "mail"): 0, ("cpu", "shop"): 0.75}
     total = definition("sum by (service) (jobs)", age_of="jobs")
@@ -94,7 +93,6 @@ def test_one_query_answers_for_every_service_with_value_and_true_age(server: str
     assert judged.fault is SampleFault.STALE
 
 
-@pytest.mark.req("SGP-4", "SGP-5")
 def test_what_is_no_number_or_about_nobody_is_no_data(server: str, exporter: Exporter) -> None:
     exporter.values = {("jobs", "shop"): float("nan"), ("jobs", "mail"): float("inf"), ("jobs", "ok"): 3}
     one = definition("jobs")
@@ -110,7 +108,6 @@ def test_what_is_no_number_or_about_nobody_is_no_data(server: str, exporter: Exp
     assert "400" in failed
 
 
-@pytest.mark.req("SGP-3")
 def test_a_server_that_is_down_or_hangs_is_bounded_and_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(adapter, "QUERY_S", 0.3)
     found, failed = ask("http://127.0.0.1:9", definition("jobs"), "shop")
@@ -126,7 +123,6 @@ def test_a_server_that_is_down_or_hangs_is_bounded_and_says_so(monkeypatch: pyte
     assert "did not respond" in failed
 
 
-@pytest.mark.req("SGP-3")
 def test_a_server_that_answers_a_byte_at_a_time_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(adapter, "QUERY_S", 0.5)
     ends = threading.Event()
@@ -170,7 +166,6 @@ POLICY = (
 )
 
 
-@pytest.mark.req("AUT-2", "SGP-2", "SGP-8", "ASC-5", "HLT-2", "CON-12")
 def test_a_fleet_of_processes_follows_the_load_up_and_down(tmp_path: Path, server: str, exporter: Exporter) -> None:
     exporter.values = {("jobs", "worker"): 50}
     (tmp_path / "fleet.yml").write_text(REGISTRY.format(python=sys.executable))
@@ -212,7 +207,6 @@ def test_a_fleet_of_processes_follows_the_load_up_and_down(tmp_path: Path, serve
         _end(plane)
 
 
-@pytest.mark.req("SGP-2", "SGP-5", "SGP-9", "RUN-6")
 def test_the_shipped_signals_need_nothing_but_the_address(tmp_path: Path, server: str, exporter: Exporter) -> None:
     settings = {"FLEET_DATA_DIR": str(tmp_path), "SCALING_PROMETHEUS_URL": server, "FLEET_WORKER_SERVICE": "worker"}
     (tmp_path / "fleet.yml").write_text("version: 1\nservices: []\n")
@@ -250,7 +244,6 @@ def _end(plane: Plane) -> None:
         os.kill(pid, signal.SIGKILL)
 
 
-@pytest.mark.req("SGP-8")
 def test_a_query_may_have_several_lines_and_comments(server: str, exporter: Exporter) -> None:
     exporter.values = {("jobs", "shop"): 12}
     jobs = {"kind": "queue", "aggregation": "fleet_total", "unit": "items", "by": "service", "age_of": "jobs"}
@@ -259,7 +252,6 @@ def test_a_query_may_have_several_lines_and_comments(server: str, exporter: Expo
     eventually(lambda: values(server, document.definitions["jobs"], "shop") == {"shop": 12})
 
 
-@pytest.mark.req("SGP-11")
 def test_a_series_that_ends_without_a_stale_marker_neither_dates_nor_adds(server, exporter):
     exporter.measured_s_ago = 40
     exporter.values = {("jobs", 'shop",pod="old'): 100}

@@ -7,8 +7,6 @@ import random
 from bisect import bisect_right
 from collections import Counter
 
-import pytest
-
 from tests.acceptance.cli.world import eventually
 from tests.acceptance.crash.depth import FULL, ON_BOTH_IN_FULL
 from tests.acceptance.storm.senders import Alert, Senders, alert, receiver
@@ -61,7 +59,6 @@ def killed_twice(stormy: Stormy, senders: Senders, bodies: int) -> None:
 
 
 @ON_BOTH_IN_FULL
-@pytest.mark.req("EVT-1", "EVT-2", "EVT-3", "POL-15", "POL-5")
 def test_nothing_acknowledged_is_lost_the_limits_hold_and_one_page_goes_out(stormy: Stormy) -> None:
     with receiver() as (port, pages):
         stormy.declare(SERVICES)

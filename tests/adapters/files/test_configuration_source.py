@@ -94,7 +94,6 @@ def test_without_a_change_refresh_says_so_and_the_snapshot_stays(world: World) -
     assert world.source.current() is before
 
 
-@pytest.mark.req("REC-14")
 def test_a_change_is_picked_up_by_the_next_refresh_and_reported_once(world: World) -> None:
     world.declare("web", "worker")
     assert world.source.refresh() is True
@@ -109,7 +108,6 @@ def test_a_snapshot_in_hand_never_changes(world: World) -> None:
     assert list(before.fleet.services) == ["web"]
 
 
-@pytest.mark.req("REC-2")
 def test_an_unreadable_registry_is_reported_with_the_last_good_fleet_beside_it(world: World) -> None:
     good = world.source.current().fleet
     world.spoil()
@@ -121,7 +119,6 @@ def test_an_unreadable_registry_is_reported_with_the_last_good_fleet_beside_it(w
     assert now.last_good_fleet.services == good.services
 
 
-@pytest.mark.req("REC-2")
 def test_the_error_ends_when_the_registry_can_be_read_again(world: World) -> None:
     world.spoil()
     world.source.refresh()
@@ -135,7 +132,6 @@ def test_a_policy_is_in_force_from_the_start(world: World) -> None:
     assert world.source.current().policy.digest.startswith("sha256:")
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_file_is_seen_without_a_refresh_and_gone_when_it_is_gone(world: World) -> None:
     assert world.source.freeze_file() == ""
     world.freeze()

@@ -70,7 +70,6 @@ def test_the_fleets_digest_is_that_of_the_files_bytes_and_moves_with_the_overrid
     assert files.current().fleet.services["web"].replicas == 3
 
 
-@pytest.mark.req("REC-2")
 def test_the_folders_override_layer_is_optional_and_may_be_taken_away(folder: Path) -> None:
     override = folder / "desired-state.yml"
     override.write_text("version: 1\nservices: [{name: web, desired: stopped}]\n")
@@ -83,14 +82,12 @@ def test_the_folders_override_layer_is_optional_and_may_be_taken_away(folder: Pa
     assert files.current().fleet.services["web"].wanted == 1
 
 
-@pytest.mark.req("REC-2")
 def test_an_explicit_override_file_must_exist(folder: Path) -> None:
     files = source(folder, override=folder / "layer.yml")
     assert files.current().fleet.error
     assert files.current().fleet.problems == (Problem("layer.yml", 0, "does not exist"),)
 
 
-@pytest.mark.req("REC-2")
 @pytest.mark.parametrize("text", ["services: [", "version: 1\nservices: {}\n", "", "\x00"])
 def test_an_override_that_cannot_be_read_is_never_passed_over(folder: Path, text: str) -> None:
     files = source(folder)
@@ -101,7 +98,6 @@ def test_an_override_that_cannot_be_read_is_never_passed_over(folder: Path, text
     assert list(files.current().last_good_fleet.services) == ["web"]
 
 
-@pytest.mark.req("REC-2")
 def test_a_missing_registry_is_an_error_at_the_first_start_only(folder: Path) -> None:
     files = source(folder)
     (folder / "fleet.yml").unlink()
@@ -134,7 +130,6 @@ def test_files_outside_the_folder_are_named_with_their_whole_path(
     assert fleet.services["web"].process.cwd == str(folder / "app")
 
 
-@pytest.mark.req("AUT-25")
 def test_a_scaling_block_that_goes_bad_holds_even_across_an_unreadable_file(folder: Path) -> None:
     registry = folder / "fleet.yml"
     registry.write_text("version: 1\nservices: [{name: web, scaling: {max: 3, signal: cpu, target: 5}}]\n")
@@ -148,7 +143,6 @@ def test_a_scaling_block_that_goes_bad_holds_even_across_an_unreadable_file(fold
 
 
 # ------------------------------------------------------------------------------------------------ reading again
-@pytest.mark.req("REC-14")
 def test_content_counts_and_times_of_files_do_not(folder: Path) -> None:
     registry = folder / "fleet.yml"
     files = source(folder)
@@ -175,7 +169,6 @@ def test_a_snapshot_says_when_it_was_taken(folder: Path) -> None:
     assert files.current().loaded_at >= START + 60_000_000
 
 
-@pytest.mark.req("REC-2", "REC-14")
 def test_the_first_half_of_a_file_is_not_taken_for_the_whole(folder: Path) -> None:
     registry = folder / "fleet.yml"
     whole = "version: 1\nservices:\n- name: web\n- name: worker\n- name: db\n"
@@ -186,7 +179,6 @@ def test_the_first_half_of_a_file_is_not_taken_for_the_whole(folder: Path) -> No
     assert list(files.current().fleet.services) == ["web", "worker", "db"]
 
 
-@pytest.mark.req("REC-14")
 def test_an_editor_replacing_a_file_is_not_a_removal(folder: Path) -> None:
     override = folder / "desired-state.yml"
     text = "version: 1\nservices: [{name: web, desired: stopped}]\n"
@@ -224,14 +216,12 @@ def test_concurrent_refreshes_report_a_change_once(folder: Path) -> None:
 
 
 # ------------------------------------------------------------------------------------------------ the policy
-@pytest.mark.req("POL-4", "POL-14")
 def test_without_a_policy_file_the_shipped_default_is_in_force_without_complaint(folder: Path) -> None:
     now = source(folder).current()
     assert now.policy is SHIPPED
     assert now.policy_problems == ()
 
 
-@pytest.mark.req("POL-14")
 def test_a_bad_policy_at_the_first_start_leaves_the_shipped_default_in_force(folder: Path) -> None:
     (folder / "policy.yml").write_text("version: 1\nrules:\n- {kind: restart_service, teir: auto}\n")
     now = source(folder).current()
@@ -240,7 +230,6 @@ def test_a_bad_policy_at_the_first_start_leaves_the_shipped_default_in_force(fol
     assert any("did you mean 'tier'" in one.reason for one in now.policy_problems)
 
 
-@pytest.mark.req("POL-14")
 @pytest.mark.parametrize("text", ["rules: [", POLICY.replace("auto", "atuo"), "", "\x00", "[]"])
 def test_a_policy_that_goes_bad_leaves_the_last_good_one_in_force(folder: Path, text: str) -> None:
     policy = folder / "policy.yml"
@@ -258,7 +247,6 @@ def test_a_policy_that_goes_bad_leaves_the_last_good_one_in_force(folder: Path, 
     assert files.current().policy_problems == ()
 
 
-@pytest.mark.req("POL-14")
 def test_a_policy_that_is_taken_away_while_running_stays_in_force_and_says_so(folder: Path) -> None:
     policy = folder / "policy.yml"
     policy.write_text(POLICY)
@@ -271,7 +259,6 @@ def test_a_policy_that_is_taken_away_while_running_stays_in_force_and_says_so(fo
     assert files.current().policy_problems == (Problem("policy.yml", 0, reason),)
 
 
-@pytest.mark.req("POL-14")
 def test_a_missing_explicit_policy_file_is_reported(folder: Path) -> None:
     now = source(folder, policy=folder / "mine.yml").current()
     assert now.policy is SHIPPED
@@ -327,7 +314,6 @@ def test_the_folders_policy_is_named_when_the_settings_chose_another(folder: Pat
 
 
 # ------------------------------------------------------------------------------------------------ FREEZE
-@pytest.mark.req("POL-12")
 def test_a_freeze_file_in_either_folder_freezes(folder: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
     data = tmp_path_factory.mktemp("data")
     files = ConfigurationFolder(
@@ -340,7 +326,6 @@ def test_a_freeze_file_in_either_folder_freezes(folder: Path, tmp_path_factory: 
     assert files.freeze_file() == ""
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_file_is_a_change_of_the_snapshot_too(folder: Path) -> None:
     files = source(folder)
     (folder / "FREEZE").mkdir()
@@ -351,13 +336,11 @@ def test_a_freeze_file_is_a_change_of_the_snapshot_too(folder: Path) -> None:
     assert files.current().freeze_file == ""
 
 
-@pytest.mark.req("POL-12")
 def test_a_link_that_leads_nowhere_freezes_as_well(folder: Path) -> None:
     (folder / "FREEZE").symlink_to(folder / "nowhere")
     assert source(folder).freeze_file() == str(folder / "FREEZE")
 
 
-@pytest.mark.req("POL-12")
 def test_a_folder_that_cannot_be_looked_into_counts_as_frozen(folder: Path) -> None:
     (folder / "data").write_text("no folder")
     files = ConfigurationFolder(
@@ -366,7 +349,6 @@ def test_a_folder_that_cannot_be_looked_into_counts_as_frozen(folder: Path) -> N
     assert "cannot be checked" in files.freeze_file()
 
 
-@pytest.mark.req("POL-12")
 def test_a_folder_that_vanishes_counts_as_frozen_and_one_that_never_was_does_not(folder: Path) -> None:
     data = folder / "data"
     files = ConfigurationFolder(FakeClock(), parsers=BUILT_IN, registry=folder / "fleet.yml", freeze_folders=(data,))

@@ -15,7 +15,6 @@ from fleetwarden.store.factory import open_store
 from fleetwarden.testing.system import FakeClock
 from tests.store.records import decide
 
-pytestmark = pytest.mark.req("RUN-8")
 REGISTRY = "version: 1\nservices: [{name: web}]\n"
 POLICY = """version: 1
 # about the web

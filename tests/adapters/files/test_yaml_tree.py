@@ -25,7 +25,6 @@ def refusal(text: str | bytes) -> Problem:
 
 
 # ------------------------------------------------------------------------------------------------ scalars
-@pytest.mark.req("REC-8")
 @pytest.mark.parametrize("word", ["off", "on", "yes", "no", "Off", "NO", "y", "n"])
 def test_bare_words_that_old_yaml_takes_for_true_or_false_stay_text(word: str) -> None:
     assert parse(f"desired: {word}", "fleet.yml").plain() == {"desired": word}
@@ -145,7 +144,6 @@ def test_aliases_cannot_reach_deeper_than_written_values() -> None:
 
 
 # ------------------------------------------------------------------------------------------------ refusals
-@pytest.mark.req("POL-14", "REC-8")
 @pytest.mark.parametrize(
     ("text", "line", "reason"),
     [

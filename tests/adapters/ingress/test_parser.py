@@ -24,7 +24,6 @@ def one(body: Any, **named: Any) -> FleetEvent:
     return event
 
 
-@pytest.mark.req("EVT-1")
 def test_an_alert_of_alertmanager() -> None:
     event = one(group(alert()))
     assert (event.source, event.severity, event.status, event.phase) == ("alertmanager", "critical", "firing", "firing")
@@ -33,7 +32,6 @@ def test_an_alert_of_alertmanager() -> None:
     assert event.summary == "ServiceDown of shop"
 
 
-@pytest.mark.req("EVT-1", "EVT-3")
 def test_each_alert_counts_for_itself_and_the_group_for_nothing() -> None:
     over = alert(status="resolved", endsAt="2027-03-01T10:05:00Z", fingerprint="ff")
     told = group(alert(), over, alert(endsAt="2027-03-01T10:04:00Z", fingerprint="ee"), status="resolved")
@@ -44,7 +42,6 @@ def test_each_alert_counts_for_itself_and_the_group_for_nothing() -> None:
     assert third.ends_at is None  # when it would end by itself is no end
 
 
-@pytest.mark.req("EVT-1")
 def test_without_a_fingerprint_the_labels_are_it() -> None:
     first, again = one(group(alert(fingerprint=None))), one(group(alert(fingerprint=None, status="resolved")))
     other = one(group(alert(fingerprint=None, labels={"instance": "b"})))
@@ -52,13 +49,11 @@ def test_without_a_fingerprint_the_labels_are_it() -> None:
     assert first.alert != other.alert
 
 
-@pytest.mark.req("EVT-3")
 def test_alerts_that_the_sender_left_out_are_recorded() -> None:
     assert one(group(alert(), truncatedAlerts=12)).truncated == 12
     assert one(group(alert(), truncatedAlerts="12")).truncated == 0
 
 
-@pytest.mark.req("EVT-1")
 @pytest.mark.parametrize(
     ("word", "severity"),
     [
@@ -88,14 +83,12 @@ def test_severity_words(word: str | None, severity: str) -> None:
     assert one(group(alert(labels={"severity": word}))).severity == severity
 
 
-@pytest.mark.req("EVT-1")
 def test_a_generic_body_has_a_severity_of_its_own_and_info_where_it_is_unknown() -> None:
     assert one({"severity": "error", "message": "x"}).severity == "error"
     assert one({"severity": "sev1", "message": "x"}).severity == "critical"
     assert one({"severity": "dreadful", "message": "x"}).severity == "info"
 
 
-@pytest.mark.req("EVT-5")
 @pytest.mark.parametrize(
     ("name", "summary", "class_"),
     [
@@ -117,7 +110,6 @@ def test_what_an_alert_is_about(name: str, summary: str, class_: str) -> None:
     assert one(group(alert(name, annotations={"summary": summary}))).class_ == class_
 
 
-@pytest.mark.req("EVT-5", "PLB-3")
 @pytest.mark.parametrize(
     ("name", "message", "class_"),
     [
@@ -136,13 +128,11 @@ def test_a_monitor_that_is_called_after_a_thing_is_not_about_pressure(name: str,
     assert one(beat | {"msg": ""}).class_ == class_
 
 
-@pytest.mark.req("EVT-1")
 def test_a_byte_order_mark_before_a_body_is_no_part_of_it() -> None:
     body = encoded(group(alert()))
     assert normalise(codecs.BOM_UTF8 + body) == normalise(body)
 
 
-@pytest.mark.req("EVT-5")
 @pytest.mark.parametrize(
     ("body", "status"),
     [
@@ -170,7 +160,6 @@ def test_notices_tests_and_no_data_are_notes_and_no_outages(body: Any, status: s
     assert (event.phase, event.class_, event.status) == (Phase.NOTE, EventClass.NONE, status)
 
 
-@pytest.mark.req("EVT-1")
 def test_a_heartbeat_of_uptime_kuma() -> None:
     down, up = one(heartbeat()), one(heartbeat(1, msg="200 - OK", ping=3))
     assert (down.source, down.severity, down.status, down.subject) == ("uptime-kuma", "critical", "down", "shop front")
@@ -179,7 +168,6 @@ def test_a_heartbeat_of_uptime_kuma() -> None:
     assert (up.starts_at, up.ends_at) == (None, down.starts_at)
 
 
-@pytest.mark.req("EVT-1")
 def test_uptime_kuma_may_send_a_form() -> None:
     form = b'--xx\r\nContent-Disposition: form-data; name="data"\r\n\r\n' + encoded(heartbeat()) + b"\r\n--xx--\r\n"
     [event] = normalise(form, content_type="multipart/form-data; boundary=xx")
@@ -188,7 +176,6 @@ def test_uptime_kuma_may_send_a_form() -> None:
         normalise(form.replace(b'"data"', b'"other"'), content_type="multipart/form-data; boundary=xx")
 
 
-@pytest.mark.req("EVT-1")
 def test_nothing_of_a_monitor_but_names_and_addresses_is_kept() -> None:
     monitor = {
         "id": 1,
@@ -204,7 +191,6 @@ def test_nothing_of_a_monitor_but_names_and_addresses_is_kept() -> None:
     assert event.labels["tag_team"] == "dba"
 
 
-@pytest.mark.req("EVT-1")
 def test_grafana_unified_and_old() -> None:
     event = one(unified(alert(valueString="[ value=1 ]"), message="**Firing**"))
     assert (event.source, event.status, event.class_) == ("grafana", "firing", EventClass.DOWN)
@@ -214,7 +200,6 @@ def test_grafana_unified_and_old() -> None:
     assert (over.phase, over.status) == (Phase.RESOLVED, "resolved")
 
 
-@pytest.mark.req("EVT-5")
 def test_a_reason_that_says_nothing_of_missing_data_changes_nothing() -> None:
     event = one(unified(alert(annotations={"grafana_state_reason": "Updated"})))
     assert (event.phase, event.class_) == (Phase.FIRING, EventClass.DOWN)
@@ -224,7 +209,6 @@ def test_a_reason_that_says_nothing_of_missing_data_changes_nothing() -> None:
     assert one(handmade).phase is Phase.FIRING
 
 
-@pytest.mark.req("EVT-1")
 def test_monitors_of_one_name_that_look_at_different_things_are_different_alerts() -> None:
     def told(status: int, **monitor: Any) -> FleetEvent:
         return one(heartbeat(status, monitor={"id": 1, "name": "health", **monitor}))
@@ -236,13 +220,11 @@ def test_monitors_of_one_name_that_look_at_different_things_are_different_alerts
     assert told(0, hostname="db", port=5432).alert != told(0, hostname="db", port=6379).alert
 
 
-@pytest.mark.req("EVT-1")
 def test_what_uptime_kuma_says_without_a_heartbeat_is_its_own() -> None:
     assert one({"heartbeat": None, "monitor": None, "msg": "My Testing"}).source == "uptime-kuma"
     assert one({"monitor": None, "msg": "My Testing"}).source == "generic"
 
 
-@pytest.mark.req("EVT-1")
 def test_portainer_is_told_by_its_names() -> None:
     assert one(group(alert(), externalURL="https://portainer.test")).source == "portainer"
     assert one(group(alert(labels={"portainer_endpoint": "3"}))).source == "portainer"
@@ -252,7 +234,6 @@ def test_portainer_is_told_by_its_names() -> None:
     assert one({"message": "stack is down"}, source="portainer").source == "portainer"
 
 
-@pytest.mark.req("EVT-1")
 def test_content_outranks_what_the_caller_calls_it() -> None:
     assert one(heartbeat(), source="alertmanager").source == "uptime-kuma"
     assert one(group(alert()), source="grafana").source == "alertmanager"
@@ -261,7 +242,6 @@ def test_content_outranks_what_the_caller_calls_it() -> None:
         one({"message": "x"}, source="../etc")
 
 
-@pytest.mark.req("EVT-3")
 def test_secrets_are_taken_out_wherever_they_stand() -> None:
     told = alert(
         labels={"token": "hunter2", "dbPassword": "hunter2", "team": "a"},
@@ -280,7 +260,6 @@ def test_secrets_are_taken_out_wherever_they_stand() -> None:
     assert one({"message": "x", "labels": {"auth": {"password": "hunter2"}}}).labels["auth"].count("hunter2") == 0
 
 
-@pytest.mark.req("EVT-1")
 @pytest.mark.parametrize(
     ("body", "why"),
     [
@@ -305,17 +284,14 @@ def test_what_cannot_be_read_is_refused_with_its_reason(body: bytes, why: str) -
         normalise(body)
 
 
-@pytest.mark.req("EVT-1")
 def test_brackets_in_texts_are_no_nesting() -> None:
     assert one({"message": "{" * 500}).summary.startswith("{")
 
 
-@pytest.mark.req("EVT-1")
 def test_a_notification_without_alerts_has_no_events() -> None:
     assert normalise(encoded(group())) == []
 
 
-@pytest.mark.req("EVT-3")
 def test_too_many_alerts_are_refused_whole_and_a_large_one_alone() -> None:
     with pytest.raises(Refused, match="10,001 alerts"):
         normalise(encoded(group(*[{}] * 10_001)))
@@ -349,14 +325,12 @@ def checked(body: bytes) -> None:
         assert all(char.isprintable() or category(char) == "Zs" or char in "\t\xad\u200c\u200d" for char in text)
 
 
-@pytest.mark.req("EVT-1")
 @settings(max_examples=150, deadline=None)
 @given(st.one_of(st.binary(max_size=80), JSON.map(encoded)))
 def test_anything_is_read_or_refused(body: bytes) -> None:
     checked(body)
 
 
-@pytest.mark.req("EVT-1")
 @settings(max_examples=150, deadline=None)
 @given(st.sampled_from(SHAPES), st.sampled_from(WORDS), JSON)
 def test_any_field_may_be_of_any_type(shape: Any, word: str, value: Any) -> None:
@@ -368,7 +342,6 @@ def test_any_field_may_be_of_any_type(shape: Any, word: str, value: Any) -> None
     checked(encoded(planted(shape)))
 
 
-@pytest.mark.req("EVT-1")
 def test_bodies_with_bytes_changed_cut_and_doubled_are_read_or_refused() -> None:
     chance = random.Random(20_270_301)
     bodies = [json.dumps(shape).encode() for shape in SHAPES]
@@ -390,7 +363,6 @@ def test_bodies_with_bytes_changed_cut_and_doubled_are_read_or_refused() -> None
         checked(bytes(body))
 
 
-@pytest.mark.req("EVT-1")
 @pytest.mark.parametrize(
     "told", ["9999-12-31T23:59:59-23:59", "9999-12-31T23:59:59Z", 9.9e13 + 1e13, 1e300, "0001-01-01T00:00:00Z"]
 )
@@ -402,7 +374,6 @@ def test_a_time_that_nobody_can_have_meant_is_no_time_and_every_other_can_be_sho
     assert rfc3339(kept) == "5000-01-01T00:00:00.000000Z"
 
 
-@pytest.mark.req("EVT-1")
 @pytest.mark.parametrize(
     "labels", [{**{f"a{number:03}": "v" for number in range(64)}, "zone": "x"}, {"query": "q" * 1024 + "x"}]
 )
@@ -419,7 +390,6 @@ def test_alerts_that_differ_only_in_what_is_cut_are_two(labels: dict[str, str]) 
     assert one({**down, "labels": labels}).alert != one({**down, "labels": others}).alert
 
 
-@pytest.mark.req("EVT-1")
 def test_of_too_many_labels_those_that_name_the_service_are_kept() -> None:
     told = alert(labels={f"a{number}": "v" for number in range(500)} | {"service": "web", "severity": "page"})
     event = one(group({**told, "labels": dict(sorted(told["labels"].items()))}))  # as Alertmanager sends them

@@ -93,7 +93,6 @@ def hook() -> Iterator[Hook]:
     server.server_close()
 
 
-@pytest.mark.req("PLB-5")
 def test_a_web_hook_gets_the_words_as_they_are_and_its_address_from_a_file(hook: Hook, tmp_path: Path) -> None:
     channel = AppriseChannel(tmp_path, no_plugin)
     (tmp_path / "hook.url").write_text(hook.url + "\n")
@@ -109,7 +108,6 @@ def test_a_web_hook_gets_the_words_as_they_are_and_its_address_from_a_file(hook:
         channel.send(target, MESSAGE)
 
 
-@pytest.mark.req("PLB-5")
 def test_mail_goes_out(tmp_path: Path) -> None:
     got: list[str] = []
     handler = type("Mail", (_Mail,), {"got": got})
@@ -127,7 +125,6 @@ def test_mail_goes_out(tmp_path: Path) -> None:
     assert "web is down" in mail
 
 
-@pytest.mark.req("PLB-5", "RUN-14")
 @pytest.mark.parametrize("what", ["refused", "nowhere", "no form"])
 def test_a_failure_says_why_and_never_where(
     hook: Hook, tmp_path: Path, capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture, what: str
@@ -147,7 +144,6 @@ def test_a_failure_says_why_and_never_where(
         assert "500" in str(caught.value)
 
 
-@pytest.mark.req("RUN-14")
 def test_words_of_the_library_are_not_taken_while_several_messages_are_on_their_way(hook: Hook, tmp_path: Path) -> None:
     hook.status = 500
     channel, target = AppriseChannel(tmp_path, no_plugin), Target(name="oncall", url=hook.url)
@@ -156,7 +152,6 @@ def test_words_of_the_library_are_not_taken_while_several_messages_are_on_their_
     assert (str(caught.value), other.detail("x1://elsewhere")) == ("oncall did not accept the message", "")
 
 
-@pytest.mark.req("PLB-5")
 def test_a_missing_library_is_reported_with_a_hint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert library_problem() == ""
     monkeypatch.setattr(apprise_channel, "_LIBRARY", "no_such_library_here")
@@ -184,7 +179,6 @@ class Hanging:
         return self.let.wait()
 
 
-@pytest.mark.req("PLB-5")
 def test_a_hung_target_times_out_without_blocking_other_targets() -> None:
     inner = Hanging()
     channel = DeadlineChannel(SystemClock(), inner, bound_s=0.01)
@@ -199,7 +193,6 @@ def test_a_hung_target_times_out_without_blocking_other_targets() -> None:
     inner.let.set()
 
 
-@pytest.mark.req("PLB-5")
 def test_a_hung_notifier_is_not_called_again_until_it_returns() -> None:
     inner = Hanging()
     notifier = DeadlineNotifier(SystemClock(), inner, bound_s=0.01)

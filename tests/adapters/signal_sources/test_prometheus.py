@@ -101,7 +101,6 @@ def fault(reading: Reading) -> SampleFault | None:
     return reading.fault if isinstance(reading, NoSample) else None
 
 
-@pytest.mark.req("SGP-4", "SGP-7")
 @pytest.mark.parametrize("when", ["+Inf", "-Inf", "NaN", "1e305", "soon"])
 @pytest.mark.parametrize("first", [True, False])
 def test_a_time_that_is_none_spoils_its_own_service_only(when: str, first: bool) -> None:
@@ -114,7 +113,6 @@ def test_a_time_that_is_none_spoils_its_own_service_only(when: str, first: bool)
     assert found["b"].value == 2
 
 
-@pytest.mark.req("SGP-4", "SGP-9")
 @pytest.mark.parametrize(("count", "told"), [(100, None), (101, SampleFault.TOO_MANY_SERIES)])
 def test_a_hundred_series_are_read_and_no_more(count: int, told: SampleFault | None) -> None:
     series = [value("", "1", instance=str(n)) for n in range(count)] + [at("", str(NOW))]
@@ -124,7 +122,6 @@ def test_a_hundred_series_are_read_and_no_more(count: int, told: SampleFault | N
     assert bool(why) == (told is not None)  # nothing was answered at all: health has to know
 
 
-@pytest.mark.req("SGP-4", "HLT-2")
 def test_nothing_but_warnings_is_a_source_that_failed() -> None:
     with answering([], ["remote read failed"]) as url:
         found, why = ask(url, definition(), "a")
@@ -132,7 +129,6 @@ def test_nothing_but_warnings_is_a_source_that_failed() -> None:
     assert "remote read failed" in why
 
 
-@pytest.mark.req("SGP-4")
 @pytest.mark.parametrize(("warning", "usable"), [("store down", False), ("PromQL info: might not be a counter", True)])
 def test_a_value_with_a_warning_is_no_data_and_one_with_advice_is(warning: str, usable: bool) -> None:
     with answering([value("a", "1"), at("a", str(NOW))], [warning]) as url:
@@ -147,7 +143,6 @@ def count(key: str, number: int) -> dict[str, Any]:
     return made
 
 
-@pytest.mark.req("SGP-10")
 @pytest.mark.parametrize(("scraped", "ready", "shrinks"), [(1, 3, False), (2, 3, False), (3, 3, True), (4, 3, True)])
 def test_an_average_of_fewer_series_than_ready_replicas_shrinks_nothing(
     scraped: int, ready: int, shrinks: bool
@@ -168,7 +163,6 @@ def test_an_average_of_fewer_series_than_ready_replicas_shrinks_nothing(
     assert not _is_partial(msgspec.structs.replace(sample, series=0), seen)  # nobody counted: pushed, or of one's own
 
 
-@pytest.mark.req("SGP-10")
 def test_series_of_several_versions_are_of_none_of_them() -> None:
     with answering([value("a", "1", version="1.0"), value("a", "2", version="1.1"), at("a", str(NOW))]) as url:
         found, _ = ask(url, definition(), "a")
@@ -176,7 +170,6 @@ def test_series_of_several_versions_are_of_none_of_them() -> None:
     assert found["a"].version not in ("", "1.0", "1.1")
 
 
-@pytest.mark.req("SGP-9", "SEC-1")
 @pytest.mark.parametrize("secret", ["hunter2\nsecond", "hunter2\x00", "hunter2é"])
 def test_a_secret_that_cannot_be_sent_is_not_told(tmp_path: Path, secret: str) -> None:
     (tmp_path / "token").write_text(secret, encoding="utf-8")
@@ -188,7 +181,6 @@ def test_a_secret_that_cannot_be_sent_is_not_told(tmp_path: Path, secret: str) -
     assert "token is not one line" in told
 
 
-@pytest.mark.req("SGP-3")
 def test_sources_that_hang_share_the_time_of_one_batch(monkeypatch: pytest.MonkeyPatch) -> None:
     """If they were queried in sequence, the second query would start only after the first had timed out."""
     monkeypatch.setattr(adapter, "QUERY_S", 2.0)
@@ -221,7 +213,6 @@ def test_sources_that_hang_share_the_time_of_one_batch(monkeypatch: pytest.Monke
     assert [bool(why) for _, why in found] == [True, True, False]
 
 
-@pytest.mark.req("SGP-3")
 def test_a_source_that_hangs_on_many_questions_keeps_no_other_one_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(adapter, "BATCH_S", 3.0)
     with socket.socket() as silent, answering([value("a", "1"), at("a", str(NOW))]) as url:
@@ -236,7 +227,6 @@ def test_a_source_that_hangs_on_many_questions_keeps_no_other_one_waiting(monkey
     assert [isinstance(answer, Sample) for answer in answers.values()] == [True], why
 
 
-@pytest.mark.req("SGP-3")
 @pytest.mark.parametrize(("among", "slots", "queries"), [(1, 4, 64), (2, 2, 32), (4, 1, 16), (9, 1, 16)])
 def test_sources_share_what_a_process_may_ask(among: int, slots: int, queries: int) -> None:
     with socket.socket() as silent:
@@ -250,7 +240,6 @@ def test_sources_share_what_a_process_may_ask(among: int, slots: int, queries: i
         source.close()
 
 
-@pytest.mark.req("SGP-3")
 def test_threads_of_a_source_that_is_closed_end() -> None:
     asked = QueryWorkers("closing")
     assert [entry.result() for entry in asked.ask([lambda: 1, lambda: 2])] == [1, 2]
@@ -262,7 +251,6 @@ def test_threads_of_a_source_that_is_closed_end() -> None:
     assert not any(thread.is_alive() for thread in threads)
 
 
-@pytest.mark.req("SGP-3")
 def test_a_thread_that_waits_keeps_no_answer_alive() -> None:
     class Answer:
         """Something large."""
@@ -284,7 +272,6 @@ def test_a_thread_that_waits_keeps_no_answer_alive() -> None:
         asked.close()
 
 
-@pytest.mark.req("ASC-17", "SGP-3")
 @pytest.mark.parametrize("services", [33, 64, 100, 128])
 def test_of_many_queries_all_signals_of_a_service_meet_in_some_batch(
     services: int, monkeypatch: pytest.MonkeyPatch
@@ -310,7 +297,6 @@ def test_of_many_queries_all_signals_of_a_service_meet_in_some_batch(
     assert len(met) == services
 
 
-@pytest.mark.req("SIG-4", "SGP-4")
 def test_a_negative_series_does_not_hide_in_a_sum() -> None:
     with answering([value("a", "100", instance="1"), value("a", "-99", instance="2"), at("a", str(NOW))]) as url:
         found, _ = ask(url, definition(), "a")
@@ -318,7 +304,6 @@ def test_a_negative_series_does_not_hide_in_a_sum() -> None:
     assert fault(judged) is SampleFault.NEGATIVE
 
 
-@pytest.mark.req("SGP-11")
 @pytest.mark.parametrize("partial", [True, False])
 def test_a_partial_response_of_victoriametrics_is_no_data(partial):
     with answering([value("a", "1"), at("a", str(NOW))], isPartial=partial) as url:

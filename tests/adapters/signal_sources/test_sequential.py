@@ -86,7 +86,6 @@ class Nameless:
         return {}
 
 
-@pytest.mark.req("SGP-6")
 @pytest.mark.parametrize(
     ("given", "said"),
     [
@@ -109,7 +108,6 @@ def test_what_cannot_be_read_safely_is_refused_before_it_is_ever_asked(given: An
     assert getattr(given, "asked", []) == []
 
 
-@pytest.mark.req("SGP-6", "SGP-2")
 def test_a_trusted_one_is_read_pair_by_pair_and_drives_a_tick(tmp_path: Path) -> None:
     (tmp_path / "fleet.yml").write_text(
         "version: 1\nservices: [{name: web, scaling: {min: 1, max: 6, signal: q, target: 1, scale_up_step: 9}}]\n"
@@ -132,7 +130,6 @@ def test_a_trusted_one_is_read_pair_by_pair_and_drives_a_tick(tmp_path: Path) ->
         plane.stop()
 
 
-@pytest.mark.req("SGP-6")
 def test_one_pair_that_breaks_spoils_no_other_and_all_of_them_are_a_failed_source() -> None:
     gauge = Gauge(broken=("b",))
     provider = SequentialProvider(gauge, lambda: gauge.clock)
@@ -144,7 +141,6 @@ def test_one_pair_that_breaks_spoils_no_other_and_all_of_them_are_a_failed_sourc
     assert provider.signal_values([], NOW) == {}
 
 
-@pytest.mark.req("SGP-6", "SGP-3")
 def test_a_slow_one_ends_with_its_batch_and_those_that_were_left_come_first_next() -> None:
     gauge = Gauge(takes=BATCH_S / 2)
     provider = SequentialProvider(gauge, lambda: gauge.clock)
@@ -165,14 +161,12 @@ class Garbage(Gauge):
         return 4.0 if pair.service == "a" else super().signal_value(pair, at)
 
 
-@pytest.mark.req("SGP-6", "SGP-1")
 def test_what_is_no_reading_is_no_data() -> None:
     gauge = Garbage()
     found = SequentialProvider(gauge, lambda: gauge.clock).signal_values(pairs("a", "b"), NOW)
     assert [fault(entry) for entry in found.values()] == [signals.SampleFault.SOURCE_FAILED, None]
 
 
-@pytest.mark.req("SGP-6")
 def test_one_that_answers_in_bulk_is_taken_as_it_is() -> None:
     fake = FakeSignals()
     assert as_provider(fake, lambda: 0.0) is fake

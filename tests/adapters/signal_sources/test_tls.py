@@ -143,7 +143,6 @@ def why(reading: Reading) -> str:
     return reading.reason
 
 
-@pytest.mark.req("SGP-8")
 def test_only_a_server_of_the_declared_authority_is_believed(server: Server, keys: Path) -> None:
     trusting = PrometheusSource(SourceSpec(name="main", url=server.url, ca_file="server.pem"), keys)
     reading = ask(trusting)
@@ -158,7 +157,6 @@ def test_only_a_server_of_the_declared_authority_is_believed(server: Server, key
     trusting.close()
 
 
-@pytest.mark.req("SGP-8", "SGP-9")
 def test_basic_and_bearer_secrets_are_read_anew_when_their_file_changes(server: Server, keys: Path) -> None:
     secret = keys / "secret.txt"
     base = SourceSpec(name="main", url=server.url, ca_file="server.pem")
@@ -180,7 +178,6 @@ def test_basic_and_bearer_secrets_are_read_anew_when_their_file_changes(server: 
     bearer.close()
 
 
-@pytest.mark.req("SGP-8")
 def test_a_client_shows_its_certificate_and_an_exchanged_one_is_used(keys: Path, tmp_path: Path) -> None:
     server = Server(keys, clients="client")
     for name, wanted in (("mine.pem", "stranger.pem"), ("mine.key", "stranger.key"), ("ca.pem", "server.pem")):

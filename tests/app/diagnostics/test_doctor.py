@@ -42,7 +42,6 @@ def with_store(folder: Path) -> None:
     Offline(settings).close()
 
 
-@pytest.mark.req("RUN-11")
 def test_before_the_first_start_there_are_no_findings_and_nothing_is_created(folder: Path) -> None:
     found = examined(folder)
     assert not [message for rows in found.values() for level, message in rows if level == "error"]
@@ -50,13 +49,11 @@ def test_before_the_first_start_there_are_no_findings_and_nothing_is_created(fol
     assert not (folder / "data").exists()
 
 
-@pytest.mark.req("RUN-11")
 def test_a_selected_playbook_that_is_not_installed_is_a_finding(folder: Path) -> None:
     [(level, message)] = examined(folder, FLEET_PLAYBOOKS="nobody-brings-this")["playbooks"]
     assert (level, "FLEET_PLAYBOOKS" in message, "nobody-brings-this" in message) == ("error", True, True)
 
 
-@pytest.mark.req("RUN-11")
 def test_every_problem_of_the_settings_is_a_finding(folder: Path) -> None:
     (folder / ".env").write_text("FLEET_HTTP_PORT=port\nFLEET_RECONCILR=1\n")
     found = examined(folder)
@@ -64,7 +61,6 @@ def test_every_problem_of_the_settings_is_a_finding(folder: Path) -> None:
     assert list(found) == ["settings"]
 
 
-@pytest.mark.req("RUN-11")
 def test_an_unreadable_registry_and_a_freeze_file_are_reported(folder: Path) -> None:
     (folder / "fleet.yml").write_text("version: [")
     (folder / "FREEZE").write_text("")
@@ -74,7 +70,6 @@ def test_an_unreadable_registry_and_a_freeze_file_are_reported(folder: Path) -> 
     assert found["freeze"][0][0] == "warning"
 
 
-@pytest.mark.req("RUN-11")
 def test_files_readable_by_others_are_reported(folder: Path) -> None:
     with_store(folder)
     settings = load_settings(folder, {})
@@ -85,7 +80,6 @@ def test_files_readable_by_others_are_reported(folder: Path) -> None:
     assert [message.split(" can be")[0] for message in messages] == [str(folder / "data"), str(token_file(settings))]
 
 
-@pytest.mark.req("RUN-11")
 def test_low_disk_space_is_reported(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with_store(folder)
     usage = shutil.disk_usage(folder)
@@ -95,7 +89,6 @@ def test_low_disk_space_is_reported(folder: Path, monkeypatch: pytest.MonkeyPatc
         assert examined(folder)["disk"][0][0] == level
 
 
-@pytest.mark.req("RUN-11")
 def test_a_closed_store_is_inspected_and_a_locked_one_is_not_opened(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -115,7 +108,6 @@ def test_a_closed_store_is_inspected_and_a_locked_one_is_not_opened(
     assert "holds the data folder" in found["plane"][0][1]
 
 
-@pytest.mark.req("RUN-11", "RUN-13")
 @pytest.mark.parametrize(("revision", "level"), [("0001", "warning"), ("9999", "error")])
 def test_a_different_schema_is_reported_and_not_migrated(folder: Path, revision: str, level: str) -> None:
     with_store(folder)
@@ -131,7 +123,6 @@ def test_a_different_schema_is_reported_and_not_migrated(folder: Path, revision:
     connection.close()
 
 
-@pytest.mark.req("RUN-11")
 def test_an_unreachable_server_is_reported_without_its_password(folder: Path) -> None:
     url = "postgresql://fleet:canary-secret@127.0.0.1:1/fleet"
     found = examined(folder, FLEET_STORE_URL=url)
@@ -146,7 +137,6 @@ MOUNTS = """\
 """
 
 
-@pytest.mark.req("RUN-17")
 def test_sqlite_on_a_network_file_system_is_refused_at_start_and_reported(
     folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -161,13 +151,11 @@ def test_sqlite_on_a_network_file_system_is_refused_at_start_and_reported(
     open_store(str(folder / "local" / "fleetwarden.db"), FakeClock()).close()
 
 
-@pytest.mark.req("RUN-17")
 def test_nothing_is_refused_without_mount_information(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lock, "MOUNTS", tmp_path / "none")
     assert lock.network_file_system(tmp_path) == ""
 
 
-@pytest.mark.req("RUN-11", "SGP-8")
 def test_a_rejected_signals_file_is_a_finding_and_a_good_one_is_counted(folder: Path) -> None:
     assert "signals" not in examined(folder)
     text = "signals:\n  waiting: {source: pushed, kind: queue, aggregation: fleet_total, unit: jobs}\n"
@@ -180,7 +168,6 @@ def test_a_rejected_signals_file_is_a_finding_and_a_good_one_is_counted(folder: 
     assert len(messages) >= 2
 
 
-@pytest.mark.req("RUN-11", "RUN-14")
 def test_a_rejected_events_file_is_a_finding_and_a_good_one_is_counted(folder: Path) -> None:
     assert "events" not in examined(folder)
     (folder / "events.yml").write_text("sources: {main: {kind: alertmanager}}")

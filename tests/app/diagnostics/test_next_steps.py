@@ -75,7 +75,6 @@ def world(tmp_path: Path) -> Iterator[World]:
     made.plane.stop()
 
 
-@pytest.mark.req("DWH-7", "RUN-5")
 def test_a_pending_restart_hides_neither_the_rollback_nor_the_quarantine(world: World) -> None:
     world.up(VERSIONED % "1.0")
     world.run(8)
@@ -90,7 +89,6 @@ def test_a_pending_restart_hides_neither_the_rollback_nor_the_quarantine(world: 
     assert "also waits for approval: restart_service (fleetwarden approvals show A-" in notes
 
 
-@pytest.mark.req("RUN-5")
 def test_explain_does_not_offer_the_grant_of_a_stop_as_the_way_to_a_restart(world: World) -> None:
     world.up("{name: web, replicas: 2}")
     world.fake.crash("web", 0)
@@ -101,7 +99,6 @@ def test_explain_does_not_offer_the_grant_of_a_stop_as_the_way_to_a_restart(worl
     assert world.web()["notes"] == ["web: A-2 also waits for approval: stop_service (fleetwarden approvals show A-2)"]
 
 
-@pytest.mark.req("RUN-5")
 @pytest.mark.parametrize("measured_again", [True, False])
 def test_a_pending_scale_approval_is_reported_at_every_tick(world: World, measured_again: bool) -> None:
     world.up(SCALED, FLEET_AUTOSCALER="1")
@@ -115,14 +112,12 @@ def test_a_pending_scale_approval_is_reported_at_every_tick(world: World, measur
     assert formatting.last_action(world.web()).startswith("scaled 1→3, ")
 
 
-@pytest.mark.req("RUN-5", "RUN-11")
 def test_explain_and_doctor_say_that_the_autoscaler_is_off(world: World) -> None:
     world.up(SCALED)
     assert "the autoscaler is off (FLEET_AUTOSCALER=1)" in world.explained()["notes"][0]
     assert world.findings() == ["web has a scaling block, but the autoscaler is off"]
 
 
-@pytest.mark.req("RUN-11")
 def test_doctor_reports_a_service_without_samples_until_they_arrive(world: World) -> None:
     world.up(SCALED, FLEET_AUTOSCALER="1")
     world.run(2)
@@ -133,7 +128,6 @@ def test_doctor_reports_a_service_without_samples_until_they_arrive(world: World
     assert world.findings() == []
 
 
-@pytest.mark.req("RUN-11")
 def test_doctor_names_a_few_services_that_are_down_and_counts_the_rest(world: World) -> None:
     world.up(*(f"{{name: s{number}}}" for number in range(10)))  # the blast radius lets three start
     reported = world.findings()

@@ -87,7 +87,6 @@ def test_a_start_in_milliseconds_names_the_same_outage(blind):
     assert not any(event.open for event in blind.plane.store.read(lambda tx: tx.events.list(Page())))
 
 
-@pytest.mark.req("EVT-3")
 def test_one_bad_alert_does_not_lose_its_batch(blind):
     response = send(
         blind, alert(blind, "A", note="\ud83d cut, \U0001f600 whole, \\ud83d text"), None, alert(blind, "B")

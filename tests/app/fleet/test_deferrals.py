@@ -48,7 +48,6 @@ def world(tmp_path: Path) -> Iterator[World]:
     made.plane.stop()
 
 
-@pytest.mark.req("REC-6", "ORC-3")
 def test_status_and_explain_report_a_backoff_its_end_and_how_to_clear_it(world: World) -> None:
     world.fake._deliver = lambda _: Delivery(answer=Answer.REFUSED)
     world.fake.crash("db", 0)
@@ -66,7 +65,6 @@ def test_status_and_explain_report_a_backoff_its_end_and_how_to_clear_it(world: 
     ]
 
 
-@pytest.mark.req("REC-11", "ORC-3")
 def test_status_and_explain_name_what_a_service_waits_for(world: World) -> None:
     world.fake._deliver = lambda _: Delivery(answer=Answer.REFUSED)
     for name in ("db", "web"):
@@ -81,7 +79,6 @@ def test_status_and_explain_name_what_a_service_waits_for(world: World) -> None:
     assert "failed once" in world.plane.explaining.explain(local_admin(), "db")["reason"]
 
 
-@pytest.mark.req("HLT-2", "HLT-1")
 def test_injected_health_can_block_all_actions(tmp_path: Path) -> None:
     statuses = [HealthStatus.DEGRADED]
 
@@ -107,7 +104,6 @@ def test_injected_health_can_block_all_actions(tmp_path: Path) -> None:
     assert made.fake.instances("db") == {0: True}
 
 
-@pytest.mark.req("HLT-1")
 def test_a_slow_observer_degrades_the_plane_until_it_recovers(world: World) -> None:
     world.fake._at = lambda point: world.clock.advance(SLOW_MIN_S + 2) if point == "observe" else None
     world.plane.tick("fleet_reconciler")
@@ -122,7 +118,6 @@ def test_a_slow_observer_degrades_the_plane_until_it_recovers(world: World) -> N
     assert world.plane.fleet.health()[1]
 
 
-@pytest.mark.req("HLT-1", "REC-4")
 def test_a_slow_pass_with_fast_observers_is_reported_and_blocks_nothing(world: World) -> None:
     """The pass has finished and its evidence has its own age limits, so the next repair is not delayed."""
     run = world.plane.reconciler.run
@@ -144,7 +139,6 @@ def test_a_slow_pass_with_fast_observers_is_reported_and_blocks_nothing(world: W
     assert world.fake.instances("db") == {0: True}
 
 
-@pytest.mark.req("HLT-1")
 def test_an_overdue_pass_makes_the_plane_degraded(world: World) -> None:
     world.round()
     world.clock.advance(31)

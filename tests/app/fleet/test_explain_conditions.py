@@ -8,7 +8,6 @@ from fleetwarden.app.fleet.explain import _scaling_would_change
 from tests.controllers.scaling import scaled
 
 
-@pytest.mark.req("ASC-12")
 @pytest.mark.parametrize(
     ("streak", "samples", "told"),
     [

@@ -27,7 +27,6 @@ def limits(**fields: Any) -> dict[str, Any]:
     return {item["limit"]: item["numbers"] for item in _scaling_limits(service(**fields))}
 
 
-@pytest.mark.req("ASC-12", "ASC-15")
 def test_with_behavior_its_own_rates_windows_and_tolerances_are_the_limits() -> None:
     found = limits(behavior={"scaleDown": {"policies": [{"type": "Percent", "value": 10, "periodSeconds": 60}]}})
     assert "samples" not in found
@@ -37,14 +36,12 @@ def test_with_behavior_its_own_rates_windows_and_tolerances_are_the_limits() -> 
     assert limits(behavior={"scaleDown": {"selectPolicy": "Disabled"}})["rates"]["down"] == "none"
 
 
-@pytest.mark.req("ASC-12", "ASC-13")
 def test_percent_steps_and_the_stabilization_window_are_shown() -> None:
     found = limits(scale_up_step="50%", stabilization_window_s=90)
     assert found["step"] == {"up": "50%", "down": 1}
     assert found["window"] == {"up_s": 90, "down_s": 90}
 
 
-@pytest.mark.req("ASC-12")
 def test_at_a_bound_it_is_the_bound_that_would_have_to_change() -> None:
     result: dict[str, Any] = {
         "scaling": {"code": "at_max", "until": None, "streak": "", "samples": 0},
@@ -55,7 +52,6 @@ def test_at_a_bound_it_is_the_bound_that_would_have_to_change() -> None:
     assert "10%" in _scaling_would_change(result, service(behavior={}))[0]
 
 
-@pytest.mark.req("ORC-4")
 @pytest.mark.parametrize("fields", [{"depends_on": ["db"]}, {"rollback": "later"}])
 def test_a_key_without_effect_is_refused_with_file_and_line(fields: dict[str, Any]) -> None:
     found = Findings()
@@ -66,7 +62,6 @@ def test_a_key_without_effect_is_refused_with_file_and_line(fields: dict[str, An
     assert read_unit(Findings(), located({"rollback": "manual"}, "fleet.yml", 7)) is not None
 
 
-@pytest.mark.req("POL-3")
 def test_policy_check_lists_the_services_that_it_could_not_check(tmp_path: Path) -> None:
     policy, fleet = tmp_path / "policy.yml", tmp_path / "fleet.yml"
     policy.write_text("version: 1\noptions: {watch_scale_down: true}\n")

@@ -34,13 +34,11 @@ def logs(*, here: bool = True, source: bool = True) -> ReplicaLogs:
     return ReplicaLogs(cast(Any, files), CaptureCollector({"process": Written()} if source else {}), cast(Any, shared))
 
 
-@pytest.mark.req("RUN-5")
 def test_lines_are_redacted() -> None:
     [replica] = cast(Any, logs().of(local_admin(), "web"))["instances"]
     assert (replica["id"], replica["lines"][0], "abcdef" in replica["lines"][1]) == ("0", "up", False)
 
 
-@pytest.mark.req("RUN-5")
 def test_unavailable_logs_are_refused_with_the_reason() -> None:
     with pytest.raises(NotFound, match="no service 'nobody'"):
         logs().of(local_admin(), "nobody")

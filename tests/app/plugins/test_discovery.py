@@ -75,7 +75,6 @@ def install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Install
     sys.modules.pop("acme_fleet_parts", None)
 
 
-@pytest.mark.req("ACT-5")
 def test_an_installed_notifier_receives_its_routed_messages(install: Install, tmp_path: Path) -> None:
     install("[fleetwarden.notifiers]\npagers = acme_fleet_parts:Pager\nempty = acme_fleet_parts:Nothing\n")
     channel = AppriseChannel(tmp_path, discovery.notifier)
@@ -88,7 +87,6 @@ def test_an_installed_notifier_receives_its_routed_messages(install: Install, tm
         discovery.notifier("other")
 
 
-@pytest.mark.req("ACT-5")
 def test_an_installed_observer_is_used_and_a_broken_one_is_reported(install: Install) -> None:
     install("[fleetwarden.observers]\nportal = acme_fleet_parts:substrate\nother = acme_fleet_parts:broken\n")
     put, warnings = discovery.with_installed(Injected(), ())
@@ -103,7 +101,6 @@ def test_an_installed_observer_is_used_and_a_broken_one_is_reported(install: Ins
     assert discovery.with_installed(injected, ())[0].observers == injected.observers[:1]
 
 
-@pytest.mark.req("ACT-5")
 def test_an_installed_actuator_acts_only_if_selected(install: Install, tmp_path: Path) -> None:
     (tmp_path / "fleet").mkdir()
     with pytest.raises(Misconfigured, match="'portal' is not a known actuator"):
@@ -118,7 +115,6 @@ def test_an_installed_actuator_acts_only_if_selected(install: Install, tmp_path:
         discovery.with_installed(Injected(), ("other",))
 
 
-@pytest.mark.req("ACT-5")
 def test_an_installed_signal_provider_is_used_if_selected(install: Install) -> None:
     install("[fleetwarden.signal_providers]\nmeter = acme_fleet_parts:Nothing\n")
     assert discovery.signal_provider(None) is None
@@ -127,7 +123,6 @@ def test_an_installed_signal_provider_is_used_if_selected(install: Install) -> N
         discovery.signal_provider("other")
 
 
-@pytest.mark.req("ACT-5", "RUN-16")
 def test_an_installed_playbook_runs_if_selected(install: Install, tmp_path: Path) -> None:
     (tmp_path / "fleet").mkdir()
     points = "".join(f"{name} = acme_fleet_parts:{name}\n" for name in ("tells", "thinks", "wrong", "Nothing"))

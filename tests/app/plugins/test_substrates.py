@@ -15,8 +15,6 @@ from fleetwarden.testing import FakeClock
 from tests.acceptance.cli.world import AUTO
 from tests.adapters.substrates.orchestrator import Orchestrator, Workload
 
-pytestmark = pytest.mark.req("ACT-5")
-
 
 @pytest.fixture
 def orchestrator(tmp_path, monkeypatch):
@@ -55,7 +53,6 @@ def run(plane, after_s=1):
     return plane.fleet.service(local_admin(), "web")
 
 
-@pytest.mark.req("REC-11")
 def test_a_replica_is_repaired_by_id_only_after_self_healing_has_failed(start, orchestrator):
     plane = start()
     orchestrator.workloads["web"].replace("ns/pod-1", status=InstanceStatus.DOWN)
@@ -99,7 +96,6 @@ def test_only_declared_fields_can_drift(start, orchestrator, fields, drift):
     assert (len(run(plane)["foreign"]), orchestrator.calls) == (drift, [])
 
 
-@pytest.mark.req("ACT-2")
 def test_broken_plug_ins_and_a_missing_client_library_are_warnings(start, monkeypatch):
     monkeypatch.setattr(engine, "find_spec", lambda name: None)
     plane = start(actuator="orchestrator,docker")

@@ -40,7 +40,6 @@ def refused(folder: Path, env: str = "", **environ: str) -> str:
     return str(caught.value)
 
 
-@pytest.mark.req("RUN-14")
 @pytest.mark.parametrize("name", sorted(SECRETS))
 def test_every_secret_can_come_from_a_file(folder: Path, name: str) -> None:
     value = VALUES.get(name, CANARY)
@@ -51,7 +50,6 @@ def test_every_secret_can_come_from_a_file(folder: Path, name: str) -> None:
     assert CANARY not in repr(settings) + str(settings.warnings) + str(settings.sources)
 
 
-@pytest.mark.req("RUN-14")
 def test_a_secret_and_its_file_are_mutually_exclusive_and_the_environment_wins(folder: Path) -> None:
     (folder / "secret").write_text(CANARY)
     both = "FLEET_TOKEN_FILE=secret\nFLEET_TOKEN=other"
@@ -62,7 +60,6 @@ def test_a_secret_and_its_file_are_mutually_exclusive_and_the_environment_wins(f
     assert by_file.fleet_token.get_secret_value() == CANARY
 
 
-@pytest.mark.req("RUN-14")
 @pytest.mark.parametrize(
     ("content", "told"),
     [
@@ -81,13 +78,11 @@ def test_an_invalid_secret_file_is_refused_by_name(folder: Path, content: bytes,
     assert "cannot be read" in refused(folder, "FLEET_TOKEN_FILE=nowhere")
 
 
-@pytest.mark.req("RUN-14")
 def test_an_invalid_url_in_a_file_is_refused_without_being_shown(folder: Path) -> None:
     (folder / "secret").write_text(f"mysql://fleet:{CANARY}@host/db")
     assert "FLEET_STORE_URL" in refused(folder, "FLEET_STORE_URL_FILE=secret")
 
 
-@pytest.mark.req("RUN-14")
 def test_the_store_password_is_reloaded_per_connection_but_the_database_cannot_change(folder: Path) -> None:
     file = folder / "secret"
     file.write_text("postgresql://fleet:one-password@db.example/fleet")
@@ -102,7 +97,6 @@ def test_the_store_password_is_reloaded_per_connection_but_the_database_cannot_c
     assert "two-password@db.example" in address()
 
 
-@pytest.mark.req("RUN-14")
 def test_a_changed_admin_token_replaces_the_previous_one(folder: Path) -> None:
     file = folder / "secret"
     file.write_text("first-0123456789abcdef")

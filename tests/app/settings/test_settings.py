@@ -37,7 +37,6 @@ def problems(folder: Path, env: str = "", /, **environ: str) -> tuple[Problem, .
 
 
 # ------------------------------------------------------------------------------------------------ names and defaults
-@pytest.mark.req("RUN-7", "ACT-2")
 def test_released_settings_keep_their_names_and_defaults(folder: Path) -> None:
     settings = load(folder)
     assert settings.action_policy_path is None
@@ -74,7 +73,6 @@ def test_the_rest_has_safe_defaults(folder: Path) -> None:
     assert (settings.warnings, dict(settings.sources)) == ((), {})
 
 
-@pytest.mark.req("RUN-7")
 @pytest.mark.parametrize("name", sorted(ALIASES))
 def test_every_setting_has_an_attribute_of_its_name_and_a_description(name: str) -> None:
     attribute = {"FLEET_CONFIG": "config_dir", "FLEET_FENCE_GAP_MAX_S": "fence_gap_max_s"}.get(name, name.lower())
@@ -83,7 +81,6 @@ def test_every_setting_has_an_attribute_of_its_name_and_a_description(name: str)
 
 
 # ------------------------------------------------------------------------------------------------ places
-@pytest.mark.req("RUN-7")
 def test_the_environment_beats_the_env_file_and_that_beats_the_default(folder: Path) -> None:
     env = "FLEET_HTTP_PORT=8801\nFLEET_RECONCILER_INTERVAL=2.5\n"
     settings = load(folder, env, FLEET_HTTP_PORT="8802")
@@ -158,7 +155,6 @@ def test_the_env_file_cannot_name_its_own_folder(folder: Path) -> None:
 
 
 # ------------------------------------------------------------------------------------------------ refusals
-@pytest.mark.req("RUN-7")
 @pytest.mark.parametrize(
     ("name", "value", "reason"),
     [
@@ -198,13 +194,11 @@ def test_an_invalid_value_is_refused_with_its_name_location_and_reason(
         assert reason in found[0].reason
 
 
-@pytest.mark.req("ACT-2")
 @pytest.mark.parametrize("word", ["k8s", "kubernetes", "process,k8s"])
 def test_k8s_is_an_alias_of_kubernetes(folder: Path, word: str) -> None:
     assert load(folder, FLEET_ACTUATOR=word).fleet_actuator[-1] == "kubernetes"
 
 
-@pytest.mark.req("ACT-2")
 @pytest.mark.parametrize(
     ("text", "words"), [("process", ("process",)), (" Process ,process", ("process",)), ("DRYRUN", ("dryrun",))]
 )
@@ -212,14 +206,12 @@ def test_actuators_are_a_list_of_known_words(folder: Path, text: str, words: tup
     assert load(folder, FLEET_ACTUATOR=text).fleet_actuator == words
 
 
-@pytest.mark.req("RUN-7", "ORC-1")
 def test_the_discovery_namespace_reaches_providers_only_when_set(folder: Path) -> None:
     name = "FLEET_ACTUATOR_K8S_NAMESPACE"
     assert name not in load(folder).client_variables
     assert load(folder, f"{name}=prod").client_variables[name] == "prod"
 
 
-@pytest.mark.req("RUN-7")
 def test_all_problems_are_reported_at_once(folder: Path) -> None:
     env = (
         'FLEET_RECONCILER_INTERVL=2\nFLEET_HTTP_PORT=99999\nFLEET_LOG_LEVEL=x\nFLEET_TOKEN="x\n'
@@ -280,7 +272,6 @@ def test_a_weak_token_is_reported_without_being_shown(folder: Path) -> None:
     assert (warning.line, "hunter2" in warning.reason) == (2, False)
 
 
-@pytest.mark.req("RUN-3")
 @pytest.mark.parametrize("name", sorted(SECRETS))
 def test_a_secret_is_printed_nowhere(folder: Path, name: str) -> None:
     secret = "postgresql://fleet:s3cret@db/fleet"

@@ -19,7 +19,6 @@ def asked(csv: Path | None = None, prometheus: str | None = None, **over: Any) -
     return _RecordingOptions(csv, prometheus, **given)
 
 
-@pytest.mark.req("ASC-14")
 @pytest.mark.parametrize(
     ("given", "words"),
     [
@@ -38,7 +37,6 @@ def test_conflicting_options_are_refused(given: dict[str, Any], words: str) -> N
         asked(**given)
 
 
-@pytest.mark.req("ASC-14")
 def test_a_query_says_which_signal_it_is_for_where_there_are_several() -> None:
     assert _queries(['sum(jobs{a="b"})'], ["q"]) == {"q": 'sum(jobs{a="b"})'}
     assert _queries(["cpu=avg(x)", "q = jobs"], ["q", "cpu"]) == {"cpu": "avg(x)", "q": "jobs"}
@@ -52,7 +50,6 @@ def test_a_query_says_which_signal_it_is_for_where_there_are_several() -> None:
             _queries(given, names)
 
 
-@pytest.mark.req("ASC-14")
 def test_times_have_a_zone_or_are_seconds() -> None:
     assert _moment("2026-09-21T14:13:20Z", "--start") == _moment("1790000000", "--start") == 1_790_000_000_000_000
     assert _moment("2026-09-21T16:13:20.5+02:00", "--start") == _moment("1790000000.5", "--end")

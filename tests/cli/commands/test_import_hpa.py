@@ -13,7 +13,6 @@ from tests.cli.conftest import Shell
 from tests.domain.autoscaling.test_hpa_import import SHOP
 
 
-@pytest.mark.req("ASC-15")
 def test_a_file_or_standard_input_becomes_a_block(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     (shell.folder / "hpa.yml").write_text(SHOP, encoding="utf-8")
     told = shell("import", "hpa", "hpa.yml")
@@ -27,7 +26,6 @@ def test_a_file_or_standard_input_becomes_a_block(shell: Shell, monkeypatch: pyt
     assert body["signals"]["packets-per-second"]["aggregation"] == "per_replica"
 
 
-@pytest.mark.req("ASC-15")
 def test_an_unconvertible_autoscaler_exits_2_and_prints_no_block(shell: Shell) -> None:
     (shell.folder / "hpa.yml").write_text(SHOP.replace("type: Pods", "type: Podz"), encoding="utf-8")
     told = shell("import", "hpa", "hpa.yml")
@@ -38,7 +36,6 @@ def test_an_unconvertible_autoscaler_exits_2_and_prints_no_block(shell: Shell) -
     assert "kubectl get hpa" in missing.err
 
 
-@pytest.mark.req("K8S-9")
 def test_one_bad_object_is_named_and_the_others_are_printed(shell: Shell) -> None:
     (shell.folder / "all.yml").write_text(f"{SHOP}---\n{SHOP.replace('type: Pods', 'type: Podz')}", encoding="utf-8")
     result = shell("import", "hpa", "all.yml")

@@ -19,7 +19,6 @@ def loaded(folder: Path) -> ConfigurationFolder:
     return ConfigurationFolder(FakeClock(), parsers=BUILT_IN, registry=folder / "fleet.yml")
 
 
-@pytest.mark.req("RUN-5")
 def test_the_generated_files_are_valid(shell: Shell) -> None:
     ran = shell("init")
     assert ran.code == 0

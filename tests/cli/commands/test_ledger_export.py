@@ -16,14 +16,12 @@ def a_store(shell: Shell) -> None:
     assert shell("token", "create", "--local").code == 0
 
 
-@pytest.mark.req("RUN-5")
 def test_a_long_export_shows_progress_unless_it_prints_json(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ledger, "TELL_EVERY", 2)
     assert "read 2 items" in shell("ledger", "export", "one.jsonl").out
     assert "read 2 items" not in shell("ledger", "export", "two.jsonl", "--json").out
 
 
-@pytest.mark.req("RUN-8")
 def test_an_export_onto_a_full_disk_leaves_no_half_file(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     def items(*_: object):
         yield {"type": "head"}

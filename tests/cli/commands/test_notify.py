@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-import pytest
 from typer.testing import CliRunner
 
 from fleetwarden.app.diagnostics.doctor import examine_here
@@ -19,7 +18,6 @@ def run(folder: Path, *words: str) -> tuple[int, str]:
     return found.exit_code, found.output
 
 
-@pytest.mark.req("PLB-5")
 def test_it_names_problems_with_their_lines_and_doubts(tmp_path: Path) -> None:
     assert run(tmp_path)[0] == 0
     (tmp_path / "notify.yml").write_text(GOOD)
@@ -34,7 +32,6 @@ def test_it_names_problems_with_their_lines_and_doubts(tmp_path: Path) -> None:
     assert (code, told.splitlines()[0]) == (2, "notify.yml:3  unknown key 'route' (did you mean 'routes'?)")
 
 
-@pytest.mark.req("PLB-5", "RUN-14")
 def test_doctor_names_the_same_and_no_address(tmp_path: Path) -> None:
     (tmp_path / "notify.yml").write_text("targets: {a: {url: 'json://u:CANARY1234@h'}}\nroutes: [{to: b}]\n")
     findings = examine_here(tmp_path, {"FLEET_DATA_DIR": str(tmp_path)}).findings

@@ -32,7 +32,6 @@ rules:
 """
 
 
-@pytest.mark.req("POL-10", "POL-14")
 def test_every_problem_is_named_with_its_line(shell: Shell) -> None:
     (shell.folder / "policy.yml").write_text(BROKEN)
     ran = shell("policy", "check", "policy.yml")
@@ -45,7 +44,6 @@ def test_every_problem_is_named_with_its_line(shell: Shell) -> None:
     assert last == "2 problems"
 
 
-@pytest.mark.req("POL-10")
 def test_valid_but_suspicious_input_is_a_warning(shell: Shell) -> None:
     (shell.folder / "policy.yml").write_text(SHADOWED)
     ran = shell("policy", "check", "policy.yml")
@@ -54,7 +52,6 @@ def test_valid_but_suspicious_input_is_a_warning(shell: Shell) -> None:
     assert ran.out.splitlines()[-1] == "policy.yml is valid: 2 rules, 1 warning"
 
 
-@pytest.mark.req("POL-5", "POL-10")
 def test_a_limit_that_would_throttle_a_scaling_block_beside_it_is_a_warning(shell: Shell) -> None:
     (shell.folder / "fleet").mkdir()
     (shell.folder / "fleet" / "policy.yml").write_text(TIGHT)

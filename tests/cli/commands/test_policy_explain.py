@@ -58,7 +58,6 @@ def considered(shell: Shell, *words: str) -> list[dict]:
     return found
 
 
-@pytest.mark.req("POL-10")
 def test_matching_rules_are_listed_with_the_deciding_one_first(shell: Shell, folder: Path) -> None:
     rules = considered(shell, "restart_service", "web-2")
     assert [(one["source"].rpartition("/")[2], one["role"], one["verdict"]) for one in rules] == [
@@ -76,13 +75,11 @@ def test_matching_rules_are_listed_with_the_deciding_one_first(shell: Shell, fol
     assert limits["blast_radius"] == {"value": {"max_targets": 3, "window_s": 3600}, "source": "shipped default"}
 
 
-@pytest.mark.req("POL-10", "POL-5")
 def test_the_group_comes_from_the_fleet_unless_it_is_given(shell: Shell, folder: Path) -> None:
     assert considered(shell, "restart_service", "web-1")[0]["source"].endswith("policy.yml:6")
     assert considered(shell, "restart_service", "web-1", "--group", "db")[0]["source"].endswith("policy.yml:3")
 
 
-@pytest.mark.req("POL-10")
 def test_the_output_names_file_line_limits_and_other_rules(shell: Shell, folder: Path) -> None:
     ran = shell("policy", "explain", "restart_service", "web-2", "--at", "2026-12-02T12:00:00Z")
     assert ran.code == 0
@@ -108,14 +105,12 @@ def test_a_usage_error_exits_2(shell: Shell, folder: Path, words: list[str], sai
     assert (ran.code, said in ran.err) == (2, True)
 
 
-@pytest.mark.req("POL-10", "POL-13")
 def test_a_malformed_request_is_explained_as_denied(shell: Shell, folder: Path) -> None:
     ran = shell("policy", "explain", "scale_service", "web-2", "--param", "replicas=many")
     assert ran.code == 0
     assert "denied, the request is malformed: param 'replicas'" in ran.out
 
 
-@pytest.mark.req("POL-10")
 def test_an_invalid_policy_is_named_by_file_and_line(shell: Shell, folder: Path) -> None:
     (folder / "policy.yml").write_text("rules:\n  - {kind: x, tier: atuo}\n")
     (folder / "cases.yml").write_text(CASES)
@@ -124,7 +119,6 @@ def test_an_invalid_policy_is_named_by_file_and_line(shell: Shell, folder: Path)
         assert (ran.code, "policy.yml:2" in ran.err) == (2, True)
 
 
-@pytest.mark.req("POL-10")
 def test_cases_pass_or_are_named_with_their_line(shell: Shell, folder: Path) -> None:
     (folder / "cases.yml").write_text(CASES)
     ran = shell("policy", "test", "fleet/cases.yml")
@@ -139,7 +133,6 @@ def test_cases_pass_or_are_named_with_their_line(shell: Shell, folder: Path) -> 
     assert [one["line"] for one in told["failed"]] == [4]
 
 
-@pytest.mark.req("POL-10")
 @pytest.mark.parametrize(
     ("text", "line", "said"),
     [
@@ -165,7 +158,6 @@ def test_a_bad_cases_file_is_2_with_the_line(shell: Shell, folder: Path, text: s
     assert [one for one in ran.err.splitlines() if f"cases.yml:{line} " in one and said in one], ran.err
 
 
-@pytest.mark.req("POL-10", "POL-4")
 def test_a_case_may_have_overrides_a_freeze_and_a_fleet_of_its_own(shell: Shell, folder: Path) -> None:
     (folder / "cases.yml").write_text("""\
 now: 2026-12-02T03:00:00Z
@@ -184,7 +176,6 @@ cases:
     assert (ran.code, ran.out) == (0, "3 cases passed, by fleet/policy.yml\n")
 
 
-@pytest.mark.req("POL-10")
 def test_the_example_of_the_page_is_true(shell: Shell) -> None:
     blocks = re.findall(r"^```yaml\n(# (\S+)\n.*?)^```", HOW_TO.read_text(), re.MULTILINE | re.DOTALL)
     assert [name for _, name in blocks] == ["policy.yml", "policy-cases.yml"]
@@ -195,13 +186,11 @@ def test_the_example_of_the_page_is_true(shell: Shell) -> None:
     assert (ran.code, ran.out) == (0, "5 cases passed, by fleet/policy.yml\n")
 
 
-@pytest.mark.req("POL-10")
 def test_a_short_kind_is_explained_like_action_propose_expands_it(shell: Shell, folder: Path) -> None:
     assert considered(shell, "restart", "web-2") == considered(shell, "restart_service", "web-2")
     assert len(considered(shell, "restart", "web-2", "--own")) == 1
 
 
-@pytest.mark.req("POL-10")
 def test_a_request_with_a_typo_gets_a_warning(shell: Shell, folder: Path) -> None:
     told = shell("policy", "explain", "restart_servcie", "wbe-1").out
     assert "did you mean 'restart_service'?" in told
@@ -209,7 +198,6 @@ def test_a_request_with_a_typo_gets_a_warning(shell: Shell, folder: Path) -> Non
     assert "!" not in shell("policy", "explain", "restart", "web-1").out
 
 
-@pytest.mark.req("POL-10")
 def test_check_warns_of_a_prohibition_that_would_forbid_nothing(shell: Shell, folder: Path) -> None:
     rules = "{kind: stop, target: web-1, tier: forbidden}, {kind: stop_service, target: wbe-2, tier: forbidden}"
     (folder / "policy.yml").write_text(f"version: 1\nrules: [{rules}, {{kind: migrate, target: orders, tier: auto}}]\n")
@@ -219,7 +207,6 @@ def test_check_warns_of_a_prohibition_that_would_forbid_nothing(shell: Shell, fo
     assert "2 warnings" in told
 
 
-@pytest.mark.req("POL-10")
 @pytest.mark.parametrize(("source", "code"), [("policy.yml:7", 0), ("ops/fleet/policy.yml:7", 0), ("icy.yml:7", 1)])
 def test_an_expected_source_holds_wherever_the_cases_are_run(
     shell: Shell, folder: Path, source: str, code: int

@@ -22,7 +22,6 @@ POLICY = """rules:
         (POLICY.replace("forbidden", "approval_required"), ["loosened stop_service", "loosened scale_service"]),
     ],
 )
-@pytest.mark.req("POL-10")
 def test_changes_are_listed(shell, site, monkeypatch, candidate, changes):
     site.write("policy.yml", POLICY)
     site.restart()

@@ -42,7 +42,6 @@ def plane(monkeypatch: pytest.MonkeyPatch) -> Pages:
     return made
 
 
-@pytest.mark.req("SIG-3", "SGP-8")
 def test_every_page_is_read_and_shown_as_one(plane: Pages, shell: Shell) -> None:
     ran = shell("signals", "check", "--json")
     body = json.loads(ran.out)
@@ -51,7 +50,6 @@ def test_every_page_is_read_and_shown_as_one(plane: Pages, shell: Shell) -> None
     assert plane.asked == [{}, {"cursor": "2"}, {"cursor": "4"}]
 
 
-@pytest.mark.req("SIG-3")
 def test_one_page_says_how_to_see_the_next(plane: Pages, shell: Shell) -> None:
     first = shell("signals", "check", "--limit", "3")
     assert "signals check --limit 3 --cursor 3" in first.out
@@ -61,7 +59,6 @@ def test_one_page_says_how_to_see_the_next(plane: Pages, shell: Shell) -> None:
     assert plane.asked == [{"limit": 3}, {"limit": 3, "cursor": "3"}]
 
 
-@pytest.mark.req("SIG-5")
 def test_a_missing_signal_value_on_a_later_page_exits_1(plane: Pages, shell: Shell) -> None:
     plane.faults = {"e": "missing"}
     ran = shell("signals", "check")

@@ -82,7 +82,6 @@ def test_the_instances_that_are_dead_are_not_stopped() -> None:
     assert changes(approval(evidence=evidence)) == "stop 1 replica, pid 4712, port 9101"
 
 
-@pytest.mark.req("POL-17")
 def test_one_approval_shows_who_answered_and_how_to_answer(paper: Paper) -> None:
     vote = {"by": "ana", "decision": "approved", "reason": "fine", "at": "2026-12-02T11:59:00Z"}
     show_approval(paper.screen, approval(votes=[vote]), NOW, grant="grant A-17", reject="reject A-17")

@@ -27,7 +27,6 @@ def told(**scaling: Any) -> list[str]:
     return paper.lines
 
 
-@pytest.mark.req("AUT-4", "RUN-5")
 def test_the_load_and_what_it_makes() -> None:
     assert told() == [
         "Load: jobs_waiting 240 jobs in all (target 50 a replica, 0.0 s old then, queue)",

@@ -34,7 +34,6 @@ STEP = {
 }
 
 
-@pytest.mark.req("AUT-12")
 @pytest.mark.parametrize(
     ("changes", "words"),
     [
@@ -47,7 +46,6 @@ def test_an_override_shows_its_values_expiry_owner_and_reason(changes, words):
     assert override_words({**OVERRIDE, **changes}, NOW) == words
 
 
-@pytest.mark.req("AUT-12")
 @pytest.mark.parametrize(
     ("changes", "now"),
     [
@@ -62,7 +60,6 @@ def test_a_list_distinguishes_active_and_ended_overrides(paper: Paper, changes, 
     assert now in paper.lines[-1]
 
 
-@pytest.mark.req("RUN-5")
 def test_a_plan_never_calls_anything_done(paper: Paper):
     body = {"at": AT, "note": "", "steps": [STEP], "grants": [], "at_rest": {"api": {"reason": "as declared"}}}
     show_plan(paper.screen, body)
@@ -72,13 +69,11 @@ def test_a_plan_never_calls_anything_done(paper: Paper):
     assert paper.lines[-1] == "api: as declared"
 
 
-@pytest.mark.req("RUN-5")
 def test_a_plan_with_nothing_in_it_says_so_and_why(paper: Paper):
     show_plan(paper.screen, {"at": AT, "note": "the reconciler is off", "steps": [], "grants": [], "at_rest": {}})
     assert paper.lines == ["! the reconciler is off", "Nothing would be done now."]
 
 
-@pytest.mark.req("RUN-5")
 def test_a_history_has_one_line_for_each_thing(paper: Paper):
     entry = {"id": "N-4", "at": AT, "what": "foreign_change", "actor": "joe", "summary": "web was scaled", "record": {}}
     show_history(paper.screen, {"service": "web", "items": [entry], "next": None}, NOW)

@@ -9,8 +9,6 @@ from fleetwarden.cli.render.records import show_record
 from tests.cli.answers import approval, execution
 from tests.cli.conftest import Paper, Shell
 
-pytestmark = pytest.mark.req("RUN-5")
-
 
 @pytest.mark.parametrize("group", [(), ("policy",), ("db",)])
 def test_help_cuts_no_summary_off(shell: Shell, group: tuple[str, ...]) -> None:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
-
 from fleetwarden.cli.render.shadow import show_report, show_reports
 from fleetwarden.presentation.times import parsed
 from tests.cli.answers import AT
@@ -29,7 +27,6 @@ REPORT: dict[str, Any] = {
 }
 
 
-@pytest.mark.req("ASC-19")
 def test_a_report_says_both_sides_and_never_rounds_to_full_agreement(paper: Paper) -> None:
     show_report(paper.screen, REPORT, NOW)
     assert "against its HorizontalPodAutoscaler" in paper.lines[0]
@@ -46,7 +43,6 @@ def test_a_report_says_both_sides_and_never_rounds_to_full_agreement(paper: Pape
     assert paper.lines[8].startswith("latest: 3 replicas, 4 wanted (scale_up), since ")
 
 
-@pytest.mark.req("ASC-19")
 def test_an_empty_comparison_explains_its_prerequisites(paper: Paper) -> None:
     show_report(paper.screen, {**REPORT, "runs": 0, "writer": None}, NOW)
     show_report(paper.screen, {**REPORT, "runs": 0}, NOW)
@@ -58,7 +54,6 @@ def test_an_empty_comparison_explains_its_prerequisites(paper: Paper) -> None:
     assert "no service is in shadow" in paper.lines[-1]
 
 
-@pytest.mark.req("ASC-19")
 def test_many_services_are_a_line_each(paper: Paper) -> None:
     show_reports(paper.screen, [REPORT, {**REPORT, "service": "api", "agreement": 1.0}])
     rows = [" ".join(line.split()) for line in paper.lines]

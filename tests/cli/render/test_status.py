@@ -24,7 +24,6 @@ def test_the_summary_shows_controllers_and_pending_approvals() -> None:
     )
 
 
-@pytest.mark.req("ORC-1")
 def test_the_first_line_never_hides_that_nothing_can_happen() -> None:
     body = status(acting_on=[], reconciler="off", last_pass_s=None, health="partial", outcome_unknown=2)
     assert first_line(body) == (
@@ -37,7 +36,6 @@ def test_a_plane_that_has_not_passed_yet_says_so() -> None:
     assert "no pass yet" in first_line(status(last_pass_s=None))
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_shows_with_owner_reason_and_end(paper: Paper) -> None:
     show_status(paper.screen, status(service(), freezes=[FREEZE], freeze_file="fleet/FREEZE"))
     assert "FROZEN: nothing acts" in paper.lines[0]
@@ -128,7 +126,6 @@ def test_a_dry_run_shows_in_the_writer_column() -> None:
     assert "fixed (dry run)" in row_of(service(acts=False, mode="dry_run"))
 
 
-@pytest.mark.req("ORC-1")
 def test_warnings_follow_and_name_scaling_blocks_that_nothing_consumes(paper: Paper) -> None:
     item = service(scaling_warning="fleet.yml:8: nothing consumes the scaling block; the count is left alone")
     show_status(paper.screen, status(item, warnings=["rejected: fleet.yml:3  unknown key"]))

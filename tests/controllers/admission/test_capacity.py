@@ -59,7 +59,6 @@ def ask(
     return answer
 
 
-@pytest.mark.req("CON-5", "CON-16")
 @pytest.mark.parametrize("glass", [False, True])
 def test_a_person_cannot_fill_a_pool_past_its_capacity(full: Bench, glass: bool) -> None:
     refused = ask(full, "web", 5, total=2, glass=glass)
@@ -70,7 +69,6 @@ def test_a_person_cannot_fill_a_pool_past_its_capacity(full: Bench, glass: bool)
     assert ask(full, "web", 4, total=2, glass=glass).answer is AdmissionResult.PREPARED
 
 
-@pytest.mark.req("CON-5")
 def test_a_person_cannot_pass_a_quota_and_can_always_shrink(full: Bench) -> None:
     refused = ask(full, "web", 7, total=2)
     assert refused.answer is AdmissionResult.DENIED
@@ -78,7 +76,6 @@ def test_a_person_cannot_pass_a_quota_and_can_always_shrink(full: Bench) -> None
     assert ask(full, "api", 1, total=5).answer is AdmissionResult.PREPARED
 
 
-@pytest.mark.req("CON-11", "CON-16")
 def test_of_two_that_fit_one_by_one_the_second_is_refused_right_before_its_call(full: Bench) -> None:
     first, second = ask(full, "web", 4, total=2), ask(full, "api", 6, total=5)
     assert (first.answer, second.answer) == (AdmissionResult.PREPARED, AdmissionResult.PREPARED)
@@ -89,7 +86,6 @@ def test_of_two_that_fit_one_by_one_the_second_is_refused_right_before_its_call(
     assert taken <= 9
 
 
-@pytest.mark.req("CON-8", "CON-11")
 def test_outside_its_window_a_person_is_refused_and_told_when_it_opens(bench: Bench) -> None:
     hour = bench.store.read(lambda tx: tx.now()) // (3600 * SECOND) % 24
     later = f"{(hour + 6) % 24:02}:00-{(hour + 7) % 24:02}:00"
@@ -101,7 +97,6 @@ def test_outside_its_window_a_person_is_refused_and_told_when_it_opens(bench: Be
     assert ask(bench, "web", 4, total=2, glass=True).answer is AdmissionResult.PREPARED
 
 
-@pytest.mark.req("CON-5", "CON-11", "CON-16")
 def test_a_start_is_no_way_past_a_quota_or_a_pool(full: Bench) -> None:
     assert "more than its quota of 6 units" in ask(full, "web", 50, total=0, kind=Kind.START).reason
     assert "others use 5" in ask(full, "web", 5, total=0, kind=Kind.START).reason
@@ -110,7 +105,6 @@ def test_a_start_is_no_way_past_a_quota_or_a_pool(full: Bench) -> None:
     assert ask(full, "web", 4, total=0, kind=Kind.START).answer is AdmissionResult.PREPARED
 
 
-@pytest.mark.req("CON-4", "REC-3")
 @pytest.mark.parametrize(("written", "count"), [("", 3), ("replicas: 4, ", 4)])
 def test_a_service_starts_with_its_minimum_unless_a_count_is_written(bench: Bench, written: str, count: int) -> None:
     text = f"services: [{{name: job, {written}scaling: {{min: 3, max: 6, signal: q, target: 10}}}}]"

@@ -45,7 +45,6 @@ def pass_time(bench, seconds):
     bench.store.transact("backdate", run)
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.usefixtures("wishes")
 def test_a_count_set_by_somebody_else_is_told_once_and_not_put_back(bench):
     bench.substrate.scaled("web", 5, by="joe")
@@ -69,7 +68,6 @@ def test_a_count_set_by_somebody_else_is_told_once_and_not_put_back(bench):
     assert "fleetwarden reassert web" in standing.reason
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.usefixtures("wishes")
 def test_a_held_count_is_put_back_when_its_hold_has_ended(bench):
     bench.substrate.scaled("web", 5)
@@ -85,7 +83,6 @@ def test_a_held_count_is_put_back_when_its_hold_has_ended(bench):
     assert any("the hold period has ended" in told for told in bench.notices())
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.usefixtures("wishes")
 def test_a_held_count_is_repaired_like_any_other(bench):
     bench.substrate.scaled("web", 3)
@@ -96,7 +93,6 @@ def test_a_held_count_is_repaired_like_any_other(bench):
     assert [record.request.kind for record in bench.records()] == ["restart_service"]
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.parametrize("minutes", [1, 10_000])
 def test_a_stop_by_somebody_else_stays_until_a_person_says_so(bench, wishes, minutes):
     bench.substrate.stopped("web", by="joe")
@@ -113,7 +109,6 @@ def test_a_stop_by_somebody_else_stays_until_a_person_says_so(bench, wishes, min
     assert bench.reconciler.standings()["web"].code == "as_declared"
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.parametrize("ending", ["crash", "kill"])
 @pytest.mark.usefixtures("wishes")
 def test_a_crash_is_no_change_by_anybody(bench, ending):
@@ -124,7 +119,6 @@ def test_a_crash_is_no_change_by_anybody(bench, ending):
     assert bench.substrate.instances("web") == {0: True, 1: True}
 
 
-@pytest.mark.req("REC-9")
 def test_an_adopted_count_is_what_is_asked_for_from_then_on(bench, wishes):
     bench.substrate.scaled("web", 4)
     bench.look()
@@ -141,7 +135,6 @@ def test_an_adopted_count_is_what_is_asked_for_from_then_on(bench, wishes):
     assert len(bench.substrate.instances("web")) == 2
 
 
-@pytest.mark.req("REC-9")
 def test_a_second_change_within_the_hold_pauses_the_service_and_pages(bench, wishes):
     bench.substrate.scaled("web", 5)
     bench.look()
@@ -162,7 +155,6 @@ def test_a_second_change_within_the_hold_pauses_the_service_and_pages(bench, wis
     assert bench.substrate.instances("web") == {0: True, 1: True}
 
 
-@pytest.mark.req("REC-9")
 def test_another_version_set_by_somebody_else_stays(bench, wishes):
     bench.substrate.deployed("web", "1")
     bench.look()  # a version that was never known is no change
@@ -179,7 +171,6 @@ def test_another_version_set_by_somebody_else_stays(bench, wishes):
     assert bench.decisions() == []
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.usefixtures("wishes")
 def test_our_own_actions_are_nobody_elses(bench):
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=4)))
@@ -190,7 +181,6 @@ def test_our_own_actions_are_nobody_elses(bench):
     assert changes(bench) == []
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.usefixtures("wishes")
 def test_a_count_that_was_changed_right_after_our_own_action_is_found(bench):
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=4)))
@@ -203,7 +193,6 @@ def test_a_count_that_was_changed_right_after_our_own_action_is_found(bench):
     assert len(bench.substrate.instances("web")) == 2
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.usefixtures("wishes")
 def test_what_somebody_else_set_as_it_is_asked_for_holds_nothing(bench):
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=3)))
@@ -216,7 +205,6 @@ def test_what_somebody_else_set_as_it_is_asked_for_holds_nothing(bench):
     assert len(bench.substrate.instances("web")) == 1
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.usefixtures("wishes")
 def test_a_stop_that_somebody_else_takes_back_is_not_held_any_more(bench):
     bench.substrate.stopped("web")
@@ -228,7 +216,6 @@ def test_a_stop_that_somebody_else_takes_back_is_not_held_any_more(bench):
     assert bench.decisions() == []
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.usefixtures("wishes")
 def test_where_we_only_look_nothing_is_held(bench):
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2, mode=Mode.OBSERVE)))
@@ -237,7 +224,6 @@ def test_where_we_only_look_nothing_is_held(bench):
     assert changes(bench) == []
 
 
-@pytest.mark.req("REC-9", "AUT-12")
 def test_an_operators_own_count_answers_what_somebody_else_set(bench, wishes):
     bench.substrate.scaled("web", 5)
     bench.look()
@@ -248,7 +234,6 @@ def test_an_operators_own_count_answers_what_somebody_else_set(bench, wishes):
     assert (one.status, one.note) == (ForeignState.REPLACED, f"override {put['id']}")
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.usefixtures("wishes")
 def test_a_change_between_the_decision_and_its_fence_is_not_undone_either(bench):
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=4)))

@@ -11,8 +11,6 @@ from fleetwarden.ports.desired import OverrideDraft
 from tests.controllers.conftest import Bench
 from tests.controllers.scaling import Scaling, scaled
 
-pytestmark = pytest.mark.req("AUT-12", "POL-1", "POL-22")
-
 
 def override(bench: Bench, replicas: int | None, state: DesiredState | None = None) -> int:
     """How many replicas run afterwards."""

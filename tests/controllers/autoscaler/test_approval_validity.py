@@ -52,7 +52,6 @@ def statuses(bench: Bench) -> list[ApprovalState]:
     return [approval.status for approval in reversed(bench.approvals()) if approval.request.source == Source.AUTOSCALER]
 
 
-@pytest.mark.req("AUT-2", "AUT-23", "PRO-11", "POL-7")
 def test_a_want_that_is_gone_for_a_while_withdraws_its_question_once(timed: Bench) -> None:
     world = asked(timed)
     world.load(40)  # the load fits four
@@ -69,7 +68,6 @@ def test_a_want_that_is_gone_for_a_while_withdraws_its_question_once(timed: Benc
     assert (world.count(), timed.calls()) == (4, 0)
 
 
-@pytest.mark.req("AUT-2")
 def test_one_noisy_tick_neither_closes_nor_asks_again(timed: Bench) -> None:
     world = asked(timed)
     for _ in range(6):
@@ -81,7 +79,6 @@ def test_one_noisy_tick_neither_closes_nor_asks_again(timed: Bench) -> None:
     assert withdrawals(timed) == []
 
 
-@pytest.mark.req("AUT-2", "ASC-5")
 def test_without_evidence_a_question_ends_when_its_time_is_over(timed: Bench) -> None:
     world = asked(timed)
     for _ in range(9):
@@ -94,7 +91,6 @@ def test_without_evidence_a_question_ends_when_its_time_is_over(timed: Bench) ->
     assert "skip_metrics" in world.intents()[0].note
 
 
-@pytest.mark.req("AUT-2", "POL-17", "AUT-24")
 def test_a_late_yes_is_refused_while_load_says_otherwise_and_taken_when_it_asks_again(timed: Bench) -> None:
     world = asked(timed)
     [approval] = timed.approvals()
@@ -111,7 +107,6 @@ def test_a_late_yes_is_refused_while_load_says_otherwise_and_taken_when_it_asks_
     assert (world.count(), statuses(timed)) == (1, [ApprovalState.CLOSED])
 
 
-@pytest.mark.req("AUT-2", "POL-17")
 def test_a_yes_is_refused_where_no_tick_has_looked_for_long(timed: Bench) -> None:
     world = asked(timed)
     timed.clock.advance(601)
@@ -120,7 +115,6 @@ def test_a_yes_is_refused_where_no_tick_has_looked_for_long(timed: Bench) -> Non
     assert world.states() == ["proposed"]
 
 
-@pytest.mark.req("AUT-6", "AUT-23", "POL-8")
 def test_what_was_granted_is_not_carried_out_once_its_evidence_is_gone(timed: Bench) -> None:
     world = asked(timed)
     timed.store.transact("freeze", lambda tx: tx.freezes.add(owner="ann", reason="lunch"))
@@ -147,7 +141,6 @@ CLOSED = {
 }
 
 
-@pytest.mark.req("AUT-12", "AUT-18", "ASC-13")
 @pytest.mark.parametrize("case", CLOSED)
 def test_where_nothing_follows_load_any_more_the_question_ends_at_once(timed: Bench, case: str) -> None:
     world = asked(timed)
@@ -159,7 +152,6 @@ def test_where_nothing_follows_load_any_more_the_question_ends_at_once(timed: Be
     assert len(withdrawals(timed)) == 1
 
 
-@pytest.mark.req("AUT-22", "POL-7")
 def test_a_signal_that_swings_without_cooldown_replaces_a_question_once_per_floor(timed: Bench) -> None:
     world = asked(timed, cooldown_s=0)
     for number in range(40):  # 20 minutes
@@ -172,7 +164,6 @@ def test_a_signal_that_swings_without_cooldown_replaces_a_question_once_per_floo
     assert len(timed.decisions()) == len(made)
 
 
-@pytest.mark.req("AUT-24", "POL-17", "ASC-5")
 def test_a_yes_takes_no_more_away_than_load_allows_by_now(timed: Bench) -> None:
     world = asked(timed)
     [approval] = timed.approvals()
@@ -191,7 +182,6 @@ def test_a_yes_takes_no_more_away_than_load_allows_by_now(timed: Bench) -> None:
     assert (world.count(), statuses(timed)[0]) == (3, ApprovalState.SUPERSEDED)
 
 
-@pytest.mark.req("AUT-23", "AUT-2")
 def test_one_that_waits_for_its_window_is_not_let_go_on_a_want_that_is_gone(timed: Bench) -> None:
     minute = timed.clock.now() // (60 * SECOND) + 2
     opens, ends = (f"{entry // 60 % 24:02d}:{entry % 60:02d}" for entry in (minute, minute + 120))

@@ -18,7 +18,6 @@ from tests.controllers.scaling import Scaling, scaled
 __all__ = ["sqlite", "timed"]  # the fixtures
 
 
-@pytest.mark.req("ASC-13")
 def test_a_service_that_is_declared_with_no_replicas_is_woken_by_load(bench: Bench) -> None:
     scaling = Scaling(bench, msgspec.structs.replace(scaled("idle", min=0), replicas=0))
     scaling.load(0, "idle")
@@ -32,7 +31,6 @@ def test_a_service_that_is_declared_with_no_replicas_is_woken_by_load(bench: Ben
 ALWAYS = [{"window": "00:00-13:00", "min": 4}, {"window": "12:00-01:00", "min": 4}]
 
 
-@pytest.mark.req("ASC-13", "ASC-16", "ASC-7")
 @pytest.mark.parametrize("floor", [{"min": 4}, {"schedules": ALWAYS}])
 def test_a_floor_holds_without_a_sample_also_if_the_provider_fails(bench: Bench, floor: dict[str, object]) -> None:
     scaling = Scaling(bench, scaled("web", **floor))
@@ -41,14 +39,12 @@ def test_a_floor_holds_without_a_sample_also_if_the_provider_fails(bench: Bench,
     assert (scaling.count(), scaling.intents()[0].intent.signal.signals) == (4, 0)
 
 
-@pytest.mark.req("SGP-1")
 def test_without_behavior_a_count_above_the_maximum_waits_for_a_sample(bench: Bench) -> None:
     scaling = Scaling(bench, scaled(max=1))
     scaling.round()
     assert (scaling.code(), scaling.count()) == ("skip_metrics", 2)
 
 
-@pytest.mark.req("AUT-12", "CON-5")
 @pytest.mark.parametrize(("unit", "most"), [("", 6), (", unit: {max_units: 8}", 8)])
 def test_an_override_above_the_quota_is_refused_and_suspends_nothing(bench: Bench, unit: str, most: int) -> None:
     text = "services: [{name: web, scaling: {max: 6, signal: q, target: 10}" + unit + "}]"
@@ -60,7 +56,6 @@ def test_an_override_above_the_quota_is_refused_and_suspends_nothing(bench: Benc
     assert wishes.put_override(local_admin(), "web", replicas=most, state=None, for_s=None, reason="sale")
 
 
-@pytest.mark.req("ASC-11")
 def test_a_reason_that_no_database_keeps_does_not_end_the_tick(bench: Bench) -> None:
     scaling = Scaling(bench)
     scaling.signals.fail("a\0b")
@@ -68,7 +63,6 @@ def test_a_reason_that_no_database_keeps_does_not_end_the_tick(bench: Bench) -> 
     assert bench.store.read(lambda tx: tx.autoscale_rows.all())["web"].reason == "skip_metrics"
 
 
-@pytest.mark.req("ASC-13", "ASC-7")
 def test_a_window_does_not_run_out_while_ticks_evaluate_nothing(timed: Bench) -> None:
     world = Scaling(timed, scaled(stabilization_window_s=60, scale_down_stabilization_samples=1))
     world.load(20)

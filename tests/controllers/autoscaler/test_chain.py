@@ -74,7 +74,6 @@ def problems(bench: Bench, name: str) -> list[str]:
     return Lineages(bench.store).lineage(local_admin(), name)["problems"]
 
 
-@pytest.mark.req("CON-10")
 @pytest.mark.parametrize(
     ("stage", "change"),
     [(stage, change) for stage in STAGES for change in DECISION_EDITS + (RECORD_EDITS if stage != "accepted" else [])],
@@ -93,7 +92,6 @@ def test_an_inconsistent_chain_ends_the_intent(bench: Bench, stage: str, change:
     assert problem in " ".join(problems(bench, row.id))
 
 
-@pytest.mark.req("CON-10")
 def test_a_new_revision_follows_a_rejected_chain(bench: Bench) -> None:
     world = scaled_until(bench, "prepared")
     edit(bench, "intents", "intent", "fence.token", 99)
@@ -104,7 +102,6 @@ def test_a_new_revision_follows_a_rejected_chain(bench: Bench) -> None:
     assert problems(bench, world.intents()[0].id) == []
 
 
-@pytest.mark.req("CON-10")
 def test_a_request_without_a_stored_revision_still_converges(bench: Bench) -> None:
     world = scaled_until(bench, "accepted")
     edit(bench, "decisions", "request", REVISION, None)

@@ -53,7 +53,6 @@ def told(bench: Bench) -> dict[str, Any]:
     return found
 
 
-@pytest.mark.req("SIG-7", "CON-12")
 def test_a_decision_names_its_query_window_and_moment_and_the_text_is_kept_exactly(bench: Bench) -> None:
     world = Scaling(bench)
     world.declared["q"] = WAITING
@@ -78,7 +77,6 @@ def test_a_decision_names_its_query_window_and_moment_and_the_text_is_kept_exact
     assert execution.evidence["before"]["scaling"]["evidence"] == evidence
 
 
-@pytest.mark.req("SIG-7", "CON-17")
 def test_what_is_not_decided_keeps_no_text(bench: Bench) -> None:
     world = Scaling(bench, policy=a_policy(Tier.FORBIDDEN))
     world.declared["q"] = WAITING
@@ -94,7 +92,6 @@ def test_what_is_not_decided_keeps_no_text(bench: Bench) -> None:
     assert "evidence" in told(bench)
 
 
-@pytest.mark.req("SIG-7")
 def test_services_with_the_same_definitions_share_one_text(bench: Bench) -> None:
     world = Scaling(bench, scaled("web"), scaled("api"))
     bench.substrate.boot("api", 2)
@@ -127,7 +124,6 @@ def none(signal: str, fault: SampleFault) -> NoSample:
     return NoSample(service="web", signal=signal, fault=fault, reason="so")
 
 
-@pytest.mark.req("SIG-5", "SIG-7")
 def test_what_was_not_believed_is_counted_by_its_reason_and_an_undeclared_signal_is_named_alone() -> None:
     evidences = EvidenceBuilder(lambda _service, signal: WAITING if signal == "q" else None, NOW)
     readings: list[Reading] = [
@@ -145,7 +141,6 @@ def test_what_was_not_believed_is_counted_by_its_reason_and_an_undeclared_signal
     assert (unread.summary.complete, unread.summary.oldest, unread.summary.samples) == (False, None, 0)
 
 
-@pytest.mark.req("SIG-7")
 def test_a_text_that_was_rolled_back_is_kept_by_the_next_decision_that_names_it(bench: Bench) -> None:
     kept = QuerySnapshots()
 

@@ -23,7 +23,6 @@ def lineage(bench: Bench, name: str, caller: Caller | None = None) -> dict[str, 
     return Lineages(bench.store).lineage(caller or local_admin(), name)
 
 
-@pytest.mark.req("CON-12")
 def test_what_nothing_came_of_yet_is_null_and_a_refusal_is_told(bench: Bench) -> None:
     world = Scaling(bench, policy=a_policy(Tier.APPROVAL_REQUIRED))
     world.load(45)
@@ -48,7 +47,6 @@ def test_what_nothing_came_of_yet_is_null_and_a_refusal_is_told(bench: Bench) ->
     assert len(lineage(bench, row.id)["notifications"]) == 2
 
 
-@pytest.mark.req("CON-12")
 def test_the_chain_of_what_was_carried_out_is_whole_however_long_the_history(bench: Bench) -> None:
     world = Scaling(bench)
     world.load(45)
@@ -76,7 +74,6 @@ def test_the_chain_of_what_was_carried_out_is_whole_however_long_the_history(ben
     assert told["contract"]["execution"]["phase"] == "succeeded"
 
 
-@pytest.mark.req("CON-12", "POL-1")
 def test_what_is_no_intent_is_not_found_and_who_may_not_look_is_refused(bench: Bench) -> None:
     world = Scaling(bench)
     world.load(45)
@@ -90,7 +87,6 @@ def test_what_is_no_intent_is_not_found_and_who_may_not_look_is_refused(bench: B
         lineage(bench, world.intents()[0].id, Caller(person="nobody", token="t", roles=()))
 
 
-@pytest.mark.req("AUT-5", "AUT-9")
 def test_what_a_newer_count_overtook_is_no_failure(bench: Bench) -> None:
     world = Scaling(bench, scaled(cooldown_s=0))
     bench.look()

@@ -8,7 +8,6 @@ from tests.controllers.conftest import Bench
 from tests.controllers.scaling import Scaling, scaled
 
 
-@pytest.mark.req("SGP-4", "SGP-1", "ASC-12")
 @pytest.mark.parametrize("restarted", [False, True])
 def test_a_total_of_fewer_series_shrinks_nothing_and_says_so(bench: Bench, restarted: bool) -> None:
     world = Scaling(bench, scaled(scale_down_stabilization_samples=1, cooldown_s=0))

@@ -38,7 +38,6 @@ def sick(bench: Bench) -> None:
     assert bench.substrate.sicken("web", 2)
 
 
-@pytest.mark.req("ASC-18", "ORC-7")
 def test_what_is_not_there_after_ten_minutes_is_told_once_and_holds_more(timed: Bench) -> None:
     world = Scaling(timed)
     timed.substrate.start_s = 86_400  # one replica never becomes ready
@@ -57,7 +56,6 @@ def test_what_is_not_there_after_ten_minutes_is_told_once_and_holds_more(timed: 
     assert world.code() == "not_placed"
 
 
-@pytest.mark.req("ASC-18")
 def test_a_restart_neither_begins_the_time_anew_nor_tells_again(timed: Bench) -> None:
     world = Scaling(timed)
     sick(timed)
@@ -70,7 +68,6 @@ def test_a_restart_neither_begins_the_time_anew_nor_tells_again(timed: Bench) ->
     assert len(pages(timed)) == 1
 
 
-@pytest.mark.req("ASC-18")
 def test_replicas_that_came_and_go_again_are_a_time_of_their_own(timed: Bench) -> None:
     world = Scaling(timed)
     sick(timed)
@@ -88,7 +85,6 @@ def test_replicas_that_came_and_go_again_are_a_time_of_their_own(timed: Bench) -
     assert len(pages(timed)) == 1
 
 
-@pytest.mark.req("ASC-18", "ASC-8")
 def test_what_lasts_a_moment_writes_nothing(timed: Bench) -> None:
     watched = Watched(timed.store)
     timed.store = watched
@@ -106,7 +102,6 @@ def test_what_lasts_a_moment_writes_nothing(timed: Bench) -> None:
     assert watched.written.count("missing_replicas") == 2  # its start, and its notification
 
 
-@pytest.mark.req("ASC-18", "AUT-9")
 def test_an_executed_change_that_never_holds_is_told_by_its_own_watch_alone(timed: Bench) -> None:
     world = Scaling(timed)
     timed.substrate.start_s = 10**9  # what is started never becomes ready
@@ -122,7 +117,6 @@ def test_an_executed_change_that_never_holds_is_told_by_its_own_watch_alone(time
     assert pages(timed) == []
 
 
-@pytest.mark.req("ASC-18")
 @pytest.mark.parametrize("mode", [Mode.OBSERVE, Mode.DRY_RUN])
 def test_what_is_not_ours_to_bring_about_is_not_told(timed: Bench, mode: Mode) -> None:
     world = Scaling(timed, scaled(mode=mode))
@@ -131,7 +125,6 @@ def test_what_is_not_ours_to_bring_about_is_not_told(timed: Bench, mode: Mode) -
     assert pages(timed) == []
 
 
-@pytest.mark.req("ASC-18", "ASC-11")
 def test_one_that_stays_due_keeps_nobody_else_from_being_told_of(timed: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """`a` is left to its watch and so stays due, while each tick has room for one service."""
     monkeypatch.setattr(missing_replicas, "AT_ONCE", 1)

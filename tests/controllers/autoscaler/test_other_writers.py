@@ -28,7 +28,6 @@ def stored(bench: Bench) -> AutoscaleRow:
     return bench.store.read(lambda tx: tx.autoscale_rows.all())["web"]
 
 
-@pytest.mark.req("AUT-18", "REC-9", "ASC-19")
 def test_what_the_owner_of_a_count_does_to_it_pauses_nothing_and_pages_nobody(timed: Bench) -> None:
     world = Scaling(timed, scaled(controller_mode="external_hpa"))
     world.load(99)
@@ -44,7 +43,6 @@ def test_what_the_owner_of_a_count_does_to_it_pauses_nothing_and_pages_nobody(ti
     assert [(record.request.kind, record.state) for record in timed.records()] == [(Kind.RESTART, "succeeded")]
 
 
-@pytest.mark.req("REC-3", "AUT-11", "AUT-18")
 @pytest.mark.parametrize("mode", ["native", "external_hpa"])
 def test_a_new_version_is_deployed_whatever_the_count_is(timed: Bench, mode: str) -> None:
     timed.substrate.boot("web", 4, version="1")
@@ -53,7 +51,6 @@ def test_a_new_version_is_deployed_whatever_the_count_is(timed: Bench, mode: str
     assert list(timed.substrate.versions("web").values()) == ["2"] * 4
 
 
-@pytest.mark.req("ORC-3")
 def test_demand_raises_a_service_that_is_declared_with_no_replicas(timed: Bench) -> None:
     world = Scaling(timed, msgspec.structs.replace(scaled("job", min=0), replicas=0))
     world.round()
@@ -63,7 +60,6 @@ def test_demand_raises_a_service_that_is_declared_with_no_replicas(timed: Bench)
     assert world.count("job") == 3
 
 
-@pytest.mark.req("ORC-3", "AUT-12")
 def test_demand_raises_nothing_that_is_to_be_stopped(timed: Bench) -> None:
     job = msgspec.structs.replace(scaled("job", min=0), replicas=0)
     world = Scaling(timed, job)
@@ -74,7 +70,6 @@ def test_demand_raises_nothing_that_is_to_be_stopped(timed: Bench) -> None:
     assert (world.count("job"), world.states()) == (0, ["superseded"])
 
 
-@pytest.mark.req("AUT-9", "AUT-12")
 def test_a_count_that_an_override_changes_before_it_was_verified_pages_nobody(timed: Bench) -> None:
     world = Scaling(timed)
     world.load(45)
@@ -89,7 +84,6 @@ def test_a_count_that_an_override_changes_before_it_was_verified_pages_nobody(ti
     assert not [notice for notice in timed.notices() if "did not reach that count" in notice]
 
 
-@pytest.mark.req("ASC-5", "ASC-8")
 def test_a_reason_that_could_not_be_stored_is_stored_by_the_next_tick(
     timed: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -112,7 +106,6 @@ def test_a_reason_that_could_not_be_stored_is_stored_by_the_next_tick(
     assert (stored(timed).reason, stored(timed).count) == (world.code(), 0)
 
 
-@pytest.mark.req("ASC-1", "ASC-5")
 def test_a_plane_that_has_lost_the_lead_stores_no_samples_in_a_row(timed: Bench) -> None:
     world = Scaling(timed)
     world.load(5)
@@ -125,7 +118,6 @@ def test_a_plane_that_has_lost_the_lead_stores_no_samples_in_a_row(timed: Bench)
     assert stored(timed).count == 1
 
 
-@pytest.mark.req("CON-14", "ASC-8", "ASC-12")
 @pytest.mark.parametrize("mode", ["native", "external_keda"])
 def test_another_plane_tells_how_many_samples_are_needed_and_whether_anything_follows(timed: Bench, mode: str) -> None:
     service = scaled(controller_mode=mode)
@@ -138,7 +130,6 @@ def test_another_plane_tells_how_many_samples_are_needed_and_whether_anything_fo
     assert (told["samples"], told["needed"], told["observe_only"]) == (1, 3, mode != "native")
 
 
-@pytest.mark.req("HLT-2", "SGP-2")
 def test_a_dead_source_shows_in_health_while_another_one_goes_on_scaling(
     timed: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:

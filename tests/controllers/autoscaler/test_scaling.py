@@ -53,7 +53,6 @@ ASKING = a_policy(Tier.APPROVAL_REQUIRED)
 FORBIDDING = a_policy(Tier.FORBIDDEN)
 
 
-@pytest.mark.req("AUT-2", "AUT-6", "AUT-9", "AUT-21", "ORC-7")
 def test_load_becomes_replicas_and_is_watched_until_it_holds(bench: Bench) -> None:
     world = Scaling(bench)
     world.load(45)
@@ -77,7 +76,6 @@ def test_load_becomes_replicas_and_is_watched_until_it_holds(bench: Bench) -> No
     assert len(bench.decisions()) == 1  # one decision for the whole of it
 
 
-@pytest.mark.req("ASC-12")
 def test_a_count_that_load_has_set_is_not_said_to_be_the_files(bench: Bench) -> None:
     world = Scaling(bench)
 
@@ -95,7 +93,6 @@ def test_a_count_that_load_has_set_is_not_said_to_be_the_files(bench: Bench) -> 
     assert source.endswith("count from its last scaling")
 
 
-@pytest.mark.req("AUT-11", "AUT-21")
 def test_without_an_accepted_intent_the_reconciler_leaves_the_count_alone(timed: Bench) -> None:
     world = Scaling(timed)  # declared with 2 replicas
     timed.substrate.boot("web", 4)
@@ -111,7 +108,6 @@ def test_without_an_accepted_intent_the_reconciler_leaves_the_count_alone(timed:
         assert (world.count(), timed.records()) == (4, [])
 
 
-@pytest.mark.req("AUT-13", "ASC-6", "ASC-20", "ORC-5")
 def test_the_cooldown_is_the_ledgers_and_survives_a_restart_to_its_very_end(timed: Bench) -> None:
     world = Scaling(timed)
     world.load(45)
@@ -127,7 +123,6 @@ def test_the_cooldown_is_the_ledgers_and_survives_a_restart_to_its_very_end(time
     assert world.intents()[0].state is IntentState.INTENT_ACCEPTED
 
 
-@pytest.mark.req("PRO-4", "AUT-13")
 def test_the_cooldown_is_asked_again_right_before_the_call(timed: Bench) -> None:
     """The cooldown was over at the decision, but is lengthened before the call."""
     world = Scaling(timed, scaled(cooldown_s=0))
@@ -144,7 +139,6 @@ def test_the_cooldown_is_asked_again_right_before_the_call(timed: Bench) -> None
     assert world.count() == 5
 
 
-@pytest.mark.req("AUT-8", "AUT-10", "ASC-20")
 def test_dry_runs_and_failures_consume_no_cooldown(bench: Bench) -> None:
     world = Scaling(bench, scaled(mode=Mode.DRY_RUN))
     world.load(45)
@@ -161,7 +155,6 @@ def test_dry_runs_and_failures_consume_no_cooldown(bench: Bench) -> None:
     assert world.states()[-1] == "executed"
 
 
-@pytest.mark.req("AUT-22", "POL-2")
 def test_the_same_wish_makes_no_new_revision_and_another_one_takes_its_place(bench: Bench) -> None:
     world = Scaling(bench)
     world.load(45)
@@ -177,7 +170,6 @@ def test_the_same_wish_makes_no_new_revision_and_another_one_takes_its_place(ben
     assert (world.count(), bench.calls()) == (4, 1)
 
 
-@pytest.mark.req("AUT-3", "AUT-23", "ASC-17", "PRO-16")
 def test_a_person_is_asked_once_and_the_grant_carries_the_intent_out(bench: Bench) -> None:
     world = Scaling(bench, policy=ASKING)
     world.load(45)
@@ -192,7 +184,6 @@ def test_a_person_is_asked_once_and_the_grant_carries_the_intent_out(bench: Benc
     assert bench.calls() == 1
 
 
-@pytest.mark.req("AUT-5", "AUT-22")
 def test_a_no_ends_the_intent_and_it_is_not_asked_again_before_the_cooldown(timed: Bench) -> None:
     world = Scaling(timed, policy=ASKING)
     world.load(45)
@@ -205,7 +196,6 @@ def test_a_no_ends_the_intent_and_it_is_not_asked_again_before_the_cooldown(time
     assert world.states() == ["rejected", "proposed"]
 
 
-@pytest.mark.req("AUT-5", "PRO-11")
 def test_an_approval_that_expires_ends_its_intent(timed: Bench) -> None:
     world = Scaling(timed, policy=a_policy(Tier.APPROVAL_REQUIRED, approval_expires_s=30))
     world.load(45)
@@ -216,7 +206,6 @@ def test_an_approval_that_expires_ends_its_intent(timed: Bench) -> None:
     assert [approval.status for approval in timed.approvals()] == [ApprovalState.EXPIRED]
 
 
-@pytest.mark.req("AUT-22", "POL-12")
 def test_while_a_person_is_asked_another_count_waits_and_the_other_way_does_not(bench: Bench) -> None:
     world = Scaling(bench, scaled(scale_down_stabilization_samples=1), policy=ASKING)
     world.load(45)
@@ -233,7 +222,6 @@ def test_while_a_person_is_asked_another_count_waits_and_the_other_way_does_not(
     ]
 
 
-@pytest.mark.req("AUT-23", "PRO-13")
 def test_what_policy_forbids_by_now_is_rejected_and_its_grant_voided(bench: Bench) -> None:
     world = Scaling(bench, policy=ASKING)
     world.load(45)
@@ -245,7 +233,6 @@ def test_what_policy_forbids_by_now_is_rejected_and_its_grant_voided(bench: Benc
     assert [approval.status for approval in bench.approvals()] == [ApprovalState.VOIDED]
 
 
-@pytest.mark.req("AUT-23", "PRO-1")
 def test_a_freeze_lets_an_accepted_intent_wait_and_its_age_ends_it(timed: Bench) -> None:
     world = Scaling(timed)
     world.load(45)
@@ -258,7 +245,6 @@ def test_a_freeze_lets_an_accepted_intent_wait_and_its_age_ends_it(timed: Bench)
     assert (world.count(), world.states()) == (2, ["rejected"])
 
 
-@pytest.mark.req("AUT-6")
 @pytest.mark.parametrize("state", [IntentState.SUPERSEDED, IntentState.REJECTED])
 def test_an_intent_that_moved_right_before_the_call_is_not_carried_out(bench: Bench, state: IntentState) -> None:
     world = Scaling(bench)
@@ -274,7 +260,6 @@ def test_an_intent_that_moved_right_before_the_call_is_not_carried_out(bench: Be
     assert [record.state for record in bench.records()] == [OutboxState.ABANDONED]
 
 
-@pytest.mark.req("AUT-6", "AUT-20")
 def test_a_world_that_moved_on_supersedes_the_intent(bench: Bench) -> None:
     world = Scaling(bench)
     world.load(45)
@@ -285,7 +270,6 @@ def test_a_world_that_moved_on_supersedes_the_intent(bench: Bench) -> None:
     assert (bench.calls(), world.states()) == (0, ["superseded"])
 
 
-@pytest.mark.req("AUT-10", "PRO-2", "AUT-13")
 def test_an_unknown_outcome_is_settled_by_evidence_and_nothing_is_put_until_then(bench: Bench) -> None:
     world = Scaling(bench)
     bench.substrate._deliver = lambda _: Delivery(answer=Answer.LOST)
@@ -303,7 +287,6 @@ def test_an_unknown_outcome_is_settled_by_evidence_and_nothing_is_put_until_then
     assert bench.calls() == 1
 
 
-@pytest.mark.req("AUT-9")
 def test_what_is_never_seen_to_hold_fails_once_and_people_are_told(timed: Bench) -> None:
     world = Scaling(timed)
     world.load(45)
@@ -316,7 +299,6 @@ def test_what_is_never_seen_to_hold_fails_once_and_people_are_told(timed: Bench)
     assert sum("did not reach that count" in notice for notice in timed.notices()) == 1
 
 
-@pytest.mark.req("AUT-9")
 def test_a_look_that_contradicts_makes_the_next_that_agrees_the_first(bench: Bench) -> None:
     world = Scaling(bench)
     world.load(45)
@@ -351,7 +333,6 @@ def override(bench: Bench, replicas: int) -> None:
     bench.store.transact("override", run)
 
 
-@pytest.mark.req("AUT-12", "PRO-16")
 def test_an_override_takes_a_revision_supersedes_what_waits_and_holds(bench: Bench) -> None:
     world = Scaling(bench)
     world.load(45)
@@ -365,7 +346,6 @@ def test_an_override_takes_a_revision_supersedes_what_waits_and_holds(bench: Ben
     assert (newest.intent.operation.value, newest.intent.revision, newest.intent.desired_replicas) == ("override", 2, 3)
 
 
-@pytest.mark.req("AUT-12")
 def test_what_is_to_be_stopped_is_not_evaluated(bench: Bench) -> None:
     world = Scaling(bench, scaled(desired=DesiredState.STOPPED))
     world.load(99)
@@ -384,7 +364,6 @@ def test_what_is_to_be_stopped_is_not_evaluated(bench: Bench) -> None:
     assert (row.reason, "is pinned by" in row.words) == ("skip_override", True)
 
 
-@pytest.mark.req("AUT-18", "AUT-1", "CON-14")
 @pytest.mark.parametrize("mode", ["external_hpa", "external_keda"])
 def test_where_another_controller_writes_the_count_it_is_only_evaluated(bench: Bench, mode: str) -> None:
     world = Scaling(bench, scaled(controller_mode=mode))
@@ -400,7 +379,6 @@ def test_where_another_controller_writes_the_count_it_is_only_evaluated(bench: B
     assert [record.request.kind for record in bench.records()] == ["restart_service"]
 
 
-@pytest.mark.req("AUT-18", "AUT-12")
 @pytest.mark.parametrize("desired", list(DesiredState))
 def test_what_another_controller_writes_is_never_scaled_stopped_or_started(bench: Bench, desired: DesiredState) -> None:
     service = scaled(controller_mode="external_hpa", desired=desired)
@@ -420,7 +398,6 @@ def test_what_another_controller_writes_is_never_scaled_stopped_or_started(bench
     assert bench.records() == []
 
 
-@pytest.mark.req("ASC-13", "AUT-6")
 def test_scaling_that_is_paused_meanwhile_is_not_carried_out(bench: Bench) -> None:
     world = Scaling(bench)
     world.load(45)
@@ -432,7 +409,6 @@ def test_scaling_that_is_paused_meanwhile_is_not_carried_out(bench: Bench) -> No
     assert "paused" in world.intents()[0].note
 
 
-@pytest.mark.req("AUT-20", "PRO-12")
 @pytest.mark.parametrize("tier", [Tier.AUTO, Tier.APPROVAL_REQUIRED])
 def test_a_persons_own_request_takes_the_place_of_the_question_and_of_its_intent(bench: Bench, tier: Tier) -> None:
     world = Scaling(bench, policy=ASKING)
@@ -452,7 +428,6 @@ def test_a_persons_own_request_takes_the_place_of_the_question_and_of_its_intent
     ]
 
 
-@pytest.mark.req("AUT-19")
 def test_a_service_without_a_block_is_not_evaluated(bench: Bench) -> None:
     world = Scaling(bench, a_service("web", replicas=3))
     world.tick()
@@ -461,7 +436,6 @@ def test_a_service_without_a_block_is_not_evaluated(bench: Bench) -> None:
     assert world.count() == 3
 
 
-@pytest.mark.req("ASC-5", "ASC-16", "SGP-1")
 def test_shrinking_takes_three_fresh_samples_and_a_bad_one_begins_anew(bench: Bench) -> None:
     world = Scaling(bench)
     bench.substrate.boot("web", 5)
@@ -477,7 +451,6 @@ def test_shrinking_takes_three_fresh_samples_and_a_bad_one_begins_anew(bench: Be
     assert codes == ["stabilizing"] * 2 + ["skip_metrics"] + ["stabilizing"] * 2 + ["intent_accepted", "intent_stands"]
 
 
-@pytest.mark.req("ASC-16")
 def test_samples_in_a_row_survive_a_restart_between_any_two_ticks(bench: Bench) -> None:
     world = Scaling(bench)
     bench.substrate.boot("web", 5)
@@ -488,7 +461,6 @@ def test_samples_in_a_row_survive_a_restart_between_any_two_ticks(bench: Bench) 
     assert world.states() == ["intent_accepted"]
 
 
-@pytest.mark.req("ASC-6", "SGP-4")
 def test_one_sample_counts_once_however_often_the_autoscaler_is_restarted(timed: Bench) -> None:
     world = Scaling(timed)
     timed.substrate.boot("web", 5)
@@ -504,7 +476,6 @@ def test_one_sample_counts_once_however_often_the_autoscaler_is_restarted(timed:
     assert world.states() == ["intent_accepted"]
 
 
-@pytest.mark.req("ASC-5", "SGP-4")
 @pytest.mark.parametrize("reads", [2, 3])
 def test_a_source_that_measures_less_often_than_ticks_ask_still_lets_shrink(timed: Bench, reads: int) -> None:
     """Three samples are three measurements, however often each of them is read; no reading writes a row."""
@@ -522,7 +493,6 @@ def test_a_source_that_measures_less_often_than_ticks_ask_still_lets_shrink(time
     assert sum(written[: 2 * reads]) == 2
 
 
-@pytest.mark.req("ASC-3", "ASC-5")
 def test_an_average_from_before_a_change_says_nothing_of_the_count_after_it(timed: Bench) -> None:
     """It was measured under the old count, and is first read after the change."""
     world = Scaling(timed, scaled(cooldown_s=0))
@@ -545,7 +515,6 @@ def test_an_average_from_before_a_change_says_nothing_of_the_count_after_it(time
     assert (world.code(), world.count()) == ("deadband", 4)
 
 
-@pytest.mark.req("ASC-5", "SGP-1")
 def test_another_value_with_the_time_of_a_used_sample_is_a_replay(timed: Bench) -> None:
     world = Scaling(timed)
     timed.substrate.boot("web", 5)
@@ -558,7 +527,6 @@ def test_another_value_with_the_time_of_a_used_sample_is_a_replay(timed: Bench) 
     assert codes == ["stabilizing"] * 2 + ["skip_metrics"] + ["stabilizing"] * 2 + ["intent_accepted"]
 
 
-@pytest.mark.req("ASC-5", "AUT-13")
 def test_no_sample_scales_twice(timed: Bench) -> None:
     """What was measured before a change says nothing about the count after it."""
     world = Scaling(timed, scaled(cooldown_s=0, scale_down_stabilization_samples=1))
@@ -574,7 +542,6 @@ def test_no_sample_scales_twice(timed: Bench) -> None:
     assert world.count() == 6
 
 
-@pytest.mark.req("ASC-13")
 def test_a_restart_makes_a_stabilization_window_no_shorter(timed: Bench) -> None:
     world = Scaling(timed, scaled(stabilization_window_s=300, scale_down_stabilization_samples=1))
     timed.substrate.boot("web", 5)
@@ -589,7 +556,6 @@ def test_a_restart_makes_a_stabilization_window_no_shorter(timed: Bench) -> None
     assert world.states() == ["intent_accepted"]
 
 
-@pytest.mark.req("ASC-6", "PRO-12")
 def test_a_plane_that_leads_again_counts_on_from_what_another_one_counted(timed: Bench) -> None:
     world = Scaling(timed)
     timed.substrate.boot("web", 5)
@@ -609,7 +575,6 @@ def test_a_plane_that_leads_again_counts_on_from_what_another_one_counted(timed:
     assert world.intents() == []
 
 
-@pytest.mark.req("ASC-8", "CON-17")
 def test_a_quiet_tick_writes_nothing(bench: Bench) -> None:
     world = Scaling(bench)
     world.load(20)
@@ -638,7 +603,6 @@ def _page():
     return Page(limit=500)
 
 
-@pytest.mark.req("ASC-7", "ASC-11", "SGP-2")
 def test_a_source_that_fails_moves_nothing_says_so_and_restarts_go_on(bench: Bench) -> None:
     world = Scaling(bench)
     world.signals.fail("prometheus does not answer")
@@ -655,7 +619,6 @@ def test_a_source_that_fails_moves_nothing_says_so_and_restarts_go_on(bench: Ben
     assert [record.request.kind for record in bench.records()] == ["restart_service"]
 
 
-@pytest.mark.req("ASC-17", "ASC-8")
 def test_nobody_starves_and_pending_approvals_cost_nothing(bench: Bench) -> None:
     services = [scaled(f"s{n}") for n in range(8)]
     world = Scaling(bench, *services, policy=ASKING)
@@ -671,7 +634,6 @@ def test_nobody_starves_and_pending_approvals_cost_nothing(bench: Bench) -> None
     assert (len(bench.approvals()), len(bench.decisions())) == (8, 8)
 
 
-@pytest.mark.req("ASC-17")
 @pytest.mark.parametrize("policy", [a_policy(Tier.FORBIDDEN), ASKING])
 def test_those_who_are_refused_keep_nobody_from_being_served(
     bench: Bench, policy: Policy, monkeypatch: pytest.MonkeyPatch
@@ -688,7 +650,6 @@ def test_those_who_are_refused_keep_nobody_from_being_served(
     assert {decision.request.target for decision in bench.decisions()} == {service.name for service in services}
 
 
-@pytest.mark.req("POL-5", "POL-6", "AUT-4")
 @pytest.mark.parametrize("limits", [{"rate": (1, 3600)}, {"blast": (3, 3600)}, {"blast": (1, 60), "rate": (2, 60)}])
 def test_a_list_is_decided_as_its_wishes_one_by_one(sqlite: Database, tmp_path: Path, limits: dict[str, Any]) -> None:
     """Budgets that run out in the middle of a list: the same verdicts, reasons and numbers."""
@@ -729,7 +690,6 @@ def test_a_list_is_decided_as_its_wishes_one_by_one(sqlite: Database, tmp_path: 
     assert len({verdict for _, verdict, *_ in together}) > 1
 
 
-@pytest.mark.req("ASC-15")
 def test_a_change_counts_against_its_rate_whatever_became_of_its_intent(timed: Bench) -> None:
     """Two more in ten minutes, however the intents end that asked for them."""
     behavior = {"scaleUp": {"policies": [{"type": "Pods", "value": 2, "periodSeconds": 600}]}}
@@ -750,7 +710,6 @@ def test_a_change_counts_against_its_rate_whatever_became_of_its_intent(timed: B
     assert (world.count(), world.code()) == (4, "rate_limit")
 
 
-@pytest.mark.req("AUT-23", "CON-11")
 @pytest.mark.parametrize(("then", "states"), [(20, ["superseded"]), (45, ["superseded", "intent_accepted"])])
 def test_what_waited_for_a_window_is_wanted_anew_when_it_opens(timed: Bench, then: float, states: list[str]) -> None:
     hours = timed.clock.now() // (3600 * SECOND) % 24
@@ -773,7 +732,6 @@ def test_what_waited_for_a_window_is_wanted_anew_when_it_opens(timed: Bench, the
     assert world.states() == states
 
 
-@pytest.mark.req("ASC-10")
 def test_during_the_watch_of_a_rollout_nothing_shrinks(bench: Bench) -> None:
     world = Scaling(bench)
     world.load(1)
@@ -787,7 +745,6 @@ def test_during_the_watch_of_a_rollout_nothing_shrinks(bench: Bench) -> None:
     assert (world.code(), world.intents()) == ("skip_rollout", [])
 
 
-@pytest.mark.req("REC-13", "POL-9")
 @pytest.mark.parametrize(("up", "watches"), [(True, 1), (False, 0)])
 def test_growing_is_watched_and_shrinking_only_where_policy_says_so(bench: Bench, up: bool, watches: int) -> None:
     world = Scaling(bench, scaled(scale_down_stabilization_samples=1))
@@ -799,7 +756,6 @@ def test_growing_is_watched_and_shrinking_only_where_policy_says_so(bench: Bench
     assert len(found) == watches
 
 
-@pytest.mark.req("AUT-20", "AUT-4")
 def test_two_autoscalers_that_read_the_same_revision_make_one_intent(bench: Bench) -> None:
     world = Scaling(bench)
     world.load(45)
@@ -817,7 +773,6 @@ def test_two_autoscalers_that_read_the_same_revision_make_one_intent(bench: Benc
     assert (answer.answer, world.states()) == (WriteStatus.ACCEPTED, ["superseded", "intent_accepted"])
 
 
-@pytest.mark.req("ASC-11", "SGP-1")
 @pytest.mark.parametrize(
     "wrong", [{"value": None}, {"value": "7"}, {"value": 10**400}, {"value": True}, {"observed_at": None}, 7.0, None]
 )
@@ -841,7 +796,6 @@ def test_an_answer_that_is_no_sample_spoils_its_own_service_only(timed: Bench, w
     assert [intent.intent.service for intent in world.intents()] == ["web"]
 
 
-@pytest.mark.req("HLT-2", "ASC-7")
 def test_signals_are_known_for_two_intervals_of_whoever_reads_them(timed: Bench) -> None:
     world = Scaling(timed)
     timed.supervision.signals_every(100_000)

@@ -65,7 +65,6 @@ def verdicts(bench: Bench, name: str = "web") -> list[tuple[int, int, int, str]]
     return [(run.current, run.desired, run.raw, run.reason) for run in runs(bench, name)]
 
 
-@pytest.mark.req("ASC-19", "AUT-18")
 def test_what_would_have_been_asked_for_is_kept_in_runs_and_nothing_follows(bench: Bench) -> None:
     world = Scaling(bench, observed())
     for load in (20, 20, 20, 45, 45):
@@ -80,7 +79,6 @@ def test_what_would_have_been_asked_for_is_kept_in_runs_and_nothing_follows(benc
     assert (world.intents(), bench.decisions(), bench.records()) == ([], [], [])
 
 
-@pytest.mark.req("ASC-19", "AUT-18")
 @pytest.mark.parametrize("mode", ["external_hpa", "external_keda"])
 def test_external_modes_are_in_shadow_and_behavior_bounds_what_would_be_asked_for(bench: Bench, mode: str) -> None:
     behavior = {"scaleUp": {"policies": [{"type": "Pods", "value": 1, "periodSeconds": 60}]}}
@@ -94,7 +92,6 @@ def test_external_modes_are_in_shadow_and_behavior_bounds_what_would_be_asked_fo
     assert world.intents() == []
 
 
-@pytest.mark.req("ASC-19", "ASC-8")
 def test_a_tick_that_says_nothing_new_writes_nothing_but_a_mark_every_few_minutes(timed: Bench) -> None:
     watched = Watched(timed.store)
     timed.store = watched
@@ -114,7 +111,6 @@ def test_a_tick_that_says_nothing_new_writes_nothing_but_a_mark_every_few_minute
     assert runs(timed, "api") == []  # native and live: not in shadow
 
 
-@pytest.mark.req("ASC-19", "AUT-12")
 def test_another_life_goes_on_with_the_run_of_what_is_to_be_stopped(timed: Bench) -> None:
     world = Scaling(timed, observed(desired=DesiredState.STOPPED))
     for _ in range(2):
@@ -123,7 +119,6 @@ def test_another_life_goes_on_with_the_run_of_what_is_to_be_stopped(timed: Bench
     assert [run.reason for run in runs(timed)] == ["skip_override"]
 
 
-@pytest.mark.req("ASC-19")
 def test_another_life_goes_on_with_the_run_and_a_long_silence_ends_it(timed: Bench) -> None:
     world = Scaling(timed, observed())
     world.load(20)
@@ -147,7 +142,6 @@ def test_another_life_goes_on_with_the_run_and_a_long_silence_ends_it(timed: Ben
     assert told.judged_s < 60
 
 
-@pytest.mark.req("ASC-19")
 def test_who_may_act_again_is_in_shadow_no_more(timed: Bench) -> None:
     world = Scaling(timed, observed(), scaled("api", mode=Mode.OBSERVE))
     timed.substrate.boot("api", 2)
@@ -162,7 +156,6 @@ def test_who_may_act_again_is_in_shadow_no_more(timed: Bench) -> None:
     assert [run.until is None for run in runs(timed, "api")] == [True]
 
 
-@pytest.mark.req("ASC-19", "ASC-17")
 def test_a_query_rotated_out_of_its_batch_changes_no_run(timed: Bench) -> None:
     world = Scaling(timed, observed())
     world.load(45)
@@ -175,7 +168,6 @@ def test_a_query_rotated_out_of_its_batch_changes_no_run(timed: Bench) -> None:
     assert verdicts(timed) == [(2, 5, 5, "scale_up")]
 
 
-@pytest.mark.req("ASC-19")
 def test_after_a_write_that_failed_the_store_is_read_anew(timed: Bench) -> None:
     watched = Watched(timed.store)
     timed.store = watched
@@ -192,7 +184,6 @@ def test_after_a_write_that_failed_the_store_is_read_anew(timed: Bench) -> None:
     assert verdicts(timed) == [(2, 2, 2, "deadband"), (2, 5, 5, "scale_up")]
 
 
-@pytest.mark.req("ASC-19")
 def test_runs_are_kept_for_thirty_days(timed: Bench) -> None:
     world = Scaling(timed, observed())
     for load in (20, 45, 20):
@@ -206,7 +197,6 @@ def test_runs_are_kept_for_thirty_days(timed: Bench) -> None:
     assert msgspec.structs.asdict(runs(timed)[0])["number"] == 3
 
 
-@pytest.mark.req("ASC-19")
 def test_a_tick_between_two_measurements_changes_no_run(timed: Bench) -> None:
     world = Scaling(timed, observed())
     world.signals.set("web", "q", 45, observed_at=timed.clock.now())

@@ -46,7 +46,6 @@ def path(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> Path:
     return made
 
 
-@pytest.mark.req("ASC-9")
 def test_work_that_is_enqueued_or_claimed_wakes_one_tick_however_much_it_is(path: Path) -> None:
     assert not path.woken()
     for key in ("a", "b", "c"):
@@ -56,7 +55,6 @@ def test_work_that_is_enqueued_or_claimed_wakes_one_tick_however_much_it_is(path
     assert [path.woken(), path.woken()] == [True, False]
 
 
-@pytest.mark.req("ASC-9", "SIG-8")
 def test_a_pushed_sample_wakes_a_tick_and_the_reactive_run_itself(path: Path) -> None:
     own = path.wakes.event(trigger.CADENCE)
     assert not own.is_set()
@@ -65,13 +63,11 @@ def test_a_pushed_sample_wakes_a_tick_and_the_reactive_run_itself(path: Path) ->
     assert [path.woken(), path.woken()] == [True, False]
 
 
-@pytest.mark.req("ASC-9")
 def test_where_nothing_moves_nothing_is_woken(path: Path) -> None:
     for _ in range(20):
         assert not path.woken()
 
 
-@pytest.mark.req("ASC-9")
 def test_ticks_are_woken_five_seconds_apart_and_what_came_between_is_not_lost(sqlite: Database) -> None:
     path = Path(Bench(sqlite.open(), sqlite.clock))
     path.woken()
@@ -84,7 +80,6 @@ def test_ticks_are_woken_five_seconds_apart_and_what_came_between_is_not_lost(sq
     assert [path.woken(), path.woken()] == [True, False]
 
 
-@pytest.mark.req("ASC-9")
 def test_a_change_before_a_restart_or_under_another_leader_is_not_lost(path: Path) -> None:
     """Only a tick that has run moves the cursor on, whichever plane ran it."""
     ticks = [0]
@@ -100,7 +95,6 @@ def test_a_change_before_a_restart_or_under_another_leader_is_not_lost(path: Pat
     ).run()  # a plane that does not lead knows it too
 
 
-@pytest.mark.req("ASC-9", "SIG-8", "CON-17")
 def test_a_sample_that_another_plane_took_wakes_the_one_that_leads_and_writes_nothing(path: Path) -> None:
     rung: list[str] = []
     taker = Wakeups()
@@ -114,7 +108,6 @@ def test_a_sample_that_another_plane_took_wakes_the_one_that_leads_and_writes_no
     assert path.bench.store.read(lambda tx: tx.facts.get(trigger.CURSOR)) == before
 
 
-@pytest.mark.req("ASC-9")
 def test_long_ticks_are_woken_less_often_by_work_and_as_often_by_a_pushed_sample(sqlite: Database) -> None:
     path = Path(Bench(sqlite.open(), sqlite.clock))
     path.woken()

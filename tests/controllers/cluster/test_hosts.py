@@ -71,7 +71,6 @@ def of_host(bench: Bench, host: str) -> None:
     bench.executor._host = bench.recovery._host = host
 
 
-@pytest.mark.req("RUN-1")
 def test_an_executor_leaves_the_records_of_other_hosts_alone(bench: Bench) -> None:
     of_host(bench, HERE)
     record = prepared(bench, THERE)
@@ -81,7 +80,6 @@ def test_an_executor_leaves_the_records_of_other_hosts_alone(bench: Bench) -> No
     assert bench.executor.run_prepared(executor_lease(bench, THERE)) == 1
 
 
-@pytest.mark.req("RUN-1", "PRO-7")
 def test_what_another_host_began_is_marked_when_its_lease_is_over_and_left_to_it_to_settle(bench: Bench) -> None:
     of_host(bench, HERE)
     theirs, mine = executor_lease(bench, THERE), executor_lease(bench, HERE)
@@ -94,7 +92,6 @@ def test_what_another_host_began_is_marked_when_its_lease_is_over_and_left_to_it
     assert state(bench, record) is OutboxState.RECOVERY_PENDING
 
 
-@pytest.mark.req("RUN-1", "PRO-2")
 def test_an_authorisation_that_a_silent_host_let_lapse_frees_its_target(bench: Bench) -> None:
     of_host(bench, HERE)
     record = prepared(bench, THERE, ttl_s=0.0)
@@ -104,7 +101,6 @@ def test_an_authorisation_that_a_silent_host_let_lapse_frees_its_target(bench: B
     assert (ended.state, "no plane of host h2 started it" in ended.note) == (OutboxState.ABANDONED, True)
 
 
-@pytest.mark.req("RUN-1")
 def test_a_service_goes_to_the_host_that_first_has_it_started_and_stays(bench: Bench) -> None:
     files = FakeConfiguration()
     files.declare(fleet=a_fleet(on_host("web", ""), on_host("pinned", "h9")))
@@ -122,7 +118,6 @@ def test_a_service_goes_to_the_host_that_first_has_it_started_and_stays(bench: B
     assert not there.is_here(there.current().fleet.services["web"])
 
 
-@pytest.mark.req("RUN-1")
 def test_a_registry_that_breaks_before_the_authorisation_lets_no_second_host_through(bench: Bench) -> None:
     files, fleet = FakeConfiguration(), a_fleet(on_host("web", ""))
     files.declare(fleet=fleet)
@@ -133,7 +128,6 @@ def test_a_registry_that_breaks_before_the_authorisation_lets_no_second_host_thr
     assert bench.store.transact("claim", lambda tx: there.claim(tx, request)) == "web belongs to host h1 now"
 
 
-@pytest.mark.req("RUN-13")
 def test_a_request_from_before_the_store_was_shared_holds_until_a_host_is_declared(bench: Bench) -> None:
     files = FakeConfiguration()
     request = a_request(on_host("web", ""), source=Source.OPERATOR)
@@ -150,7 +144,6 @@ def on_host(name: str, host: str) -> Service:
     return Service(name=name, process=ProcessSpec(command=("/srv/x",), host=host))
 
 
-@pytest.mark.req("RUN-1", "OBS-2")
 def test_a_leader_judges_what_other_hosts_published_and_never_what_is_too_old(bench: Bench) -> None:
     far = on_host("far", THERE)
     files = FakeConfiguration()
@@ -183,7 +176,6 @@ def test_a_leader_judges_what_other_hosts_published_and_never_what_is_too_old(be
     assert short.look([far]).seen == {}
 
 
-@pytest.mark.req("RUN-1")
 @pytest.mark.parametrize("moved", [False, True])
 def test_a_service_stays_where_it_runs_when_its_declared_host_is_taken_away(bench: Bench, moved: bool) -> None:
     files, processes = FakeConfiguration(), FakeSubstrate(bench.clock, "process")
@@ -200,7 +192,6 @@ def test_a_service_stays_where_it_runs_when_its_declared_host_is_taken_away(benc
     assert not here.is_here(here.current().fleet.services["web"])
 
 
-@pytest.mark.req("RUN-1")
 def test_what_runs_on_a_host_since_before_there_were_others_belongs_to_it(bench: Bench) -> None:
     files = FakeConfiguration()
     files.declare(fleet=a_fleet(on_host("old", ""), on_host("new", "")))
@@ -220,7 +211,6 @@ def test_what_runs_on_a_host_since_before_there_were_others_belongs_to_it(bench:
     assert bench.store.read(lambda tx: tx.placements.all()) == {"old": THERE}
 
 
-@pytest.mark.req("RUN-1", "RUN-17")
 def test_a_heartbeat_keeps_what_is_held_and_wakes_who_waits_for_what_lapsed(bench: Bench) -> None:
     wakes = Wakeups()
     wakes.event("reconcile")
@@ -243,7 +233,6 @@ def test_a_heartbeat_keeps_what_is_held_and_wakes_who_waits_for_what_lapsed(benc
     assert theirs.beat([LeaseRequest(name="reconcile", shard="0", fence=taken)]).extended == (taken,)
 
 
-@pytest.mark.req("RUN-1", "RUN-17")
 def test_a_heartbeat_that_comes_too_late_holds_nothing(bench: Bench) -> None:
     """Its lease lapsed and nobody took it: what was begun under the old token must not go on as if nothing had been."""
     beats = Heartbeat(bench.store, Wakeups(), holder="p1", ttl_s=60)

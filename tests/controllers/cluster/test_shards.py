@@ -15,7 +15,7 @@ from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.stores import Page
 from fleetwarden.testing import FakeClock, FakeSignals, FakeSubstrate
 
-pytestmark = [pytest.mark.needs("postgresql"), pytest.mark.req("RUN-1", "CON-2")]
+pytestmark = pytest.mark.needs("postgresql")
 NAMES = [f"s{number}" for number in range(24)]
 POLICY = """\
 version: 1

@@ -6,7 +6,6 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.ports.stores import Page
 from fleetwarden.testing import FakeClock, FakeSubstrate
 
-pytestmark = pytest.mark.req("CON-2")
 NAMES = [f"s{number}" for number in range(20)]
 POLICY = """\
 version: 1

@@ -57,7 +57,6 @@ def body(name: str, count: int = 1, **over: Any) -> list[FleetEvent]:
     return [an_event(starts_at=5, fingerprint=f"{name}{number}", service=None, **over) for number in range(count)]
 
 
-@pytest.mark.req("EVT-1", "EVT-2")
 def test_a_body_is_kept_with_its_services_when_it_is_answered(store: Store) -> None:
     gate = Gate(store)
     made = gate.admission.take("a", body("a", 3))
@@ -69,7 +68,6 @@ def test_a_body_is_kept_with_its_services_when_it_is_answered(store: Store) -> N
     assert gate.admission.accepted == {("alertmanager", "critical"): 3}
 
 
-@pytest.mark.req("EVT-3")
 def test_bodies_that_wait_are_committed_together_and_sources_take_turns(store: Store) -> None:
     gate = Gate(store)
     tickets = [gate.admission.submit("flood", body(f"flood{number}-", 200))[0] for number in range(2)]
@@ -84,7 +82,6 @@ def test_bodies_that_wait_are_committed_together_and_sources_take_turns(store: S
     assert gate.admission.waiting == 0
 
 
-@pytest.mark.req("EVT-3")
 def test_a_full_queue_says_come_again_and_keeps_room_for_others(store: Store) -> None:
     gate = Gate(store, waiting_max=100)
     gate.admission.submit("flood", body("a", 50))
@@ -100,12 +97,10 @@ def test_a_full_queue_says_come_again_and_keeps_room_for_others(store: Store) ->
     assert gate.admission.refused == {"busy": 2}
 
 
-@pytest.mark.req("EVT-3")
 def test_an_empty_queue_takes_a_body_that_is_larger_than_itself(store: Store) -> None:
     assert len(Gate(store, waiting_max=100).admission.take("a", body("a", 300))) == 300
 
 
-@pytest.mark.req("EVT-3")
 def test_what_cannot_be_committed_is_told_to_everybody_who_waits_and_can_come_again(store: Store) -> None:
     gate = Gate(store)
     gate.store.broken = True
@@ -119,7 +114,6 @@ def test_what_cannot_be_committed_is_told_to_everybody_who_waits_and_can_come_ag
     assert gate.admission.refused == {"store_unavailable": 2}
 
 
-@pytest.mark.req("EVT-1")
 def test_a_body_that_cannot_be_kept_answers_for_itself_alone(store: Store) -> None:
     gate = Gate(store)
     good, _ = gate.admission.submit("a", body("a"))

@@ -105,7 +105,6 @@ def standing(one: dict[str, Any], state: str = "active") -> dict[str, Any]:
     return {**one, "status": {"state": state, "silencedBy": [], "inhibitedBy": []}, "receivers": [{"name": "x"}]}
 
 
-@pytest.mark.req("EVT-3")
 def test_alerts_that_were_left_out_are_found_and_those_that_are_gone_end(
     sqlite: Database, monitor: Monitor, tmp_path: Path
 ) -> None:
@@ -127,7 +126,6 @@ def test_alerts_that_were_left_out_are_found_and_those_that_are_gone_end(
     assert monitor.asked[0] == ("/api/v2/alerts", "Basic OnMzY3JldA==")
 
 
-@pytest.mark.req("EVT-3")
 def test_a_lost_heartbeat_of_uptime_kuma_is_found_both_ways(sqlite: Database, monitor: Monitor, tmp_path: Path) -> None:
     asking = Asking(sqlite.open(), sqlite.clock, monitor, tmp_path, "uptime-kuma")
     monitor.monitors = {"shop front": 1, "db": 0, "cache": 2}
@@ -142,7 +140,6 @@ def test_a_lost_heartbeat_of_uptime_kuma_is_found_both_ways(sqlite: Database, mo
     assert asking.ask() == 0  # maintenance neither begins nor ends anything
 
 
-@pytest.mark.req("EVT-3")
 def test_series_that_remain_of_changed_tags_and_monitors_of_one_name_are_told_apart(
     sqlite: Database, monitor: Monitor, tmp_path: Path
 ) -> None:
@@ -157,7 +154,6 @@ def test_series_that_remain_of_changed_tags_and_monitors_of_one_name_are_told_ap
     ]
 
 
-@pytest.mark.req("EVT-3")
 @pytest.mark.parametrize("answer", [{"no": "list"}, "text"])
 def test_a_source_that_does_not_answer_changes_nothing(
     sqlite: Database, monitor: Monitor, tmp_path: Path, answer: Any
@@ -177,7 +173,6 @@ def test_a_source_that_does_not_answer_changes_nothing(
     assert asking.healing.failures == {}
 
 
-@pytest.mark.req("EVT-3")
 @pytest.mark.parametrize("answer", ["+Inf", "NaN", "down"])
 def test_a_monitor_whose_state_is_no_number_is_no_answer(
     sqlite: Database, monitor: Monitor, tmp_path: Path, answer: Any
@@ -188,7 +183,6 @@ def test_a_monitor_whose_state_is_no_number_is_no_answer(
     assert asking.healing.failures["main"] == "main did not return a list of alerts"
 
 
-@pytest.mark.req("EVT-3")
 def test_a_source_is_asked_at_its_own_pace_and_at_once_when_it_left_something_out(
     sqlite: Database, monitor: Monitor, tmp_path: Path
 ) -> None:

@@ -19,11 +19,7 @@ from tests.controllers.admission import test_capacity as capacity
 from tests.controllers.execution.test_batching import PATIENCE_S, admit, executor_on, lease, states
 from tests.simulation.planted import Through
 
-pytestmark = [
-    pytest.mark.req("PRO-1", "POL-6"),
-    pytest.mark.needs("postgresql"),
-    pytest.mark.parametrize("database", ["postgresql"], indirect=True),
-]
+pytestmark = [pytest.mark.needs("postgresql"), pytest.mark.parametrize("database", ["postgresql"], indirect=True)]
 BLOCKED = """
     SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event IN ('advisory', 'transactionid')
 """

@@ -20,7 +20,6 @@ from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.testing import a_fleet, a_policy, a_request, a_service
 from tests.simulation.planted import Through
 
-pytestmark = pytest.mark.req("PRO-1", "PRO-5")
 PATIENCE_S = 60
 NAMES = ["a", "b", "c", "d"]
 

@@ -36,7 +36,6 @@ def wait(bench: Bench, seconds: float = 2.0) -> None:
     bench.clock.advance(seconds)
 
 
-@pytest.mark.req("PRO-1")
 def test_a_rule_that_is_declared_while_the_check_waits_for_the_store_counts(prepared: Bench) -> None:
     transact = prepared.store.transact
 
@@ -51,7 +50,6 @@ def test_a_rule_that_is_declared_while_the_check_waits_for_the_store_counts(prep
     assert prepared.calls() == 0
 
 
-@pytest.mark.req("REC-4", "POL-8")
 def test_files_that_cannot_be_read_hold_an_action_and_end_none(prepared: Bench) -> None:
     break_files(prepared)
     prepared.act()
@@ -62,7 +60,6 @@ def test_files_that_cannot_be_read_hold_an_action_and_end_none(prepared: Bench) 
     assert prepared.records()[0].state is OutboxState.SUCCEEDED
 
 
-@pytest.mark.req("REC-4", "POL-8", "AUT-20")
 def test_files_that_cannot_be_read_lose_no_grant(bench: Bench) -> None:
     bench.policy(a_policy(Tier.APPROVAL_REQUIRED))
     bench.substrate.crash("web", 0)
@@ -76,7 +73,6 @@ def test_files_that_cannot_be_read_lose_no_grant(bench: Bench) -> None:
     assert bench.calls() == 1
 
 
-@pytest.mark.req("POL-8", "AUT-20")
 def test_a_service_whose_state_is_unknown_for_a_moment_loses_no_grant(bench: Bench) -> None:
     bench.policy(a_policy(Tier.APPROVAL_REQUIRED))
     bench.substrate.crash("web", 0)
@@ -91,7 +87,6 @@ def test_a_service_whose_state_is_unknown_for_a_moment_loses_no_grant(bench: Ben
     assert bench.approvals()[0].status is ApprovalState.CLOSED
 
 
-@pytest.mark.req("ACT-2")
 @pytest.mark.parametrize("mode", [Mode.OBSERVE, Mode.DRY_RUN])
 @pytest.mark.parametrize("source", [Source.RECONCILER, Source.OPERATOR])
 def test_a_service_that_is_no_longer_live_is_not_touched(bench: Bench, mode: Mode, source: Source) -> None:
@@ -106,7 +101,6 @@ def test_a_service_that_is_no_longer_live_is_not_touched(bench: Bench, mode: Mod
     assert bench.calls() == 0
 
 
-@pytest.mark.req("PRO-1")
 def test_a_declaration_that_changes_between_look_and_fence_is_looked_at_anew(prepared: Bench) -> None:
     service = prepared.files.current().fleet.services["web"]
     look_at = prepared.sightings.look_at
@@ -124,7 +118,6 @@ def test_a_declaration_that_changes_between_look_and_fence_is_looked_at_anew(pre
     assert prepared.records()[0].state is OutboxState.SUCCEEDED
 
 
-@pytest.mark.req("OBS-1")
 def test_an_observer_that_breaks_blinds_nobody_else(bench: Bench) -> None:
     class Broken(FakeSubstrate):
         def observe(self, services, at):
@@ -137,7 +130,6 @@ def test_an_observer_that_breaks_blinds_nobody_else(bench: Bench) -> None:
     assert "a plug-in with a fault" in look.failed[broken.name]
 
 
-@pytest.mark.req("AUT-20")
 def test_records_that_wait_neither_spin_nor_keep_others_from_their_turn(bench: Bench) -> None:
     names = [f"s{number:02}" for number in range(12)]
     bench.files.declare(fleet=a_fleet(*(a_service(name) for name in names)))
@@ -156,7 +148,6 @@ def test_records_that_wait_neither_spin_nor_keep_others_from_their_turn(bench: B
     assert bench.act() == 8
 
 
-@pytest.mark.req("RUN-2", "PRO-15")
 def test_a_lease_that_a_thread_found_lost_is_given_up_and_taken_anew(prepared: Bench) -> None:
     stale = prepared.fence("action_executor")
     prepared.store.transact("void", lambda tx: tx.leases.void_all())  # it comes back under another token
@@ -167,7 +158,6 @@ def test_a_lease_that_a_thread_found_lost_is_given_up_and_taken_anew(prepared: B
     assert prepared.fence("action_executor").token > stale.token
 
 
-@pytest.mark.req("PRO-5")
 def test_an_adapter_that_breaks_before_the_fence_leaves_the_record_to_lapse(prepared: Bench) -> None:
     class Broken(FakeSubstrate):
         def refusal(self, request, service):
@@ -179,7 +169,6 @@ def test_an_adapter_that_breaks_before_the_fence_leaves_the_record_to_lapse(prep
     assert prepared.executor.executing() == frozenset()
 
 
-@pytest.mark.req("AUT-14")
 def test_a_record_that_somebody_else_has_is_left_alone(prepared: Bench) -> None:
     [record] = prepared.records()
     fence = prepared.fence("action_executor")

@@ -51,14 +51,12 @@ def looks(bench: Bench, seconds: int) -> int:
     return counted
 
 
-@pytest.mark.req("PRO-6", "PRO-7")
 def test_it_is_looked_at_less_and_less_often(lost: Bench) -> None:
     assert 4 <= looks(lost, 60) <= 7
     looks(lost, 120)
     assert 9 <= looks(lost, 600) <= 11
 
 
-@pytest.mark.req("PRO-6", "PRO-7")
 def test_a_late_effect_still_settles_it_within_the_longest_wait(lost: Bench) -> None:
     looks(lost, 300)
     [record] = lost.records()
@@ -68,14 +66,12 @@ def test_a_late_effect_still_settles_it_within_the_longest_wait(lost: Bench) -> 
     assert lost.records()[0].state is OutboxState.SUCCEEDED
 
 
-@pytest.mark.req("PRO-6", "PRO-7")
 def test_a_changed_registry_is_looked_at_at_once(lost: Bench) -> None:
     looks(lost, 300)
     lost.files.declare(fleet=a_fleet(a_service("web", replicas=2), a_service("other")))
     assert looks(lost, 1) == 1
 
 
-@pytest.mark.req("PRO-6")
 def test_waits_double_up_to_a_bound_and_what_ended_is_forgotten() -> None:
     patience = RecoveryBackoff()
     waits = []

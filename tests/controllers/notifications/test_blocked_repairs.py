@@ -62,7 +62,6 @@ class World:
         return [entry for entry in reversed(listed) if entry.detail.get("incident") == INCIDENT]
 
 
-@pytest.mark.req("REC-12")
 def test_it_is_told_once_with_the_reason_and_what_releases_it_and_again_after_four_hours(sqlite: Database) -> None:
     world = World(sqlite)
     world.minutes(5)
@@ -80,7 +79,6 @@ def test_it_is_told_once_with_the_reason_and_what_releases_it_and_again_after_fo
     assert world.told()[1].at - page.at >= AGAIN_AFTER
 
 
-@pytest.mark.req("REC-12")
 def test_recovery_closes_it_and_the_next_time_is_another_one(sqlite: Database) -> None:
     world = World(sqlite)
     world.minutes(7)
@@ -93,7 +91,6 @@ def test_recovery_closes_it_and_the_next_time_is_another_one(sqlite: Database) -
     assert len(world.told()) == 2
 
 
-@pytest.mark.req("REC-12")
 def test_what_nobody_was_told_of_is_closed_silently(sqlite: Database) -> None:
     world = World(sqlite)
     world.minutes(3)
@@ -102,7 +99,6 @@ def test_what_nobody_was_told_of_is_closed_silently(sqlite: Database) -> None:
     assert world.told() == []
 
 
-@pytest.mark.req("REC-12")
 def test_a_restart_and_another_leader_neither_repeat_nor_forget_it(sqlite: Database) -> None:
     world = World(sqlite)
     world.minutes(3)
@@ -122,7 +118,6 @@ def test_a_restart_and_another_leader_neither_repeat_nor_forget_it(sqlite: Datab
     assert len(world.told()) == 2
 
 
-@pytest.mark.req("REC-12")
 @pytest.mark.parametrize(
     ("what", "command"),
     [
@@ -162,7 +157,6 @@ def test_each_reason_has_its_command(sqlite: Database, what: str, command: str) 
     assert page.detail["command"] == command, page.summary
 
 
-@pytest.mark.req("REC-12")
 def test_what_is_not_ours_to_repair_is_no_news_and_what_becomes_so_is_closed(sqlite: Database) -> None:
     world = World(sqlite)
     world.bench.files.declare(fleet=a_fleet(a_service("web", replicas=2, mode=Mode.OBSERVE)))
@@ -175,7 +169,6 @@ def test_what_is_not_ours_to_repair_is_no_news_and_what_becomes_so_is_closed(sql
     assert [entry.detail["closed"] for entry in world.told()] == [False, True]
 
 
-@pytest.mark.req("REC-12", "POL-15")
 def test_a_storm_is_one_notice_and_so_is_its_end(sqlite: Database) -> None:
     world = World(sqlite, services=30)
     world.bench.files.freeze("/etc/fleet/FREEZE")

@@ -82,7 +82,6 @@ def fail(_: str) -> None:
     raise Retryable(f"refused: token={SECRET}")
 
 
-@pytest.mark.req("PLB-5")
 def test_each_notice_reaches_every_target_of_every_route_that_matches(store: Store) -> None:
     world = World(
         store,
@@ -102,7 +101,6 @@ def test_each_notice_reaches_every_target_of_every_route_that_matches(store: Sto
     assert len(world.channel.got) == 5  # nothing is sent twice
 
 
-@pytest.mark.req("PLB-5")
 def test_what_is_not_critical_waits_for_more_of_its_kind(sqlite: Database) -> None:
     world = World(sqlite.open(), Route(to=("chat",)))
     world.tell("web: first", "web: second")
@@ -115,7 +113,6 @@ def test_what_is_not_critical_waits_for_more_of_its_kind(sqlite: Database) -> No
     assert "web: second" in message.body
 
 
-@pytest.mark.req("PLB-5")
 def test_a_target_that_fails_is_tried_later_and_holds_up_nobody_else(sqlite: Database) -> None:
     world = World(sqlite.open(), Route(to=("bad", "good")))
     world.channel.before = lambda name: fail(name) if name == "bad" else None
@@ -134,7 +131,6 @@ def test_a_target_that_fails_is_tried_later_and_holds_up_nobody_else(sqlite: Dat
     assert world.channel.of("bad") == ["[critical] a: one", "[critical] b: two"]
 
 
-@pytest.mark.req("PLB-5")
 def test_a_new_critical_notice_tries_a_failing_target_at_once(sqlite: Database) -> None:
     world = World(sqlite.open(), Route(to=("bad",)))
     world.channel.before = fail
@@ -148,7 +144,6 @@ def test_a_new_critical_notice_tries_a_failing_target_at_once(sqlite: Database) 
     assert world.channel.of("bad") == ["[critical] a: one", "[critical] b: two"]
 
 
-@pytest.mark.req("PLB-5")
 def test_a_message_is_given_up_in_the_end_and_the_journal_says_so(sqlite: Database) -> None:
     world = World(sqlite.open(), Route(to=("bad",)))
     world.channel.before = fail
@@ -164,7 +159,6 @@ def test_a_message_is_given_up_in_the_end_and_the_journal_says_so(sqlite: Databa
     assert world.states() == ["dead"]  # the failure is not reported through the failed target
 
 
-@pytest.mark.req("PLB-5", "AUT-5")
 def test_a_plane_that_died_while_it_sent_leaves_the_message_to_the_next_one(sqlite: Database) -> None:
     world = World(sqlite.open(), Route(to=("oncall",)))
 
@@ -186,7 +180,6 @@ def test_a_plane_that_died_while_it_sent_leaves_the_message_to_the_next_one(sqli
     assert again.channel.of("oncall") == ["[critical] web: one"]
 
 
-@pytest.mark.req("PLB-5", "AUT-16")
 def test_a_plane_that_lost_its_lease_neither_spreads_nor_sends(store: Store) -> None:
     world = World(store, Route(to=("oncall",)))
     old = store.transact("lease", lambda tx: tx.leases.acquire("messages", "0", "p1", 1))
@@ -203,7 +196,6 @@ def test_a_plane_that_lost_its_lease_neither_spreads_nor_sends(store: Store) -> 
     assert world.channel.of("oncall") == ["[critical] web: one"]
 
 
-@pytest.mark.req("PLB-5", "POL-15")
 def test_thousands_of_notices_are_a_bounded_number_of_messages(sqlite: Database) -> None:
     world = World(sqlite.open(), Route(to=("oncall", "chat")))
 
@@ -221,7 +213,6 @@ def test_thousands_of_notices_are_a_bounded_number_of_messages(sqlite: Database)
     assert sum(row.count for row in rows) == 2_000
 
 
-@pytest.mark.req("PLB-5")
 def test_what_was_told_before_there_were_messages_is_not_told_again(store: Store) -> None:
     class Told:
         name = "told"
@@ -237,7 +228,6 @@ def test_what_was_told_before_there_were_messages_is_not_told_again(store: Store
     assert world.channel.of("oncall") == ["[critical] web: news"]
 
 
-@pytest.mark.req("PLB-5")
 def test_notices_wait_while_nobody_knows_who_is_told_and_a_target_that_is_gone_is_given_up(store: Store) -> None:
     world = World(store, Route(to=("oncall",)))
     world.source.unreadable = True

@@ -24,7 +24,6 @@ def captured(bench: Bench, record: int = 0):
     return bench.store.read(lambda tx: tx.captures.of_action(seq))
 
 
-@pytest.mark.req("ACT-6")
 def test_the_last_lines_are_kept_beside_the_ledger_and_their_digest_in_it(bench: Bench) -> None:
     bench.substrate.said["web", 1] = ["listening", "login with password=hunter2 failed", "out of memory"]
     bench.substrate.said["web", 0] = ["all is well"]
@@ -44,7 +43,6 @@ def test_the_last_lines_are_kept_beside_the_ledger_and_their_digest_in_it(bench:
     assert shown["captured"]["instances"][0]["lines"][-1] == "out of memory"
 
 
-@pytest.mark.req("ACT-6")
 def test_a_stop_captures_every_replica_and_a_scale_or_a_dry_run_none(bench: Bench) -> None:
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2, desired=DesiredState.STOPPED, mode=Mode.DRY_RUN)))
     bench.settle_down()
@@ -59,7 +57,6 @@ def test_a_stop_captures_every_replica_and_a_scale_or_a_dry_run_none(bench: Benc
     assert [sent_alert["id"] for sent_alert in kept.body["instances"]] == ["0", "1", "2"]
 
 
-@pytest.mark.req("ACT-6")
 @pytest.mark.parametrize("broken", ["told", "crash"])
 def test_a_capture_that_fails_is_noted_and_stops_nothing(bench: Bench, broken: str) -> None:
     if broken == "told":
@@ -75,7 +72,6 @@ def test_a_capture_that_fails_is_noted_and_stops_nothing(bench: Bench, broken: s
     assert "abc123" not in kept.body["problem"]
 
 
-@pytest.mark.req("ACT-6")
 def test_it_is_there_also_when_the_outcome_is_unknown(bench: Bench) -> None:
     bench.substrate.said["web", 1] = ["last words"]
     bench.substrate._deliver = lambda _: Delivery(answer=Answer.LOST)
@@ -89,7 +85,6 @@ def test_it_is_there_also_when_the_outcome_is_unknown(bench: Bench) -> None:
     assert [execution.evidence["captured"] for execution in bench.executions()] == [kept.digest, kept.digest]
 
 
-@pytest.mark.req("ACT-6")
 def test_it_is_bounded_whatever_is_said(bench: Bench) -> None:
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=40, desired=DesiredState.STOPPED)))
     bench.substrate.boot("web", 40)
@@ -106,7 +101,6 @@ def test_it_is_bounded_whatever_is_said(bench: Bench) -> None:
     assert kept.body["problem"] == "8 more replicas are not captured"
 
 
-@pytest.mark.req("ACT-6")
 def test_a_record_that_is_not_begun_keeps_nothing(bench: Bench) -> None:
     bench.substrate.crash("web", 1)
     bench.look()
@@ -116,7 +110,6 @@ def test_a_record_that_is_not_begun_keeps_nothing(bench: Bench) -> None:
     assert captured(bench) is None
 
 
-@pytest.mark.req("ACT-6")
 def test_it_is_deleted_after_thirty_days_and_an_idle_pass_writes_nothing(sqlite: Database) -> None:
     bench = Bench(sqlite.open(), sqlite.clock)
     bench.substrate.boot("web", 2)
@@ -142,7 +135,6 @@ def test_it_is_deleted_after_thirty_days_and_an_idle_pass_writes_nothing(sqlite:
 BEGIN, END = "-----BEGIN PRIVATE KEY-----", "-----END PRIVATE KEY-----"
 
 
-@pytest.mark.req("ACT-6", "RUN-14")
 @pytest.mark.parametrize(
     ("said", "kept"),
     [

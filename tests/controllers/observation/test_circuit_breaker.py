@@ -47,7 +47,6 @@ def pages(bench: Bench) -> list[str]:
     return [notice for notice in bench.notices() if notice.startswith("storm:")]
 
 
-@pytest.mark.req("POL-15")
 def test_from_three_sick_services_on_nothing_is_repaired_and_one_page_goes_out(bench: Bench) -> None:
     running(bench)
     crash(bench, "a", "b", "c")
@@ -60,7 +59,6 @@ def test_from_three_sick_services_on_nothing_is_repaired_and_one_page_goes_out(b
     assert bench.calls() == 0
 
 
-@pytest.mark.req("POL-15")
 def test_two_sick_services_are_repaired_as_ever(bench: Bench) -> None:
     running(bench)
     crash(bench, "a", "b")
@@ -70,7 +68,6 @@ def test_two_sick_services_are_repaired_as_ever(bench: Bench) -> None:
     assert bench.calls() == 2
 
 
-@pytest.mark.req("POL-15", "PRO-1")
 def test_what_was_authorised_before_the_storm_is_not_begun_in_it(bench: Bench) -> None:
     running(bench)
     crash(bench, "a")
@@ -82,7 +79,6 @@ def test_what_was_authorised_before_the_storm_is_not_begun_in_it(bench: Bench) -
     assert bench.calls() == 0
 
 
-@pytest.mark.req("POL-15")
 def test_a_person_is_not_held_by_a_storm_and_neither_is_a_start(bench: Bench) -> None:
     fleet = running(bench)
     crash(bench, "a", "b", "c")
@@ -95,7 +91,6 @@ def test_a_person_is_not_held_by_a_storm_and_neither_is_a_start(bench: Bench) ->
     assert (Kind.START, "new") in decided(bench, "ok")
 
 
-@pytest.mark.req("POL-15")
 def test_it_ends_by_itself_when_it_is_calm_and_the_repairs_go_on(bench: Bench) -> None:
     running(bench)
     crash(bench, "a", "b", "c")
@@ -111,7 +106,6 @@ def test_it_ends_by_itself_when_it_is_calm_and_the_repairs_go_on(bench: Bench) -
         assert any("the storm is over" in notice for notice in bench.notices())
 
 
-@pytest.mark.req("POL-15")
 def test_closed_by_a_person_the_same_services_are_repaired(bench: Bench) -> None:
     fleet = running(bench)
     crash(bench, "a", "b", "c")
@@ -146,7 +140,6 @@ def test_what_cannot_be_read_denies(bench: Bench) -> None:
     assert "cannot be read" in answer.reason
 
 
-@pytest.mark.req("RUN-17")
 def test_a_plane_that_lost_its_lease_opens_nothing(bench: Bench) -> None:
     fleet = running(bench)
     fence = bench.fence("fleet_reconciler")
@@ -170,14 +163,12 @@ def proposed(bench: Bench, kind: Kind, target: str, fleet: Fleet) -> str:
     return answer.answer.value
 
 
-@pytest.mark.req("POL-15")
 def test_what_would_leave_a_group_with_too_few_waits_for_a_person(bench: Bench) -> None:
     fleet = running(bench, "a", "b", group="web", min_healthy={"web": 2})
     assert proposed(bench, Kind.RESTART, "a", fleet) == "queued"
     assert waits(bench) == {"a"}
 
 
-@pytest.mark.req("POL-15")
 def test_with_enough_left_or_on_one_that_is_down_nobody_is_asked(bench: Bench) -> None:
     fleet = running(bench, "a", "b", "c", group="web", min_healthy={"web": 2})
     assert proposed(bench, Kind.RESTART, "a", fleet) == "prepared"
@@ -189,7 +180,6 @@ def test_with_enough_left_or_on_one_that_is_down_nobody_is_asked(bench: Bench) -
     assert (Kind.RESTART, "c") in decided(bench, "ok"), "what is down is not missed by being repaired"
 
 
-@pytest.mark.req("POL-15")
 def test_what_nobody_has_looked_at_is_not_healthy(bench: Bench) -> None:
     fleet = a_fleet(a_service("a", group="web"), a_service("b", group="web"), min_healthy={"web": 1})
     bench.files.declare(fleet=fleet)
@@ -202,7 +192,6 @@ def test_a_group_without_the_limit_is_not_asked(bench: Bench) -> None:
     assert proposed(bench, Kind.RESTART, "a", fleet) == "prepared"
 
 
-@pytest.mark.req("POL-15")
 def test_what_fails_in_a_storm_is_no_page_beside_the_storms_own(bench: Bench) -> None:
     running(bench, "a", "b", "c", group="left")
     running(bench, *(f"r{number}" for number in range(20)), group="right")

@@ -48,7 +48,6 @@ def status(bench: Bench) -> str | None:
     return None if found is None else found.status.value
 
 
-@pytest.mark.req("OBS-2")
 def test_a_firing_alert_is_down_and_its_end_is_up(unseen: Bench) -> None:
     assert status(unseen) is None
     down = firing(unseen)
@@ -62,7 +61,6 @@ def test_a_firing_alert_is_down_and_its_end_is_up(unseen: Bench) -> None:
     assert (found.source, found.total, found.existing) == ("events", 2, 0)
 
 
-@pytest.mark.req("OBS-3")
 def test_one_alerts_end_leaves_the_other_firing_and_returns_are_counted(unseen: Bench) -> None:
     first, second = firing(unseen), firing(unseen, fingerprint="f2")
     tell(unseen, first, second)
@@ -76,7 +74,6 @@ def test_one_alerts_end_leaves_the_other_firing_and_returns_are_counted(unseen: 
     assert found.detail == "2 alerts of it firing; it began again 1 time within 30 min"
 
 
-@pytest.mark.req("OBS-3", "EVT-5")
 def test_what_is_no_outage_and_what_is_about_nothing_says_nothing(unseen: Bench) -> None:
     tell(
         unseen,
@@ -88,7 +85,6 @@ def test_what_is_no_outage_and_what_is_about_nothing_says_nothing(unseen: Bench)
     assert unseen.look().proposed == 0
 
 
-@pytest.mark.req("OBS-3")
 def test_whoever_looks_outranks_an_alert_old_or_new(unseen: Bench) -> None:
     tell(unseen, firing(unseen, ago_s=1200))
     unseen.sightings.observers = (unseen.substrate,)
@@ -99,7 +95,6 @@ def test_whoever_looks_outranks_an_alert_old_or_new(unseen: Bench) -> None:
     assert unseen.calls() == 0
 
 
-@pytest.mark.req("OBS-1", "OBS-3")
 def test_where_an_observer_is_blind_events_do_not_take_its_place(unseen: Bench) -> None:
     unseen.sightings.observers = (unseen.substrate,)
     unseen.substrate.failing = "its engine does not answer"
@@ -107,7 +102,6 @@ def test_where_an_observer_is_blind_events_do_not_take_its_place(unseen: Bench) 
     assert status(unseen) is None
 
 
-@pytest.mark.req("OBS-3")
 def test_an_alert_is_evidence_only_as_long_as_other_evidence_is(unseen: Bench) -> None:
     down = firing(unseen)
     tell(unseen, down)
@@ -117,7 +111,6 @@ def test_an_alert_is_evidence_only_as_long_as_other_evidence_is(unseen: Bench) -
     assert status(unseen) == "down"
 
 
-@pytest.mark.req("OBS-2", "REC-3")
 def test_a_service_that_only_events_know_is_restarted_once_for_one_statement(unseen: Bench) -> None:
     down = firing(unseen)
     tell(unseen, down)
@@ -129,7 +122,6 @@ def test_a_service_that_only_events_know_is_restarted_once_for_one_statement(uns
     assert unseen.calls() == 1  # what was said before the restart is no reason for another
 
 
-@pytest.mark.req("OBS-2")
 def test_an_alert_stops_and_scales_nothing(unseen: Bench) -> None:
     unseen.files.declare(fleet=a_fleet(a_service("web", replicas=5, desired=DesiredState.STOPPED)))
     tell(unseen, firing(unseen))

@@ -30,7 +30,6 @@ class Shifted:
         return seen
 
 
-@pytest.mark.req("OBS-1", "REC-3", "PRO-6")
 @pytest.mark.parametrize("shift_s", [-61, 1, 3600])
 def test_an_answer_that_is_too_old_or_dated_ahead_is_no_evidence(bench: Bench, shift_s: int) -> None:
     bench.substrate.crash("web", 1)
@@ -38,7 +37,6 @@ def test_an_answer_that_is_too_old_or_dated_ahead_is_no_evidence(bench: Bench, s
     assert sightings.look(list(bench.files.current().fleet.services.values())).seen == {}
 
 
-@pytest.mark.req("OBS-1")
 def test_an_answer_nobody_asked_for_is_left_out(bench: Bench) -> None:
     look = ObservationCollector(bench.store, [Shifted(bench, 0, also="other")], max_age_s=60).look(
         list(bench.files.current().fleet.services.values())
@@ -46,7 +44,6 @@ def test_an_answer_nobody_asked_for_is_left_out(bench: Bench) -> None:
     assert set(look.seen) == {"web"}
 
 
-@pytest.mark.req("HLT-3")
 def test_an_observer_that_is_not_asked_any_more_does_not_count(bench: Bench) -> None:
     supervision = bench.supervision
     at = bench.store.read(lambda tx: tx.now())

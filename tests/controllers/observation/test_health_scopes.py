@@ -43,7 +43,6 @@ def blind(bench: Bench, why: str) -> FakeSubstrate:
     return processes
 
 
-@pytest.mark.req("HLT-2", "REC-4", "OBS-1")
 def test_a_blind_observer_holds_its_own_services_only(two: Bench) -> None:
     processes = blind(two, "socket closed")
     processes.crash("proc", 0)
@@ -62,7 +61,6 @@ def test_a_blind_observer_holds_its_own_services_only(two: Bench) -> None:
     assert two.look().status == "ok"
 
 
-@pytest.mark.req("HLT-2", "HLT-1")
 def test_where_every_observer_fails_the_pass_is_not_ready(two: Bench) -> None:
     blind(two, "socket closed")
     two.substrate.failing = "gone"
@@ -72,7 +70,6 @@ def test_where_every_observer_fails_the_pass_is_not_ready(two: Bench) -> None:
     assert report.evidence["status"] == "unavailable"
 
 
-@pytest.mark.req("HLT-2", "REC-4")
 def test_what_was_authorised_waits_while_its_scope_is_not_healthy_and_lapses_on_its_own(two: Bench) -> None:
     two.substrate.crash("web", 0)
     two.look()
@@ -85,7 +82,6 @@ def test_what_was_authorised_waits_while_its_scope_is_not_healthy_and_lapses_on_
     assert two.records()[0].state is OutboxState.SUCCEEDED
 
 
-@pytest.mark.req("HLT-2", "REC-4", "REC-5")
 def test_grants_of_a_scope_that_is_not_healthy_are_neither_drained_nor_carried_out(two: Bench) -> None:
     two.policy(a_policy(Tier.APPROVAL_REQUIRED))
     processes: FakeSubstrate = two.processes  # type: ignore[attr-defined]
@@ -110,7 +106,6 @@ def test_grants_of_a_scope_that_is_not_healthy_are_neither_drained_nor_carried_o
         assert two.approvals()[0].status is ApprovalState.CLOSED
 
 
-@pytest.mark.req("REC-4", "POL-8")
 def test_expiries_run_while_nothing_is_ready(two: Bench) -> None:
     two.policy(a_policy(Tier.APPROVAL_REQUIRED, approval_expires_s=0))
     two.substrate.crash("web", 0)
@@ -138,7 +133,6 @@ def judged_by(bench: Bench, judge: Callable[[], FleetHealthEvidence]) -> Depende
     return DependencyHealthMonitor(bench.store, max_age_s=60, envelope=judge)
 
 
-@pytest.mark.req("HLT-2")
 def test_an_injected_envelope_covers_every_service(bench: Bench) -> None:
     now = bench.store.read(lambda tx: tx.now())
     bad = judged_by(bench, lambda: envelope(HealthStatus.PARTIAL, now)).envelopes()
@@ -146,7 +140,6 @@ def test_an_injected_envelope_covers_every_service(bench: Bench) -> None:
     assert judged_by(bench, lambda: envelope(HealthStatus.HEALTHY, now)).envelopes().of("process").convergence_ready
 
 
-@pytest.mark.req("HLT-2", "HLT-3")
 def test_an_injected_envelope_that_is_old_or_fails_counts_as_unavailable(bench: Bench) -> None:
     def fails() -> FleetHealthEvidence:
         raise OSError("no route")
@@ -170,7 +163,6 @@ def timed(two: Bench) -> Bench:
     return two
 
 
-@pytest.mark.req("HLT-1", "HLT-2", "REC-4")
 def test_a_slow_observer_holds_its_own_services_until_it_answers_in_time(timed: Bench) -> None:
     processes: FakeSubstrate = timed.processes  # type: ignore[attr-defined]
     processes.crash("proc", 0)
@@ -192,7 +184,6 @@ def test_a_slow_observer_holds_its_own_services_until_it_answers_in_time(timed: 
     assert processes.instances("proc") == {0: True}
 
 
-@pytest.mark.req("HLT-1")
 def test_a_slow_observer_that_fails_at_last_is_a_failed_one(timed: Bench) -> None:
     processes: FakeSubstrate = timed.processes  # type: ignore[attr-defined]
     processes._at = lambda point: timed.clock.advance(SLOW_MIN_S + 1) if point == "observe" else None
@@ -210,7 +201,6 @@ class Raising:
         raise ConnectionResetError(f"at {at}, of {len(services)}")
 
 
-@pytest.mark.req("HLT-1")
 def test_the_envelope_names_the_class_of_each_trouble(bench: Bench) -> None:
     bench.reconciler._sightings = ObservationCollector(bench.store, [Raising()], max_age_s=60)
     bench.look()
@@ -221,7 +211,6 @@ def test_the_envelope_names_the_class_of_each_trouble(bench: Bench) -> None:
     assert known["store"].error_class == ""
 
 
-@pytest.mark.req("POL-4")
 def test_a_rejected_policy_says_what_is_in_force_instead(bench: Bench) -> None:
     """There is no last good one before there was a good one."""
     problem = Problem("policy.yml", 3, "no rule")

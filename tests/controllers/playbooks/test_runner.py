@@ -124,7 +124,6 @@ def ward(bench: Bench) -> Ward:
 
 
 # ------------------------------------------------------------------------------------------------ service_down
-@pytest.mark.req("PLB-1", "PLB-4", "EVT-2")
 def test_a_service_that_is_down_is_confirmed_decided_restarted_and_watched(ward: Ward) -> None:
     ward.bench.substrate.crash("shop", 0)
     seq = ward.told()
@@ -141,7 +140,6 @@ def test_a_service_that_is_down_is_confirmed_decided_restarted_and_watched(ward:
     assert ward.bench.calls() == 1
 
 
-@pytest.mark.req("PLB-1")
 def test_what_has_recovered_is_left_alone(ward: Ward) -> None:
     seq = ward.told()
     ward.step()
@@ -150,7 +148,6 @@ def test_what_has_recovered_is_left_alone(ward: Ward) -> None:
     assert ward.bench.decisions() == []
 
 
-@pytest.mark.req("PLB-1", "PLB-5")
 def test_what_policy_asks_a_person_about_waits_for_one_and_runs_once_granted(ward: Ward) -> None:
     ward.bench.policy(a_policy(Tier.APPROVAL_REQUIRED))
     ward.bench.substrate.crash("shop", 0)
@@ -165,7 +162,6 @@ def test_what_policy_asks_a_person_about_waits_for_one_and_runs_once_granted(war
     assert ward.bench.calls() == 1
 
 
-@pytest.mark.req("PLB-1", "PLB-5")
 def test_a_denial_is_escalated_unless_nobody_could_grant_it(ward: Ward) -> None:
     ward.bench.policy(a_policy(Tier.AUTO, rate=(0, 3600)))
     ward.bench.substrate.crash("shop", 0)
@@ -184,7 +180,6 @@ def test_a_denial_is_escalated_unless_nobody_could_grant_it(ward: Ward) -> None:
     assert ward.bench.calls() == 0
 
 
-@pytest.mark.req("PLB-1")
 def test_a_restart_that_did_not_help_is_put_before_a_person(ward: Ward) -> None:
     ward.watched = WatchStatus.FAILED
     ward.bench.substrate.crash("shop", 0)
@@ -194,7 +189,6 @@ def test_a_restart_that_did_not_help_is_put_before_a_person(ward: Ward) -> None:
     assert ward.waits() == [(Kind.RESTART, "shop")]
 
 
-@pytest.mark.req("PLB-1", "PLB-5")
 def test_what_is_put_before_a_person_is_what_the_service_needs_and_its_grant_is_carried_out(ward: Ward) -> None:
     """One of two replicas is down, so an approval to restart the whole service would be void."""
     ward.bench.files.declare(fleet=a_fleet(a_service("shop", replicas=2)), policy=a_policy(Tier.AUTO, rate=(0, 3600)))
@@ -214,7 +208,6 @@ def test_what_is_put_before_a_person_is_what_the_service_needs_and_its_grant_is_
     assert not any("was not executed" in notice for notice in ward.bench.notices())
 
 
-@pytest.mark.req("PLB-1", "REC-2")
 @pytest.mark.parametrize("given", [{"desired": DesiredState.STOPPED}, {"mode": Mode.OBSERVE}, {"paused": "by hand"}])
 def test_what_is_not_to_run_or_not_ours_to_touch_is_left_alone(ward: Ward, given: dict[str, Any]) -> None:
     ward.bench.substrate.crash("shop", 0)
@@ -226,7 +219,6 @@ def test_what_is_not_to_run_or_not_ours_to_touch_is_left_alone(ward: Ward, given
     assert ward.waits() == []
 
 
-@pytest.mark.req("PLB-1")
 def test_what_nobody_can_see_is_waited_for_and_never_acted_upon(ward: Ward) -> None:
     ward.bench.substrate.crash("shop", 0)
     ward.bench.sightings.observers = (Blind(),)
@@ -237,7 +229,6 @@ def test_what_nobody_can_see_is_waited_for_and_never_acted_upon(ward: Ward) -> N
     assert ward.bench.calls() == 0
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_is_waited_out_and_an_old_event_is_only_told(ward: Ward) -> None:
     ward.bench.substrate.crash("shop", 0)
     ward.bench.store.transact("freeze", lambda tx: tx.freezes.add(owner="ada", reason="lunch", until=None))
@@ -255,7 +246,6 @@ def test_a_freeze_is_waited_out_and_an_old_event_is_only_told(ward: Ward) -> Non
     assert ward.bench.calls() == 0
 
 
-@pytest.mark.req("POL-12", "PLB-1")
 def test_an_event_that_grew_too_old_while_its_service_recovered_is_told_to_nobody(ward: Ward) -> None:
     ward.bench.substrate.crash("shop", 0)
     ward.bench.store.transact("freeze", lambda tx: tx.freezes.add(owner="ada", reason="lunch", until=None))
@@ -268,7 +258,6 @@ def test_an_event_that_grew_too_old_while_its_service_recovered_is_told_to_nobod
     assert not any("too old" in notice for notice in ward.bench.notices())
 
 
-@pytest.mark.req("RUN-2", "PLB-1")
 def test_a_step_that_somebody_else_took_over_meanwhile_asks_for_nothing(
     ward: Ward, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -298,7 +287,6 @@ def test_a_step_that_somebody_else_took_over_meanwhile_asks_for_nothing(
     assert ward.bench.calls() == 1
 
 
-@pytest.mark.req("POL-15", "PLB-5")
 @pytest.mark.parametrize("group", ["", "group:left"], ids=["of the fleet", "of its group"])
 def test_in_a_storm_what_is_told_of_an_event_is_no_page_of_its_own(ward: Ward, group: str) -> None:
     ward.bench.files.declare(fleet=a_fleet(a_service("shop", group="left"), a_service("db")))
@@ -323,7 +311,6 @@ def test_in_a_storm_what_is_told_of_an_event_is_no_page_of_its_own(ward: Ward, g
     assert severities(stormy=False) == ["critical", "critical"]
 
 
-@pytest.mark.req("PLB-1", "PRO-2")
 def test_two_events_and_the_reconciler_restart_a_service_once(ward: Ward) -> None:
     ward.bench.substrate.crash("shop", 0)
     ward.bench.look()
@@ -335,7 +322,6 @@ def test_two_events_and_the_reconciler_restart_a_service_once(ward: Ward) -> Non
 
 
 # ------------------------------------------------------------------------------------------------ the other classes
-@pytest.mark.req("PLB-2")
 def test_flapping_is_never_restarted_and_a_person_is_asked_once(ward: Ward) -> None:
     ward.bench.substrate.crash("shop", 0)
     ward.bench.files.declare(policy=a_policy(Tier.AUTO))
@@ -347,7 +333,6 @@ def test_flapping_is_never_restarted_and_a_person_is_asked_once(ward: Ward) -> N
     assert ward.bench.calls() == 0
 
 
-@pytest.mark.req("PLB-1", "PLB-2", "OBS-3")
 def test_one_notification_about_each_of_its_instances_is_no_flapping(ward: Ward) -> None:
     ward.bench.substrate.crash("shop", 0)
     numbers = ward.told_at_once(*(f"instance {number}" for number in range(4)))
@@ -357,7 +342,6 @@ def test_one_notification_about_each_of_its_instances_is_no_flapping(ward: Ward)
     assert ward.waits() == []
 
 
-@pytest.mark.req("PLB-3")
 def test_pressure_never_acts_people_are_told_and_asked_to_look_into_it(ward: Ward) -> None:
     seq = ward.told(class_=EventClass.PRESSURE, summary="the disk is 97 % full")
     ward.step()
@@ -375,7 +359,6 @@ def test_pressure_never_acts_people_are_told_and_asked_to_look_into_it(ward: War
     assert ward.bench.records() == []
 
 
-@pytest.mark.req("EVT-2", "EVT-4", "EVT-5")
 @pytest.mark.parametrize(
     ("service", "given", "status"),
     [
@@ -395,7 +378,6 @@ def test_what_ends_with_the_default_playbook(ward: Ward, service: str | None, gi
     assert ward.waits() == []
 
 
-@pytest.mark.req("PLB-7")
 def test_the_third_failure_in_a_row_is_put_before_a_person_once(ward: Ward) -> None:
     ward.bench.policy(a_policy(Tier.AUTO, rate=(0, 3600)))
     ward.bench.substrate.crash("shop", 0)
@@ -412,7 +394,6 @@ def test_the_third_failure_in_a_row_is_put_before_a_person_once(ward: Ward) -> N
 
 
 # ---------------------------------------------------------------------------------------------------- custom playbooks
-@pytest.mark.req("PLB-4", "PLB-6")
 def test_a_playbook_of_the_deployment_answers_instead_of_the_shipped_one(ward: Ward) -> None:
     steps = (
         PlaybookStep(kind=StepKind.CONFIRM),
@@ -430,7 +411,6 @@ def test_a_playbook_of_the_deployment_answers_instead_of_the_shipped_one(ward: W
     assert ward.bench.calls() == 0
 
 
-@pytest.mark.req("PLB-4")
 def test_a_playbook_goes_on_as_it_was_when_it_began(ward: Ward) -> None:
     ward.bench.store.transact("freeze", lambda tx: tx.freezes.add(owner="ada", reason="lunch", until=None))
     ward.bench.substrate.crash("shop", 0)
@@ -445,7 +425,6 @@ def test_a_playbook_goes_on_as_it_was_when_it_began(ward: Ward) -> None:
     assert ward.bench.calls() == 1
 
 
-@pytest.mark.req("PLB-4", "RUN-16")
 def test_a_playbook_in_python_is_asked_for_each_step_and_its_errors_end_it(ward: Ward) -> None:
     def written(event: StoredEvent, seen: object, log: Sequence[Entry]) -> PlaybookStep:
         if not log:
@@ -465,7 +444,6 @@ def test_a_playbook_in_python_is_asked_for_each_step_and_its_errors_end_it(ward:
     assert "not registered" in str(ward.event(lost).remediation_log[-1])
 
 
-@pytest.mark.req("PLB-4", "PLB-1")
 @pytest.mark.parametrize(
     ("asked", "why"),
     [
@@ -498,7 +476,6 @@ def test_a_playbook_in_python_that_asks_for_what_is_none_ends_and_people_are_tol
 
 
 # ------------------------------------------------------------------------------------------------ killed anywhere
-@pytest.mark.req("PLB-4", "RUN-1")
 @pytest.mark.parametrize("nth", range(1, 12))
 def test_killed_after_any_transaction_it_goes_on_and_does_nothing_twice(ward: Ward, nth: int) -> None:
     """The worker's plane dies right after its nth commit: another one takes the event over when the lease lapses."""
@@ -540,7 +517,6 @@ def test_killed_after_any_transaction_it_goes_on_and_does_nothing_twice(ward: Wa
 
 
 # -------------------------------------------------------------------------------------------------------- preconditions
-@pytest.mark.req("PLB-1", "DWH-4")
 def test_a_watch_that_another_took_the_place_of_counts_as_that_one(ward: Ward) -> None:
     ward.bench.substrate.crash("shop", 0)
     ward.watched = WatchStatus.RUNNING  # nothing ends by itself
@@ -562,7 +538,6 @@ def test_a_watch_that_another_took_the_place_of_counts_as_that_one(ward: Ward) -
     assert ward.came_to(seq)[-2:] == [("watch", "success"), ("end", "succeeded")]
 
 
-@pytest.mark.req("REC-11", "PLB-1")
 def test_what_it_depends_on_is_looked_at_anew_and_waited_for(ward: Ward) -> None:
     ward.bench.files.declare(fleet=a_fleet(a_service("shop", depends_on=("db",)), a_service("db")))
     ward.bench.sightings.look([a_service("db")])  # it was healthy at its last observation
@@ -577,7 +552,6 @@ def test_what_it_depends_on_is_looked_at_anew_and_waited_for(ward: Ward) -> None
     assert ward.event(seq).remediation_status == "succeeded"
 
 
-@pytest.mark.req("PLB-4")
 def test_a_playbook_in_python_is_told_what_was_last_seen(ward: Ward) -> None:
     told: list[str] = []
 
@@ -593,7 +567,6 @@ def test_a_playbook_in_python_is_told_what_was_last_seen(ward: Ward) -> None:
     assert told == ["down"]
 
 
-@pytest.mark.req("PLB-7", "RUN-16")
 def test_a_failure_that_code_of_ones_own_counted_is_put_before_a_person_once(ward: Ward) -> None:
     from fleetwarden.playbooks import escalate_repeated_failure
 

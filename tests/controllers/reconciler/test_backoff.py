@@ -61,7 +61,6 @@ def notices(bench: Bench, word: str) -> list[str]:
 
 
 # ------------------------------------------------------------------------------------------------- failure streaks
-@pytest.mark.req("REC-6")
 def test_three_failures_in_a_row_are_told_once_and_then_it_is_left_alone_for_growing_pauses(timed: Bench) -> None:
     fail(timed, 2)
     assert notices(timed, "in a row") == []
@@ -78,7 +77,6 @@ def test_three_failures_in_a_row_are_told_once_and_then_it_is_left_alone_for_gro
     assert {entry.severity for entry in journal(timed) if "in a row" in entry.summary} == {"critical"}
 
 
-@pytest.mark.req("REC-6")
 def test_the_third_failure_is_told_in_the_transaction_that_writes_it(broken: Bench) -> None:
     fail(broken, 3)
     [told] = [entry for entry in journal(broken) if "in a row" in entry.summary]
@@ -91,7 +89,6 @@ def journal(bench: Bench) -> Sequence[JournalEntry]:
     return bench.store.read(lambda tx: tx.journal.list(Page(limit=500)))
 
 
-@pytest.mark.req("REC-6")
 def test_the_pause_is_never_longer_than_five_minutes(timed: Bench) -> None:
     fail(timed, 3)
     for _ in range(12):
@@ -103,7 +100,6 @@ def test_the_pause_is_never_longer_than_five_minutes(timed: Bench) -> None:
     assert once(timed) == 1
 
 
-@pytest.mark.req("REC-6")
 def test_what_is_held_says_until_when_and_leaves_no_decision(broken: Bench) -> None:
     fail(broken, 3)
     decided = len(broken.decisions())
@@ -117,7 +113,6 @@ def test_what_is_held_says_until_when_and_leaves_no_decision(broken: Bench) -> N
     assert (report.held, report.proposed, len(broken.decisions())) == (1, 0, decided)
 
 
-@pytest.mark.req("REC-6")
 def test_a_success_ends_the_row(timed: Bench) -> None:
     fail(timed, 3)
     timed.substrate._deliver = lambda _: Delivery()
@@ -134,7 +129,6 @@ def test_a_success_ends_the_row(timed: Bench) -> None:
     assert len(notices(timed, "in a row")) == 2
 
 
-@pytest.mark.req("REC-6")
 def test_a_plane_that_starts_again_holds_back_as_before(timed: Bench) -> None:
     fail(timed, 3)
     again = Bench(timed.store, timed.clock, ids=timed.ids)
@@ -146,7 +140,6 @@ def test_a_plane_that_starts_again_holds_back_as_before(timed: Bench) -> None:
     assert len(notices(again, "in a row")) == 1
 
 
-@pytest.mark.req("REC-6")
 def test_another_declaration_is_another_request(broken: Bench) -> None:
     broken.substrate.sicken("lone", 0)
     fail(broken, 3)
@@ -159,7 +152,6 @@ def test_another_declaration_is_another_request(broken: Bench) -> None:
     assert once(broken) == 1  # the larger count is another one
 
 
-@pytest.mark.req("REC-6")
 def test_no_person_is_asked_again_while_it_is_left_alone(timed: Bench) -> None:
     fail(timed, 3)
 
@@ -171,7 +163,6 @@ def test_no_person_is_asked_again_while_it_is_left_alone(timed: Bench) -> None:
     assert len(timed.approvals()) == 1
 
 
-@pytest.mark.req("REC-6", "REC-10")
 def test_another_dead_instance_of_the_service_does_not_wait_behind_one_that_is_left_alone(bench: Bench) -> None:
     bench.substrate._deliver = lambda call: Delivery(
         answer=Answer.REFUSED if call.request.params.get("replica") == 0 else Answer.OK
@@ -197,7 +188,6 @@ def chain(bench: Bench) -> Bench:
     return bench
 
 
-@pytest.mark.req("REC-11")
 def test_a_service_waits_for_what_it_depends_on_and_says_so(chain: Bench) -> None:
     chain.substrate.crash("db", 0)
     chain.substrate.crash("web", 0)
@@ -211,7 +201,6 @@ def test_a_service_waits_for_what_it_depends_on_and_says_so(chain: Bench) -> Non
     assert [record.request.target for record in reversed(chain.records())] == ["db", "web"]
 
 
-@pytest.mark.req("REC-11")
 def test_a_service_waits_while_its_dependency_is_under_repair(chain: Bench) -> None:
     chain.substrate.crash("db", 0)
     chain.look()  # its restart is authorised and not begun
@@ -223,7 +212,6 @@ def test_a_service_waits_while_its_dependency_is_under_repair(chain: Bench) -> N
     assert chain.substrate.instances("web") == {0: True, 1: True}
 
 
-@pytest.mark.req("REC-11")
 def test_everything_starts_in_the_order_of_its_dependencies(bench: Bench) -> None:
     bench.files.declare(
         fleet=a_fleet(a_service("a", depends_on=("b",)), a_service("b", depends_on=("c",)), a_service("c"))
@@ -233,7 +221,6 @@ def test_everything_starts_in_the_order_of_its_dependencies(bench: Bench) -> Non
     assert {record.state for record in bench.records()} == {OutboxState.SUCCEEDED}
 
 
-@pytest.mark.req("REC-11", "PRO-1")
 def test_a_dependency_that_goes_down_after_the_decision_holds_the_call(chain: Bench) -> None:
     chain.substrate.crash("web", 0)
     assert len(chain.look().prepared) == 1
@@ -246,7 +233,6 @@ def test_a_dependency_that_goes_down_after_the_decision_holds_the_call(chain: Be
     assert chain.records()[0].state is OutboxState.SUCCEEDED
 
 
-@pytest.mark.req("REC-11", "PRO-1")
 def test_a_dependency_under_repair_holds_the_call_until_it_is_repaired(chain: Bench) -> None:
     chain.substrate.crash("web", 0)
     chain.look()
@@ -263,7 +249,6 @@ def test_a_dependency_under_repair_holds_the_call_until_it_is_repaired(chain: Be
     assert chain.substrate.instances("web") == {0: True, 1: True}
 
 
-@pytest.mark.req("REC-11")
 def test_a_persons_restart_waits_for_no_dependency(chain: Bench) -> None:
     chain.substrate.crash("db", 0)
     chain.substrate.crash("web", 0)
@@ -275,7 +260,6 @@ def test_a_persons_restart_waits_for_no_dependency(chain: Bench) -> None:
     assert chain.substrate.instances("web") == {0: True, 1: True}
 
 
-@pytest.mark.req("REC-11")
 def test_a_stop_waits_for_nobody(chain: Bench) -> None:
     stopped = a_service("web", replicas=2, depends_on=("db",), desired=DesiredState.STOPPED)
     chain.files.declare(fleet=a_fleet(a_service("db"), stopped))
@@ -288,7 +272,6 @@ def test_a_stop_waits_for_nobody(chain: Bench) -> None:
 
 
 # ------------------------------------------------------------------------------------------------ targeted passes
-@pytest.mark.req("REC-7")
 def test_a_targeted_pass_acts_on_its_services_alone(bench: Bench) -> None:
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2), a_service("api")))
     bench.substrate.boot("api")
@@ -305,7 +288,6 @@ def test_a_targeted_pass_acts_on_its_services_alone(bench: Bench) -> None:
     assert [record.request.kind for record in bench.records()] == [Kind.RESTART, Kind.RESTART]
 
 
-@pytest.mark.req("REC-7")
 def test_a_targeted_pass_with_nothing_to_do_writes_nothing(bench: Bench) -> None:
     bench.look()
     written = len(bench.store.read(lambda tx: tx.reports.list(Page(limit=100))))
@@ -315,7 +297,6 @@ def test_a_targeted_pass_with_nothing_to_do_writes_nothing(bench: Bench) -> None
     assert len(bench.store.read(lambda tx: tx.reports.list(Page(limit=100)))) == written
 
 
-@pytest.mark.req("REC-7", "REC-11")
 def test_a_targeted_pass_looks_at_dependencies_too(chain: Bench) -> None:
     chain.look()
     chain.substrate.crash("db", 0)
@@ -325,7 +306,6 @@ def test_a_targeted_pass_looks_at_dependencies_too(chain: Bench) -> None:
     assert (report.held, report.proposed) == (1, 0)
 
 
-@pytest.mark.req("REC-7", "REC-4")
 def test_a_targeted_pass_holds_without_healthy_evidence_and_while_the_plane_stops(bench: Bench) -> None:
     bench.look()
     bench.substrate.crash("web", 0)
@@ -354,7 +334,6 @@ def waiting(bench: Bench) -> int:
     return bench.store.read(lambda tx: tx.approvals.count(ApprovalState.PENDING))
 
 
-@pytest.mark.req("POL-7", "REC-12")
 def test_what_a_person_rejected_is_not_asked_again_at_once(sqlite: Database) -> None:
     bench = Bench(sqlite.open(), sqlite.clock)
     asked_and_rejected(bench, hold_s=600)

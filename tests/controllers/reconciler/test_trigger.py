@@ -29,7 +29,6 @@ def targets(bench: Bench) -> list[list[str]]:
     return [list(report.body["targets"]) for report in reversed(reports) if report.body["targets"]]
 
 
-@pytest.mark.req("REC-7")
 def test_several_exits_make_one_pass_and_each_is_repaired(bench: Bench, push: ReconcileTrigger) -> None:
     for name in ("db", "api", "db"):
         bench.substrate.crash(name, 0)
@@ -42,7 +41,6 @@ def test_several_exits_make_one_pass_and_each_is_repaired(bench: Bench, push: Re
     assert push.run() == 0
 
 
-@pytest.mark.req("REC-7")
 def test_exits_during_a_pass_make_one_further_pass(bench: Bench, push: ReconcileTrigger) -> None:
     def at(point: str) -> None:
         if point == "observe" and "api" not in push.waiting():
@@ -60,7 +58,6 @@ def test_exits_during_a_pass_make_one_further_pass(bench: Bench, push: Reconcile
     assert targets(bench) == [["db"], ["api", "lone"]]
 
 
-@pytest.mark.req("REC-7")
 def test_a_pass_that_fails_leaves_its_names_for_the_next_one(bench: Bench, push: ReconcileTrigger) -> None:
     def fails() -> LeaseFence | None:
         raise StoreUnavailable("the disk is full")
@@ -73,7 +70,6 @@ def test_a_pass_that_fails_leaves_its_names_for_the_next_one(bench: Bench, push:
     assert failing.waiting() == {"api", "db"}
 
 
-@pytest.mark.req("REC-7")
 def test_where_another_plane_leads_the_whole_pass_is_woken_instead(bench: Bench, push: ReconcileTrigger) -> None:
     following = ReconcileTrigger(bench.clock, bench.reconciler, bench.wakes, lambda: None)
     bench.wakes.event(RECONCILER).clear()
@@ -84,7 +80,6 @@ def test_where_another_plane_leads_the_whole_pass_is_woken_instead(bench: Bench,
     assert (bench.records(), following.waiting()) == ([], frozenset())
 
 
-@pytest.mark.req("REC-7")
 def test_a_storm_of_exits_is_left_to_the_whole_pass(bench: Bench, push: ReconcileTrigger) -> None:
     bench.wakes.event(RECONCILER).clear()
     for number in range(NAMES_MAX + 1):

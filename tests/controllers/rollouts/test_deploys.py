@@ -74,7 +74,6 @@ def ask(bench: Bench, kind: Kind, version: str, **fields: Any) -> OutboxRecord:
     return bench.store.read(lambda tx: tx.outbox.get(seq))
 
 
-@pytest.mark.req("REC-3", "ACT-1", "REC-5")
 def test_another_declared_version_is_deployed_once_watched_and_written_down(rolling: Bench) -> None:
     rolling.settle_down()
     assert rolling.substrate.versions("web") == {0: "1.1", 1: "1.1"}
@@ -94,7 +93,6 @@ def test_another_declared_version_is_deployed_once_watched_and_written_down(roll
     )
 
 
-@pytest.mark.req("REC-3")
 def test_a_deploy_waits_for_a_person_while_repairs_go_on_in_the_version_that_runs(rolling: Bench) -> None:
     rolling.policy(
         a_policy(
@@ -114,7 +112,6 @@ def test_a_deploy_waits_for_a_person_while_repairs_go_on_in_the_version_that_run
     assert rolling.substrate.versions("web") == {0: "1.1", 1: "1.1"}
 
 
-@pytest.mark.req("REC-3")
 def test_what_is_down_and_may_not_be_restarted_any_more_gets_the_declared_version(rolling: Bench) -> None:
     """The version may be the cause, so declaring a fixed one has to take effect."""
     rolling.policy(a_policy(Tier.AUTO, *_rules(Kind.RESTART, Tier.FORBIDDEN)))
@@ -125,7 +122,6 @@ def test_what_is_down_and_may_not_be_restarted_any_more_gets_the_declared_versio
     assert rolling.substrate.instances("web") == {0: True, 1: True}
 
 
-@pytest.mark.req("PRO-5", "REC-3")
 @pytest.mark.parametrize(
     ("instances", "state", "complete"), [(None, OutboxState.SUCCEEDED, True), (1, OutboxState.FAILED, False)]
 )
@@ -149,7 +145,6 @@ def test_an_unheard_deploy_is_settled_by_the_versions_that_are_seen(
     assert rolling.calls() == 1
 
 
-@pytest.mark.req("PRO-5", "REC-3")
 def test_an_unheard_deploy_that_never_arrived_is_settled_as_not_done(rolling_here: Bench) -> None:
     rolling = rolling_here
     answers = [Delivery(answer=Heard.LOST, lands=False)]
@@ -166,7 +161,6 @@ def test_an_unheard_deploy_that_never_arrived_is_settled_as_not_done(rolling_her
     assert history(rolling) == []
 
 
-@pytest.mark.req("ACT-1")
 def test_what_a_person_rolled_back_is_not_deployed_again_until_another_version_is_declared(rolling: Bench) -> None:
     rolling.settle_down()
     assert ask(rolling, Kind.ROLLBACK, "1.0").state is OutboxState.SUCCEEDED
@@ -187,7 +181,6 @@ def test_what_a_person_rolled_back_is_not_deployed_again_until_another_version_i
     ]
 
 
-@pytest.mark.req("ACT-1")
 def test_a_person_who_deploys_it_again_ends_that(rolling: Bench) -> None:
     rolling.settle_down()
     ask(rolling, Kind.ROLLBACK, "1.0")
@@ -197,7 +190,6 @@ def test_a_person_who_deploys_it_again_ends_that(rolling: Bench) -> None:
     assert rolling.substrate.versions("web") == {0: "1.1", 1: "1.1"}
 
 
-@pytest.mark.req("POL-16")
 @pytest.mark.parametrize(
     ("kind", "to", "declared", "verdict"),
     [
@@ -223,7 +215,6 @@ def test_the_registry_says_what_is_irreversible_whatever_the_request_says(
         assert "cannot be undone (version 2.0" in one.reason
 
 
-@pytest.mark.req("POL-16")
 def test_a_controllers_own_deploy_of_an_irreversible_version_says_so_in_its_params(bench: Bench) -> None:
     versions = {"1.0": VersionSpec(), "2.0": VersionSpec(irreversible=True)}
     spec = ProcessSpec(command=("/srv/web",), versions=versions)

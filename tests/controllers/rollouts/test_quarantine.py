@@ -28,7 +28,6 @@ def world(sqlite: Database) -> Watched:
     return Watched(Bench(sqlite.open(), sqlite.clock))
 
 
-@pytest.mark.req("DWH-2", "DWH-5", "DWH-7")
 def test_a_version_that_does_not_come_up_goes_back_and_touches_no_further_replica(world: Watched) -> None:
     world.verified("1.0")
     world.bench.substrate.broken = {"1.1"}
@@ -49,7 +48,6 @@ def test_a_version_that_does_not_come_up_goes_back_and_touches_no_further_replic
     assert world.standing() == "version_quarantined"
 
 
-@pytest.mark.req("DWH-5")
 def test_a_rollback_whose_version_does_not_come_up_sets_it_aside_and_goes_nowhere_else(world: Watched) -> None:
     world.verified("1.0")
     world.verified("1.1")
@@ -68,7 +66,6 @@ def test_a_rollback_whose_version_does_not_come_up_sets_it_aside_and_goes_nowher
     assert world.rollbacks() == 1
 
 
-@pytest.mark.req("DWH-2", "DWH-3", "DWH-7")
 def test_a_deploy_that_is_cut_off_puts_its_version_on_trial(world: Watched) -> None:
     world.verified("1.0")
     answers = [Delivery(instances=1)]
@@ -91,7 +88,6 @@ def test_a_deploy_that_is_cut_off_puts_its_version_on_trial(world: Watched) -> N
     assert (world.versions(), world.standing()) == ({"1.0"}, "version_quarantined")
 
 
-@pytest.mark.req("DWH-4", "REC-6")
 def test_a_version_that_falls_again_after_its_repair_fails_at_once(world: Watched) -> None:
     world.verified("1.0")
     world.declare("1.1")
@@ -108,7 +104,6 @@ def test_a_version_that_falls_again_after_its_repair_fails_at_once(world: Watche
     assert world.rollbacks() == 1
 
 
-@pytest.mark.req("DWH-4")
 def test_the_grace_period_of_a_service_holds_for_a_trial_that_a_repair_took_over(world: Watched) -> None:
     world.verified("1.0")
     world.declare("1.1", watch=WatchBlock(window_s=100, poll_s=5, grace_s=4))
@@ -122,7 +117,6 @@ def test_the_grace_period_of_a_service_holds_for_a_trial_that_a_repair_took_over
     assert taken.grace_until == taken.settled + 4 * SECOND
 
 
-@pytest.mark.req("DWH-2", "DWH-5")
 def test_a_replica_that_does_not_tell_its_version_yet_is_no_sign_that_the_bad_one_is_gone(world: Watched) -> None:
     world.verified("1.0")
     substrate = world.bench.substrate
@@ -164,7 +158,6 @@ def stopped(world: Watched, version: str) -> None:
     assert world.versions() == set()
 
 
-@pytest.mark.req("DWH-7")
 def test_a_start_does_not_bring_back_a_version_in_quarantine_that_ran_before_the_stop(world: Watched) -> None:
     world.pass_by()
     world.declare("1.1")
@@ -191,7 +184,6 @@ def test_a_start_does_not_bring_back_a_version_in_quarantine_that_ran_before_the
     assert world.versions() == {"1.1"}
 
 
-@pytest.mark.req("DWH-7")
 def test_a_start_brings_back_the_good_version_that_ran_though_the_declared_one_is_in_quarantine(world: Watched) -> None:
     world.verified("1.0")
     world.declare("1.1")

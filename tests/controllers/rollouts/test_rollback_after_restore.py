@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from fleetwarden.controllers.maintenance.epochs import begin_restored, release
 from fleetwarden.domain.actions import Kind, Tier
 from fleetwarden.domain.lifecycles import ApprovalState
@@ -14,7 +12,6 @@ from tests.controllers.watching import Watched
 __all__ = ["sqlite", "world"]  # the fixtures
 
 
-@pytest.mark.req("RUN-13", "DWH-2")
 def test_a_rollback_that_waited_for_a_person_is_asked_for_again_after_the_release(world: Watched) -> None:
     def asked() -> list[ApprovalState]:
         world.poll(90)

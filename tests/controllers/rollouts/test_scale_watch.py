@@ -18,7 +18,6 @@ from tests.store.conftest import Database, sqlite
 __all__ = ["sqlite"]  # the fixture
 
 
-@pytest.mark.req("DWH-8", "DWH-6", "POL-13", "REC-13")
 def test_a_failed_growth_goes_back_after_the_cooldown_and_never_touches_the_version(sqlite: Database) -> None:
     bench = Bench(sqlite.open(), sqlite.clock)
     bench.substrate.boot("web", 2)
@@ -49,7 +48,6 @@ def test_a_failed_growth_goes_back_after_the_cooldown_and_never_touches_the_vers
     assert bench.store.read(lambda tx: tx.quarantines.standing()) == []
 
 
-@pytest.mark.req("ORC-4", "CON-1", "DWH-8")
 @pytest.mark.parametrize(("unit", "back"), [("", True), (", rollback: previous", True), (", rollback: manual", False)])
 def test_the_unit_says_whether_a_failed_growth_is_taken_back(sqlite: Database, unit: str, back: bool) -> None:
     bench = Bench(sqlite.open(), sqlite.clock)
@@ -69,7 +67,6 @@ def test_the_unit_says_whether_a_failed_growth_is_taken_back(sqlite: Database, u
     assert any("override set web --replicas 2" in notice for notice in bench.notices()) is not back
 
 
-@pytest.mark.req("DWH-8")
 @pytest.mark.parametrize("start_s", [0, 200])
 def test_a_signal_check_that_fails_under_overload_removes_no_healthy_replica(sqlite, start_s):
     bench = Bench(sqlite.open(), sqlite.clock)

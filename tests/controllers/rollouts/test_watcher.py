@@ -48,7 +48,6 @@ def broken(world: Watched, version: str = "1.1") -> None:
     world.poll()
 
 
-@pytest.mark.req("DWH-1", "REC-5")
 def test_a_watch_looks_every_poll_until_its_deadline_and_only_then_says_success(world: Watched) -> None:
     world.pass_by()
     world.bench.watch()
@@ -66,7 +65,6 @@ def test_a_watch_looks_every_poll_until_its_deadline_and_only_then_says_success(
     assert world.poll() == 0
 
 
-@pytest.mark.req("DWH-3", "DWH-5")
 def test_a_start_that_evidence_settled_proves_the_version_that_is_seen_to_run(world: Watched) -> None:
     answers = [Delivery(answer=Heard.LOST)]
     world.bench.substrate._deliver = lambda _: answers.pop() if answers else Delivery()
@@ -81,7 +79,6 @@ def test_a_start_that_evidence_settled_proves_the_version_that_is_seen_to_run(wo
     assert (ended.status, ended.version, ended.proven) == (WatchStatus.SUCCESS, "1.0", True)
 
 
-@pytest.mark.req("DWH-2", "DWH-3", "DWH-5", "DWH-7", "POL-13")
 def test_a_broken_version_is_rolled_back_to_the_verified_one_and_not_deployed_again(world: Watched) -> None:
     world.verified("1.0")
     broken(world)
@@ -112,7 +109,6 @@ def freeze(world: Watched, *, on: bool) -> None:
     world.bench.store.transact("freeze", run)
 
 
-@pytest.mark.req("DWH-2", "POL-12")
 def test_a_rollback_that_a_freeze_holds_is_asked_for_once_it_is_lifted(world: Watched) -> None:
     world.verified("1.0")
     world.declare("1.1")
@@ -130,7 +126,6 @@ def test_a_rollback_that_a_freeze_holds_is_asked_for_once_it_is_lifted(world: Wa
     assert (world.rollbacks(), world.versions()) == (1, {"1.0"})
 
 
-@pytest.mark.req("DWH-2", "POL-12")
 def test_a_freeze_of_more_than_a_day_leaves_a_rollback_to_people(world: Watched) -> None:
     world.verified("1.0")
     world.declare("1.1")
@@ -146,7 +141,6 @@ def test_a_freeze_of_more_than_a_day_leaves_a_rollback_to_people(world: Watched)
     assert world.rollbacks() == 0
 
 
-@pytest.mark.req("DWH-2", "DWH-7")
 def test_under_a_policy_that_asks_the_rollback_waits_and_people_are_told(world: Watched) -> None:
     world.verified("1.0")
     world.declare("1.1")
@@ -163,7 +157,6 @@ def test_under_a_policy_that_asks_the_rollback_waits_and_people_are_told(world: 
     )
 
 
-@pytest.mark.req("DWH-5", "DWH-2")
 def test_without_a_verified_version_people_are_told_and_nothing_is_done(world: Watched) -> None:
     world.bench.substrate.boot("app", 2, version="1.0")  # nobody ever watched it
     broken(world)
@@ -173,7 +166,6 @@ def test_without_a_verified_version_people_are_told_and_nothing_is_done(world: W
     assert any("no action is taken:" in notice for notice in world.bench.notices())
 
 
-@pytest.mark.req("DWH-5")
 def test_a_rollback_is_never_rolled_back(world: Watched) -> None:
     world.verified("1.0")
     world.verified("1.1")
@@ -188,7 +180,6 @@ def test_a_rollback_is_never_rolled_back(world: Watched) -> None:
     assert world.newest().follow_up == "a notice was logged"
 
 
-@pytest.mark.req("DWH-3", "DWH-5")
 def test_it_goes_back_to_the_last_version_that_was_good_and_past_the_ones_that_were_not(world: Watched) -> None:
     world.verified("1.0")
     broken(world, "1.1")
@@ -200,7 +191,6 @@ def test_it_goes_back_to_the_last_version_that_was_good_and_past_the_ones_that_w
     assert asked == [{"version": "1.0"}, {"version": "1.0"}]
 
 
-@pytest.mark.req("DWH-6")
 def test_a_failed_watch_of_a_restart_never_touches_the_version(world: Watched) -> None:
     world.verified("1.0")
     for index in (0, 1):
@@ -215,7 +205,6 @@ def test_a_failed_watch_of_a_restart_never_touches_the_version(world: Watched) -
     assert (world.rollbacks(), world.quarantines()) == (0, [])
 
 
-@pytest.mark.req("DWH-2", "DWH-4")
 def test_no_observation_is_no_verdict_and_never_a_rollback(world: Watched) -> None:
     world.verified("1.0")
     world.declare("1.1")
@@ -228,7 +217,6 @@ def test_no_observation_is_no_verdict_and_never_a_rollback(world: Watched) -> No
     assert any("had no usable observation" in notice for notice in world.bench.notices())
 
 
-@pytest.mark.req("DWH-4", "DWH-8")
 def test_what_is_down_within_the_grace_period_is_given_time(world: Watched) -> None:
     world.declare("1.0", watch=WatchBlock(window_s=100, poll_s=5, grace_s=30))
     world.pass_by()
@@ -246,7 +234,6 @@ def test_what_is_down_within_the_grace_period_is_given_time(world: Watched) -> N
     assert ended.ended_at >= ended.deadline
 
 
-@pytest.mark.req("DWH-4")
 def test_a_later_watch_takes_the_place_of_the_one_that_runs_and_says_so(world: Watched) -> None:
     world.pass_by()
     world.bench.watch()
@@ -262,7 +249,6 @@ def test_a_later_watch_takes_the_place_of_the_one_that_runs_and_says_so(world: W
     assert work[1] == 0
 
 
-@pytest.mark.req("DWH-4", "DWH-2")
 def test_a_repair_while_a_version_is_on_trial_does_not_hide_that_it_fell(world: Watched) -> None:
     world.verified("1.0")
     world.declare("1.1")
@@ -279,7 +265,6 @@ def test_a_repair_while_a_version_is_on_trial_does_not_hide_that_it_fell(world: 
     assert world.rollbacks() == 1
 
 
-@pytest.mark.req("DWH-4", "DWH-6")
 def test_a_repair_within_the_grace_period_takes_the_trial_over(world: Watched) -> None:
     world.verified("1.0")
     world.declare("1.1")
@@ -306,7 +291,6 @@ def falls(world: Watched, index: int, after_s: float) -> None:
     world.bench.watch()
 
 
-@pytest.mark.req("DWH-2", "DWH-4", "DWH-7")
 def test_a_version_whose_replicas_fall_in_turns_fails_its_watch_at_the_first_that_falls_again(world: Watched) -> None:
     world.verified("1.0")
     world.declare("1.1")
@@ -326,7 +310,6 @@ def test_a_version_whose_replicas_fall_in_turns_fails_its_watch_at_the_first_tha
     assert world.rollbacks() == 1
 
 
-@pytest.mark.req("REC-6")
 def test_replicas_that_fall_in_turns_do_not_hide_each_others_falls(world: Watched) -> None:
     world.pass_by()
     world.bench.watch()
@@ -338,7 +321,6 @@ def test_replicas_that_fall_in_turns_do_not_hide_each_others_falls(world: Watche
     assert len(told) >= 1
 
 
-@pytest.mark.req("REC-6")
 def test_a_replica_that_falls_once_is_no_failure_of_another_ones_repair(world: Watched) -> None:
     world.pass_by()
     world.bench.watch()
@@ -349,7 +331,6 @@ def test_a_replica_that_falls_once_is_no_failure_of_another_ones_repair(world: W
     assert [watch.status for watch in world.watches() if watch.status is WatchStatus.FAILED] == []
 
 
-@pytest.mark.req("DWH-1")
 @pytest.mark.parametrize("late", [False, True])
 def test_after_a_crash_the_original_window_goes_on(world: Watched, late: bool) -> None:
     world.pass_by()
@@ -368,7 +349,6 @@ def test_after_a_crash_the_original_window_goes_on(world: Watched, late: bool) -
     assert now.made == 2
 
 
-@pytest.mark.req("DWH-1", "DWH-2")
 def test_whoever_dies_between_verdict_and_proposal_proposes_once(world: Watched) -> None:
     on_trial(world)
     real = world.bench.watches._follow_up
@@ -391,7 +371,6 @@ def test_whoever_dies_between_verdict_and_proposal_proposes_once(world: Watched)
     assert (world.rollbacks(), world.newest().follow_up != "pending") == (1, True)
 
 
-@pytest.mark.req("DWH-1", "DWH-2", "RUN-1")
 def test_whoever_dies_before_a_follow_up_is_written_down_tells_people_once(world: Watched) -> None:
     on_trial(world)
     whole = world.bench.store.transact
@@ -423,7 +402,6 @@ def lost_on_the_way(world: Watched, times: int) -> None:
     world.bench.substrate._deliver = lambda _: Delivery()
 
 
-@pytest.mark.req("DWH-2", "DWH-5", "RUN-1")
 def test_a_rollback_that_was_lost_on_the_way_is_asked_for_anew_and_done_once(world: Watched) -> None:
     world.verified("1.0")
     broken(world)
@@ -439,7 +417,6 @@ def test_a_rollback_that_was_lost_on_the_way_is_asked_for_anew_and_done_once(wor
     assert (world.versions(), world.rollbacks()) == ({"1.0"}, 2)
 
 
-@pytest.mark.req("DWH-2", "DWH-5", "RUN-1")
 def test_a_rollback_whose_authorisation_lapsed_while_no_plane_ran_is_asked_for_anew(world: Watched) -> None:
     world.verified("1.0")
     broken(world)
@@ -452,7 +429,6 @@ def test_a_rollback_whose_authorisation_lapsed_while_no_plane_ran_is_asked_for_a
     assert world.versions() == {"1.0"}
 
 
-@pytest.mark.req("DWH-2", "DWH-5", "RUN-1")
 def test_a_rollback_that_ends_before_its_follow_up_is_written_down_is_asked_for_anew(world: Watched) -> None:
     on_trial(world)
     whole = world.bench.store.transact
@@ -476,7 +452,6 @@ def test_a_rollback_that_ends_before_its_follow_up_is_written_down_is_asked_for_
     assert world.versions() == {"1.0"}
 
 
-@pytest.mark.req("DWH-2", "DWH-5", "POL-8")
 def test_a_granted_rollback_that_was_lost_on_the_way_is_put_before_a_person_anew(world: Watched) -> None:
     on_trial(world)
     world.bench.policy(a_policy(Tier.APPROVAL_REQUIRED))
@@ -491,7 +466,6 @@ def test_a_granted_rollback_that_was_lost_on_the_way_is_put_before_a_person_anew
     assert world.versions() == {"1.1"}
 
 
-@pytest.mark.req("DWH-2", "DWH-5")
 def test_a_rollback_of_which_nothing_comes_again_and_again_is_left_to_people(world: Watched) -> None:
     world.verified("1.0")
     broken(world)
@@ -502,7 +476,6 @@ def test_a_rollback_of_which_nothing_comes_again_and_again_is_left_to_people(wor
     assert world.versions() == {"1.1"}
 
 
-@pytest.mark.req("DWH-3")
 def test_a_signal_that_breaks_its_bound_fails_the_version(world: Watched) -> None:
     world.verified("1.0")
     checks = (SignalCheck(signal="error_rate", max=0.01),)
@@ -515,7 +488,6 @@ def test_a_signal_that_breaks_its_bound_fails_the_version(world: Watched) -> Non
     assert "error_rate is 0.5, at most 0.01 is allowed" in world.newest().reason
 
 
-@pytest.mark.req("DWH-3")
 @pytest.mark.parametrize(("said", "status"), [(False, WatchStatus.UNOBSERVED), (True, WatchStatus.SUCCESS)])
 def test_a_silent_signal_is_neither_success_nor_failure(world: Watched, said: bool, status: WatchStatus) -> None:
     world.declare("1.0", watch=WatchBlock(checks=(SignalCheck(signal="error_rate", max=0.01),)))
@@ -528,7 +500,6 @@ def test_a_silent_signal_is_neither_success_nor_failure(world: Watched, said: bo
     assert world.newest().proven is said
 
 
-@pytest.mark.req("DWH-3", "DWH-4")
 def test_a_sample_from_before_the_action_is_not_judged(world: Watched) -> None:
     world.declare("1.0", watch=WatchBlock(checks=(SignalCheck(signal="error_rate", max=0.01),)))
     world.bench.signals.set("app", "error_rate", 0.5, observed_at=world.bench.clock.now())
@@ -539,7 +510,6 @@ def test_a_sample_from_before_the_action_is_not_judged(world: Watched) -> None:
     assert (world.newest().status, world.newest().judged) == (WatchStatus.UNOBSERVED, ())
 
 
-@pytest.mark.req("DWH-7")
 def test_nobody_deploys_or_starts_a_version_in_quarantine(world: Watched) -> None:
     world.verified("1.0")
     broken(world)
@@ -561,7 +531,6 @@ def test_nobody_deploys_or_starts_a_version_in_quarantine(world: Watched) -> Non
         assert "quarantine clear app" in answer.reason
 
 
-@pytest.mark.req("DWH-7")
 def test_a_cleared_version_is_deployed_again_though_it_was_rolled_back(world: Watched) -> None:
     world.verified("1.0")
     broken(world)
@@ -573,7 +542,6 @@ def test_a_cleared_version_is_deployed_again_though_it_was_rolled_back(world: Wa
     assert world.versions() == {"1.1"}
 
 
-@pytest.mark.req("DWH-7")
 def test_a_repair_goes_on_in_the_version_that_runs(world: Watched) -> None:
     world.verified("1.0")
     broken(world)
@@ -584,7 +552,6 @@ def test_a_repair_goes_on_in_the_version_that_runs(world: Watched) -> None:
     assert world.versions() == {"1.0"}
 
 
-@pytest.mark.req("REC-6")
 def test_repairs_after_which_it_fell_again_make_a_row_and_escalate_at_the_third(world: Watched) -> None:
     world.pass_by()
     world.bench.watch()
@@ -608,7 +575,6 @@ def test_repairs_after_which_it_fell_again_make_a_row_and_escalate_at_the_third(
     assert again.reconciler.standings()["app"].code == "backing_off"
 
 
-@pytest.mark.req("REC-6")
 def test_a_repair_that_lasted_ends_the_row(world: Watched) -> None:
     world.pass_by()
     world.bench.watch()
@@ -629,7 +595,6 @@ def test_a_repair_that_lasted_ends_the_row(world: Watched) -> None:
     assert [entry.count for entry in failing] == [1]
 
 
-@pytest.mark.req("DWH-6", "REC-13", "AUT-8")
 def test_what_is_simulated_is_not_watched_and_an_observed_service_is_left_alone(world: Watched) -> None:
     world.declare("1.0", mode=Mode.DRY_RUN)
     world.pass_by()
@@ -646,7 +611,6 @@ def test_what_is_simulated_is_not_watched_and_an_observed_service_is_left_alone(
     assert (world.rollbacks(), "observe" in world.newest().follow_up) == (0, True)
 
 
-@pytest.mark.req("REC-13")
 def test_a_declared_count_is_not_watched(world: Watched) -> None:
     world.pass_by()
     world.declare("1.0", replicas=3)
@@ -657,7 +621,6 @@ def test_a_declared_count_is_not_watched(world: Watched) -> None:
     )
 
 
-@pytest.mark.req("DWH-1", "DWH-2", "DWH-7", "REC-5")
 def test_the_same_on_both_databases(bench: Bench, database: Database) -> None:
     bench.build(window_s=0.02)
     world = Watched(bench)
@@ -688,7 +651,6 @@ def test_the_same_on_both_databases(bench: Bench, database: Database) -> None:
     assert world.quarantines() == []
 
 
-@pytest.mark.req("DWH-9")
 @pytest.mark.parametrize(
     ("errors", "status"),
     [((0.4, 0.2, 0.0), WatchStatus.SUCCESS), ((0.4,), WatchStatus.UNOBSERVED), ((0.4, 0.0, 0.5), WatchStatus.FAILED)],
@@ -710,7 +672,6 @@ def test_a_rollback_is_blamed_only_for_errors_after_the_average_has_recovered(wo
     assert ("1.0" in {entry.version for entry in world.quarantines()}) is (status is WatchStatus.FAILED)
 
 
-@pytest.mark.req("DWH-9")
 def test_a_window_that_passes_during_the_next_deploy_does_not_quarantine_its_version(world):
     world.verified("1.0")
     world.declare("1.1")
@@ -731,7 +692,6 @@ def test_a_window_that_passes_during_the_next_deploy_does_not_quarantine_its_ver
     assert (world.quarantines(), world.versions()) == ([], {"1.2"})
 
 
-@pytest.mark.req("DWH-9")
 def test_replicas_that_the_next_deploy_stops_do_not_quarantine_their_version(world):
     world.verified("1.0")
     world.declare("1.1")

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from fleetwarden.controllers.runtime.worker import Step, Worker
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import SECOND
@@ -21,7 +19,6 @@ def the(bench: Bench) -> WorkItem:
     return bench.store.read(lambda tx: tx.work.list(Page()))[0]
 
 
-@pytest.mark.req("RUN-2")
 def test_a_step_that_is_done_is_not_done_again(bench: Bench) -> None:
     seen: list[int] = []
 
@@ -36,7 +33,6 @@ def test_a_step_that_is_done_is_not_done_again(bench: Bench) -> None:
     assert the(bench).state is WorkState.DONE
 
 
-@pytest.mark.req("RUN-2")
 def test_a_failing_step_backs_off_and_ends_as_a_dead_letter_that_people_hear_of(bench: Bench) -> None:
     def handler(_: WorkItem) -> Step:
         raise Retryable("the disk is full")
@@ -49,7 +45,6 @@ def test_a_failing_step_backs_off_and_ends_as_a_dead_letter_that_people_hear_of(
     assert any("was abandoned" in line for line in bench.notices())
 
 
-@pytest.mark.req("RUN-2")
 def test_why_a_step_waited_is_told_while_it_waits_and_not_once_it_is_done(bench: Bench, database) -> None:
     steps = [Step.later(0.001, "frozen"), Step.done("fine")]
     worker = Worker(bench.store, {"step": lambda _: steps.pop(0)}, holder="w", lease_s=30)
@@ -61,7 +56,6 @@ def test_why_a_step_waited_is_told_while_it_waits_and_not_once_it_is_done(bench:
     assert (the(bench).state, the(bench).error) == (WorkState.DONE, "")
 
 
-@pytest.mark.req("RUN-2")
 def test_a_failing_step_waits_before_it_is_tried_again(bench: Bench) -> None:
     def handler(_: WorkItem) -> Step:
         raise Retryable("not yet")
@@ -75,7 +69,6 @@ def test_a_failing_step_waits_before_it_is_tried_again(bench: Bench) -> None:
     assert worker.run() == 0
 
 
-@pytest.mark.req("RUN-2")
 def test_a_step_whose_holders_keep_dying_is_given_up(bench: Bench, database) -> None:
     enqueue(bench, attempts=1)
     bench.store.transact("claim", lambda tx: tx.work.claim("dead", ["step"], 1, 1))

@@ -9,7 +9,6 @@ from fleetwarden.domain.signals.model import NoSample, Pair, SampleFault
 from tests.adapters.signal_sources.test_prometheus import definition
 
 
-@pytest.mark.req("SGP-1", "ASC-5")
 @pytest.mark.parametrize(
     ("service", "kind", "ambiguous"), [("web", "queue", True), ("web", "request", False), ("api", "queue", False)]
 )

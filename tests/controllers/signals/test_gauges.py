@@ -36,7 +36,6 @@ def fault(reading: signals.Reading) -> signals.SampleFault | None:
     return reading.fault if isinstance(reading, signals.NoSample) else None
 
 
-@pytest.mark.req("SGP-5", "SIG-5")
 def test_a_gauge_answers_for_its_own_service_and_unset_is_no_data() -> None:
     gauges: Any = signals.LocalGauges({"cpu": CPU})
     asked = [pair("web", "cpu"), pair("api", "cpu"), pair("web", "ram")]
@@ -61,7 +60,6 @@ def _fields(one: signals.Definition) -> dict[str, Any]:
     return {name: getattr(one, name) for name in one.__struct_fields__}
 
 
-@pytest.mark.req("SGP-5")
 def test_a_value_is_never_seen_with_anothers_time() -> None:
     gauges = signals.LocalGauges({"a": CPU, "b": CPU})
     done = threading.Event()
@@ -85,7 +83,6 @@ def test_a_value_is_never_seen_with_anothers_time() -> None:
     assert last.value == last.observed_at == 2_999
 
 
-@pytest.mark.req("SGP-5", "SGP-2")
 def test_the_shipped_signals_are_there_only_for_a_named_service_and_of_the_first_source() -> None:
     shipped = shipped_signals("worker")
     told = {name: (entry.unit, entry.scope, entry.kind, entry.services) for name, entry in shipped.items()}
@@ -120,7 +117,6 @@ def plane_of(folder: Path, clock: FakeClock, fake: FakeSubstrate, **over: str) -
     return Plane(load_settings(folder, on), actuators={"": fake}, observers=[fake], clock=clock)
 
 
-@pytest.mark.req("SGP-5", "SGP-2")
 def test_the_planes_own_queue_scales_its_worker_and_nobody_else(tmp_path: Path) -> None:
     clock = FakeClock()
     fake = FakeSubstrate(clock)
@@ -145,7 +141,6 @@ def test_the_planes_own_queue_scales_its_worker_and_nobody_else(tmp_path: Path) 
         plane.stop()
 
 
-@pytest.mark.req("SGP-2")
 def test_a_prometheus_that_is_configured_answers_alone(tmp_path: Path) -> None:
     clock = FakeClock()
     settings = {"FLEET_WORKER_SERVICE": "worker", "SCALING_PROMETHEUS_URL": "http://127.0.0.1:1"}
@@ -157,7 +152,6 @@ def test_a_prometheus_that_is_configured_answers_alone(tmp_path: Path) -> None:
         plane.stop()
 
 
-@pytest.mark.req("SGP-5")
 def test_a_worker_that_is_no_name_is_refused(tmp_path: Path) -> None:
     with pytest.raises(Misconfigured, match="FLEET_WORKER_SERVICE"):
         load_settings(tmp_path, {"FLEET_WORKER_SERVICE": "no name"})

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import msgspec
-import pytest
 
 from fleetwarden.controllers.signals.queried import QueriedSamples
 from fleetwarden.domain.identifiers import SECOND
@@ -29,13 +28,11 @@ def faults(values, caps, *, resume=None, age_s=0, definition=RAM):
     return {pair.service: "" if one == readings[pair] else one.code or one.fault.value for pair, one in found.items()}
 
 
-@pytest.mark.req("SIG-3", "SIG-4")
 def test_every_page_is_validated() -> None:
     found = faults({"a": 1, "b": -1, "c": 1, "d": 1, "e": float("inf")}, SignalCaps(page_size=2))
     assert found == {"a": "", "b": "negative", "c": "", "d": "", "e": "not_finite"}
 
 
-@pytest.mark.req("SIG-2")
 def test_a_read_at_the_sample_limit_resumes_with_the_next_service() -> None:
     resume: dict[str, str] = {}
     reads = [faults(dict.fromkeys("edcba", 1), SignalCaps(items=2), resume=resume) for _ in range(3)]
@@ -43,12 +40,10 @@ def test_a_read_at_the_sample_limit_resumes_with_the_next_service() -> None:
     assert set(reads[0].values()) == {"", "not_asked"}
 
 
-@pytest.mark.req("SIG-2")
 def test_a_sample_before_the_window_is_stale() -> None:
     assert [faults({"a": 1}, SignalCaps(window_s=30), age_s=age)["a"] for age in (29, 31)] == ["", "stale"]
 
 
-@pytest.mark.req("SIG-4")
 def test_a_query_with_a_credential_yields_no_sample() -> None:
     leaking = msgspec.structs.replace(RAM, query='ram_bytes{token="abc"}')
     assert faults({"a": 1}, SignalCaps(), definition=leaking) == {"a": "query_credentials"}

@@ -113,7 +113,6 @@ def fault(call: Callable[[], object]) -> str:
     return refused.value.code
 
 
-@pytest.mark.req("SIG-3", "SIG-2")
 def test_pages_are_walked_in_order_to_the_end_each_of_the_size_that_was_asked_for() -> None:
     source = Catalogue(2_500)
     asked = query()
@@ -126,7 +125,6 @@ def test_pages_are_walked_in_order_to_the_end_each_of_the_size_that_was_asked_fo
     assert not found[-1].cut
 
 
-@pytest.mark.req("SIG-3")
 def test_a_read_goes_on_from_a_cursor_as_if_it_had_never_stopped() -> None:
     asked = query(page_size=10)
     whole = list(pages(Catalogue(35), asked))
@@ -134,7 +132,6 @@ def test_a_read_goes_on_from_a_cursor_as_if_it_had_never_stopped() -> None:
     assert again == whole[2:]
 
 
-@pytest.mark.req("SIG-5")
 def test_missing_data_is_one_empty_page_without_any_value() -> None:
     asked = query()
     [page] = pages(Catalogue(0), asked)
@@ -146,7 +143,6 @@ def test_missing_data_is_one_empty_page_without_any_value() -> None:
     assert "value" not in json.dumps(summary.graph_projection())
 
 
-@pytest.mark.req("SIG-2", "SIG-9")
 def test_a_read_ends_at_its_most_items_and_says_that_it_was_cut() -> None:
     asked = query(page_size=10, max_items=25)
     source = Catalogue(100)
@@ -180,7 +176,6 @@ def grown(count: int) -> tuple[int, Catalogue]:
     return most, source
 
 
-@pytest.mark.req("SIG-3")
 def test_memory_is_flat_whatever_the_catalogue_holds() -> None:
     grown(2_000)  # caches of names are filled once
     small, _ = grown(3_000)
@@ -190,7 +185,6 @@ def test_memory_is_flat_whatever_the_catalogue_holds() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.req("SIG-3", "SIG-9")
 @pytest.mark.deep
 def test_a_million_resources_take_no_more_memory_than_ten_thousand() -> None:
     process = psutil.Process()
@@ -210,7 +204,6 @@ def test_a_million_resources_take_no_more_memory_than_ten_thousand() -> None:
     assert walk(1_000_000) - small < 8 * 1024 * 1024
 
 
-@pytest.mark.req("SIG-4")
 @pytest.mark.parametrize(
     ("over", "expected"),
     [
@@ -242,13 +235,11 @@ def test_each_sample_that_is_not_believed_has_its_own_code_and_spoils_no_other(
     assert page.samples == (made[0], made[2])
 
 
-@pytest.mark.req("SIG-4")
 def test_a_sample_of_a_service_that_is_not_there_is_out_of_scope() -> None:
     [page] = reader(Catalogue(1)).pages(query(), NOW, {"web"})
     assert codes(page) == [Rejection.SCOPE]
 
 
-@pytest.mark.req("SIG-4", "SIG-9")
 def test_a_sequence_has_to_grow_and_the_guard_is_bounded() -> None:
     numbers = [("a", 5), ("a", 5), ("a", 4), ("b", 1), ("a", 6), ("c", 1), ("b", 2)]
     made = [sent(source=name, sequence=number) for name, number in numbers]
@@ -272,7 +263,6 @@ class Checking:
         return None if sample.attestation is not None and sample.attestation.signature == "good" else "not good"
 
 
-@pytest.mark.req("SIG-4", "SIG-6")
 def test_what_nobody_vouches_for_is_not_believed() -> None:
     signatures = [None, Attestation(key_id="k", signature="bad"), Attestation(key_id="k", signature="good")]
     source = Catalogue(3, lambda number: sent(attestation=signatures[number]))
@@ -282,7 +272,6 @@ def test_what_nobody_vouches_for_is_not_believed() -> None:
     assert len(page.samples) == 1
 
 
-@pytest.mark.req("SIG-10")
 @pytest.mark.parametrize("authenticator", [None, OpaqueReferenceAuthenticator()])
 def test_nothing_remote_is_taken_on_trust(authenticator: Any) -> None:
     source = Catalogue(1)
@@ -292,7 +281,6 @@ def test_nothing_remote_is_taken_on_trust(authenticator: Any) -> None:
         reader(source, authenticator)
 
 
-@pytest.mark.req("SIG-2", "SIG-9")
 @pytest.mark.parametrize(
     ("over", "expected"),
     [
@@ -323,7 +311,6 @@ def test_a_query_over_the_caps_or_malformed_is_refused_before_anything_is_asked(
     assert source.asked == 0
 
 
-@pytest.mark.req("SIG-2", "SIG-9")
 def test_the_caps_themselves_can_be_asked_for_and_a_tightened_cap_holds() -> None:
     most = query(window_start=NOW - 86_400 * SECOND, timeout_s=10.0, page_size=1000, max_items=1_000_000)
     assert query_problem(most) is None
@@ -333,7 +320,6 @@ def test_the_caps_themselves_can_be_asked_for_and_a_tightened_cap_holds() -> Non
         assert found[0] is SignalFault.OVER_CAPS
 
 
-@pytest.mark.req("SIG-4")
 @pytest.mark.parametrize(
     "text",
     [
@@ -356,7 +342,6 @@ def test_what_looks_like_a_credential_is_refused_without_being_repeated(text: st
     assert fault(lambda: pages(Catalogue(1), query(text=text))) == SignalFault.CREDENTIALS
 
 
-@pytest.mark.req("SIG-4")
 @pytest.mark.parametrize(
     "text",
     [
@@ -372,7 +357,6 @@ def test_an_ordinary_query_is_none(text: str) -> None:
     assert credential_problem(text) is None
 
 
-@pytest.mark.req("SIG-2")
 @pytest.mark.parametrize(
     "over",
     [
@@ -395,7 +379,6 @@ def test_the_digest_stands_for_everything_that_is_asked(over: dict[str, Any]) ->
     assert set(over) <= set(SignalQuery.__struct_fields__)
 
 
-@pytest.mark.req("SIG-2", "SIG-4")
 def test_a_page_or_a_cursor_of_another_query_is_refused() -> None:
     source = Catalogue(20)
     cursor = next(pages(source, query(page_size=10))).next_cursor
@@ -404,7 +387,6 @@ def test_a_page_or_a_cursor_of_another_query_is_refused() -> None:
     assert fault(lambda: list(pages(source, query(page_size=10)))) == SignalFault.QUERY_DIGEST
 
 
-@pytest.mark.req("SIG-3")
 def test_a_source_that_changes_repeats_or_answers_too_much_ends_the_read_with_a_reason() -> None:
     source = Catalogue(30)
     walk = pages(source, query(page_size=10))
@@ -425,7 +407,6 @@ def test_a_source_that_changes_repeats_or_answers_too_much_ends_the_read_with_a_
     assert fault(lambda: list(pages(source, query(page_size=10)))) == SignalFault.PAGE_TOO_LARGE
 
 
-@pytest.mark.req("SIG-2")
 def test_the_time_is_that_of_all_pages_together_and_a_late_page_is_not_used() -> None:
     source = Catalogue(100)
     source.slow = 3.0
@@ -441,7 +422,6 @@ class Broken(Catalogue):
         raise ZeroDivisionError("somebody's fault")
 
 
-@pytest.mark.req("SIG-4")
 def test_a_source_that_breaks_is_a_passing_fault_in_words() -> None:
     with pytest.raises(Retryable, match="ZeroDivisionError"):
         list(pages(Broken(1), query()))
@@ -452,7 +432,6 @@ def place(**over: Any) -> Position:
     return Position(**(fields | over))
 
 
-@pytest.mark.req("SIG-4")
 def test_a_cursor_says_what_was_put_in_and_every_change_of_it_is_seen() -> None:
     cursor = cursor_of(place())
     assert position_of(cursor, query().digest()) == place()
@@ -468,7 +447,6 @@ def forged(body: Any, told: str | None = None) -> str:
     return base64.urlsafe_b64encode(text).decode().rstrip("=")
 
 
-@pytest.mark.req("SIG-4")
 @pytest.mark.parametrize(
     "cursor",
     [
@@ -495,7 +473,6 @@ def test_what_is_no_cursor_is_refused_in_words(cursor: str) -> None:
     assert refused.value.hint
 
 
-@pytest.mark.req("SIG-4")
 @settings(max_examples=100)
 @given(st.text(max_size=200))
 def test_no_text_at_all_is_taken_for_a_cursor(text: str) -> None:
@@ -503,7 +480,6 @@ def test_no_text_at_all_is_taken_for_a_cursor(text: str) -> None:
         position_of(text, query().digest())
 
 
-@pytest.mark.req("SIG-7")
 def test_projections_are_bounded_and_hold_no_value_no_name_and_no_query_text() -> None:
     asked = query(text='sum(jobs{team="of-secrets-nobody-sees"})')
     summing = Summing.of(asked)
@@ -527,7 +503,6 @@ def test_projections_are_bounded_and_hold_no_value_no_name_and_no_query_text() -
     assert summary.graph_projection()["samples"] == 429
 
 
-@pytest.mark.req("SIG-7")
 def test_evidence_and_sums_take_nothing_of_another_read() -> None:
     asked, other = query(), query(text="other")
     [page] = pages(Catalogue(1), asked)

@@ -31,14 +31,12 @@ def after(ticks: Sequence[Says], *, every_s: int = 60) -> tuple[Want, str | None
     return want, None, at
 
 
-@pytest.mark.req("AUT-2")
 @pytest.mark.parametrize(("ticks", "ends"), [(3, False), (4, True)])
 def test_a_question_ends_once_ticks_have_said_otherwise_for_its_time_and_not_before(ticks: int, ends: bool) -> None:
     _, ended, _ = after([Says.AGAINST] * ticks)  # the first begins the 180 seconds
     assert (ended is not None) is ends
 
 
-@pytest.mark.req("AUT-2")
 def test_silence_neither_ends_nor_interrupts_that_time() -> None:
     assert after([Says.AGAINST, Says.SILENT, Says.SILENT, Says.SILENT])[1] is None
     want, ended, _ = after([Says.AGAINST, Says.SILENT, Says.SILENT, Says.AGAINST])
@@ -46,7 +44,6 @@ def test_silence_neither_ends_nor_interrupts_that_time() -> None:
     assert want.against_since == ASKED + 60 * SECOND
 
 
-@pytest.mark.req("AUT-2")
 def test_what_evidence_said_is_told_through_a_silence() -> None:
     want, _, at = after([Says.AGAINST, Says.SILENT])
     assert "tick against" in str(unfit(want, at, PATIENCE))
@@ -54,14 +51,12 @@ def test_what_evidence_said_is_told_through_a_silence() -> None:
     assert "removes more" in str(unfit(want, at, PATIENCE))
 
 
-@pytest.mark.req("AUT-2", "ASC-8")
 def test_a_want_that_stays_is_written_once_a_minute_at_most() -> None:
     want = Want(wanted_at=ASKED)
     assert heard(want, Says.WANTED, "", ASKED + 59 * SECOND, PATIENCE)[0] is want
     assert heard(want, Says.WANTED, "", ASKED + 60 * SECOND, PATIENCE)[0].wanted_at == ASKED + 60 * SECOND
 
 
-@pytest.mark.req("AUT-2", "POL-17")
 @given(TICKS)
 def test_a_yes_counts_only_while_the_newest_tick_with_evidence_wants_all_of_it(ticks: list[Says]) -> None:
     want, ended, at = after(ticks)
@@ -72,7 +67,6 @@ def test_a_yes_counts_only_while_the_newest_tick_with_evidence_wants_all_of_it(t
     assert unfit(want, at + 601 * SECOND, PATIENCE) is not None  # and never where no tick has looked for long
 
 
-@pytest.mark.req("AUT-2")
 @given(TICKS)
 def test_no_question_lives_on_without_being_wanted(ticks: list[Says]) -> None:
     _, ended, _ = after(ticks)
@@ -80,7 +74,6 @@ def test_no_question_lives_on_without_being_wanted(ticks: list[Says]) -> None:
         assert {Says.WANTED, Says.TOO_FAR} & set(ticks[-10:])
 
 
-@pytest.mark.req("AUT-12", "AUT-18")
 def test_where_nothing_follows_load_it_says_why_and_where_load_is_followed_it_says_nothing() -> None:
     service = a_service("web", replicas=2, scaling=BLOCK)
     assert closed(service) is None

@@ -32,7 +32,6 @@ def ask(
     return recommend(block, current=current, signals={"load": wanted}, aggregation={}, **more)
 
 
-@pytest.mark.req("ASC-15")
 @pytest.mark.parametrize(
     ("current", "wanted", "up", "desired"),
     [
@@ -51,7 +50,6 @@ def test_how_far_one_change_may_go_up(current: int, wanted: float, up: dict[str,
     assert ask(current, wanted, up=up).desired == desired
 
 
-@pytest.mark.req("ASC-15")
 @pytest.mark.parametrize(
     ("current", "wanted", "down", "desired"),
     [
@@ -67,7 +65,6 @@ def test_how_far_one_change_may_go_down(current: int, wanted: float, down: dict[
     assert ask(current, wanted, down=down).desired == desired
 
 
-@pytest.mark.req("ASC-15")
 def test_earlier_changes_of_the_period_count_and_older_ones_do_not() -> None:
     fell = [(100.0, -2), (60.0, -4), (20.0, -6)]
     assert ask(100, 0, down=rules(("Percent", 50, 120)), changes=fell).desired == 56
@@ -80,13 +77,11 @@ def test_earlier_changes_of_the_period_count_and_older_ones_do_not() -> None:
     assert (held.desired, held.reason, held.limits) == (100, "rate_limit", ("rate",))
 
 
-@pytest.mark.req("ASC-15")
 def test_bounds_stand_above_the_rates() -> None:
     assert ask(100, 1000, 100, 150).desired == 150
     assert ask(10, 2, 5, 1000).desired == 5
 
 
-@pytest.mark.req("ASC-15")
 def test_windows_of_both_directions_hold_a_count_between_them() -> None:
     free = ("Pods", 1_000_000, 60)
     up, down = rules(free, window=300), rules(free, window=300)
@@ -99,7 +94,6 @@ def test_windows_of_both_directions_hold_a_count_between_them() -> None:
     assert ask(100, 5, down=rules(free, window=0)).desired == 5
 
 
-@pytest.mark.req("ASC-15")
 def test_tolerance_is_of_each_direction_and_its_edge_is_inside() -> None:
     tight = {"tolerance": 0.01, **rules(("Pods", 99, 60))}
     assert ask(100, 109).reason == "deadband"
@@ -109,7 +103,6 @@ def test_tolerance_is_of_each_direction_and_its_edge_is_inside() -> None:
     assert ask(100, 95, up=tight).reason == "deadband"
 
 
-@pytest.mark.req("ASC-15")
 def test_without_a_say_the_window_downwards_is_300_seconds() -> None:
     block = {"min": 1, "max": 99, "signal": "load", "target": 1, "behavior": {}}
     found = recommend(block, current=5, signals={"load": 3}, aggregation={}, history=[(299, 5)])
@@ -117,7 +110,6 @@ def test_without_a_say_the_window_downwards_is_300_seconds() -> None:
     assert recommend(block, current=5, signals={"load": 3}, aggregation={}, history=[(300, 5)]).desired == 3
 
 
-@pytest.mark.req("ASC-15", "ASC-16")
 @pytest.mark.parametrize("load", [0, 7, 500, float("nan")])
 @pytest.mark.parametrize("rate", [{}, rules(select="Disabled"), rules(("Pods", 1, 600))])
 def test_a_count_outside_its_bounds_goes_to_the_bound_whatever_load_and_rates_say(load: float, rate: Any) -> None:
@@ -125,7 +117,6 @@ def test_a_count_outside_its_bounds_goes_to_the_bound_whatever_load_and_rates_sa
     assert ask(1, load, 4, 9, up=rate).desired == 4
 
 
-@pytest.mark.req("ASC-15")
 @pytest.mark.parametrize(("tolerance", "edge"), [("50m", 105), ("0.05", 105), (1.5, 250), ("2", 300)])
 def test_a_tolerance_is_a_quantity_and_may_be_above_one(tolerance: object, edge: int) -> None:
     assert ask(100, edge, up={"tolerance": tolerance}).reason == "deadband"

@@ -76,7 +76,6 @@ def model(one: ScalingBlock, current: int, value: float, per_replica: bool, stre
     return max(bounded, current - one.down_step.of(current)), direction, count
 
 
-@pytest.mark.req("ASC-3", "ASC-5", "ASC-11", "ASC-15", "ASC-16")
 @settings(max_examples=150, deadline=None)
 @given(st.lists(ROW, min_size=1, max_size=12), st.data())
 def test_ticks_of_many_services_are_the_model_of_each_alone(rows: list[tuple[Any, ...]], data: st.DataObject) -> None:
@@ -100,7 +99,6 @@ def test_ticks_of_many_services_are_the_model_of_each_alone(rows: list[tuple[Any
             streaks[n] = (direction, count)
 
 
-@pytest.mark.req("ASC-11")
 @given(st.lists(VALUES, min_size=2, max_size=40))
 def test_one_absurd_value_disturbs_no_other_row(values: list[float]) -> None:
     def verdicts(which: list[float]) -> Any:
@@ -117,7 +115,6 @@ def test_one_absurd_value_disturbs_no_other_row(values: list[float]) -> None:
         assert (together.desired[n], together.reason[n]) == (alone.desired[0], alone.reason[0])
 
 
-@pytest.mark.req("ASC-4", "ASC-16", "ASC-20")
 @pytest.mark.parametrize(
     ("status", "fault", "reason", "keeps"),
     [
@@ -142,7 +139,6 @@ def test_no_evidence_moves_nothing_and_only_what_was_not_asked_keeps_the_streak(
     assert int(memory.count[0]) == (2 if keeps else 0)
 
 
-@pytest.mark.req("ASC-18")
 def test_growing_waits_until_what_was_asked_for_is_there() -> None:
     table = compile_blocks([("web", block())])
     seen = Seen.blank(table)
@@ -155,7 +151,6 @@ def test_growing_waits_until_what_was_asked_for_is_there() -> None:
     assert evaluate(table, seen, memory, 0).reason[0] == Reason.SCALE_DOWN
 
 
-@pytest.mark.req("ASC-13")
 def test_fresh_replicas_make_an_average_say_nothing_and_a_total_is_not_affected() -> None:
     table = compile_blocks([("web", block(warmup_s=30)), ("api", block(warmup_s=30))])
     seen = Seen.blank(table)
@@ -168,7 +163,6 @@ def test_fresh_replicas_make_an_average_say_nothing_and_a_total_is_not_affected(
     assert evaluate(table, seen, new_memory(table), 0).reason[0] == Reason.SCALE_UP
 
 
-@pytest.mark.req("ASC-13", "ORC-4")
 @settings(max_examples=60, deadline=None)
 @given(
     st.lists(st.tuples(st.integers(1, 90), st.integers(0, 40)), min_size=1, max_size=200), st.sampled_from([60, 300])
@@ -198,7 +192,6 @@ def test_a_windowed_column_holds_as_its_definition_says_however_often_it_is_aske
         assert int(found.desired[0]) in range(min(held, loosest), max(held, loosest) + 1)  # never shorter
 
 
-@pytest.mark.req("ASC-13", "ASC-16")
 @pytest.mark.parametrize(("window", "every"), [(300, 15), (900, 15), (960, 15), (3600, 15), (600, 5), (900, 2)])
 def test_a_window_ends_however_many_ticks_it_holds(window: int, every: int) -> None:
     """One peak, then a load for fewer: the count is held for the window, and a small part of it longer at most."""
@@ -214,7 +207,6 @@ def test_a_window_ends_however_many_ticks_it_holds(window: int, every: int) -> N
     assert memory.entries < 4 * GRAIN + GRAIN * math.log(max(1, window / every / GRAIN))
 
 
-@pytest.mark.req("ASC-5", "ASC-20", "SGP-4")
 def test_a_sample_that_was_used_already_neither_counts_nor_resets() -> None:
     table = compile_blocks([("web", block())])
     memory = new_memory(table)
@@ -228,7 +220,6 @@ def test_a_sample_that_was_used_already_neither_counts_nor_resets() -> None:
     assert reasons == [counting, idle, counting, idle, idle, Reason.SCALE_DOWN]
 
 
-@pytest.mark.req("ASC-5", "ASC-13")
 @pytest.mark.parametrize(
     ("old", "new", "reason"),
     [
@@ -254,14 +245,12 @@ def test_of_two_signals_the_older_holds_and_never_asks_for_more(old: float, new:
     assert Reason(int(evaluate(table, seen, new_memory(table), 0).reason[0])) is reason
 
 
-@pytest.mark.req("ASC-3", "ASC-15")
 @given(st.integers(0, 10**6), st.sampled_from([0.0, 1e-10, -1e-10, 5e-11, 1e-13]))
 def test_a_quotient_next_to_a_whole_number_is_that_number(whole: int, off: float) -> None:
     assert int(ceil_exact(np.array([whole * (1 + off)]))[0]) == whole
     assert int(ceil_exact(np.array([whole + 0.001]))[0]) == whole + 1
 
 
-@pytest.mark.req("ASC-15")
 @pytest.mark.parametrize("whole", [1, 2, 3, 5, 9, 10, 47, 99, 100, 999, 1000, 9999, 100_000])
 def test_the_tenth_significant_digit_is_a_difference_and_what_is_smaller_is_none(whole: int) -> None:
     """The edge is told by decimal digits here, not by the constant."""

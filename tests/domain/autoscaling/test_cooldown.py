@@ -12,7 +12,6 @@ from fleetwarden.domain.identifiers import SECOND
 NOW = 1_000_000 * SECOND
 
 
-@pytest.mark.req("ASC-6", "AUT-13")
 @pytest.mark.parametrize(
     ("ago_us", "state"),
     [
@@ -33,13 +32,11 @@ def test_a_cooldown_is_over_at_exactly_its_end_and_unknown_where_the_time_makes_
     assert cooldown(NOW - ago_us, NOW, 300).state is state
 
 
-@pytest.mark.req("AUT-13")
 def test_a_time_slightly_ahead_counts_as_now() -> None:
     found = cooldown(NOW + 3 * SECOND, NOW, 300)
     assert found.until == NOW + 300 * SECOND
 
 
-@pytest.mark.req("AUT-13")
 def test_no_change_yet_is_over_and_an_unknown_outcome_is_unknown() -> None:
     assert cooldown(None, NOW, 300).state is CooldownState.OVER
     found = cooldown(None, NOW, 300, unsettled="X-7")
@@ -47,7 +44,6 @@ def test_no_change_yet_is_over_and_an_unknown_outcome_is_unknown() -> None:
     assert "X-7" in found.reason
 
 
-@pytest.mark.req("AUT-13")
 @given(st.integers(0, 10**7))
 def test_a_cooldown_of_zero_is_none(ago: int) -> None:
     assert cooldown(NOW - ago, NOW, 0).state is CooldownState.OVER

@@ -10,7 +10,6 @@ from collections.abc import Mapping
 
 import msgspec
 import numpy as np
-import pytest
 
 from fleetwarden.controllers.autoscaler.inputs import collect_inputs
 from fleetwarden.domain.autoscaling.parser import read_block
@@ -135,7 +134,6 @@ def _seen(name: str, count: int, at: Micros) -> ObservedService:
     )
 
 
-@pytest.mark.req("ASC-5", "ASC-11", "SGP-1")
 def test_nothing_shrinks_on_a_bad_sample_nobody_suffers_for_another_and_real_drops_scale_in() -> None:
     chance = np.random.default_rng(7)
     names = [f"s{number:04}" for number in range(SERVICES)]

@@ -11,8 +11,6 @@ from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.signals.parser import read_signals_file
 from tests.domain.autoscaling.test_hpa_import import SHOP, printed, read
 
-pytestmark = pytest.mark.req("K8S-9", "ASC-15")
-
 
 def hpa(version, **spec):
     spec = {"scaleTargetRef": {"kind": "Deployment", "name": "shop"}, "maxReplicas": 7, **spec}

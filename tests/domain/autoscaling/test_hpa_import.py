@@ -66,7 +66,6 @@ def printed(made: Imported) -> ScalingBlock:
     return block
 
 
-@pytest.mark.req("ASC-15", "K8S-9")
 def test_an_object_becomes_a_block_and_its_signals() -> None:
     made = read(SHOP)
     block = printed(made)
@@ -98,7 +97,6 @@ def test_an_object_becomes_a_block_and_its_signals() -> None:
         assert words in told
 
 
-@pytest.mark.req("ASC-15")
 def test_what_is_left_out_is_hpas_own_default() -> None:
     text = SHOP.partition("  minReplicas")[0] + "  maxReplicas: 5\n  behavior: null\n"
     made = read(text)
@@ -122,7 +120,6 @@ WRONG = {
 }
 
 
-@pytest.mark.req("ASC-15", "ORC-4")
 @pytest.mark.parametrize(("old", "new", "told"), WRONG.values(), ids=WRONG)
 def test_what_has_no_counterpart_is_refused_with_its_line(old: str, new: str, told: str) -> None:
     assert SHOP.count(old) == 1
@@ -182,7 +179,6 @@ RULES = st.fixed_dictionaries(
 )
 
 
-@pytest.mark.req("ASC-15")
 @given(
     low=st.integers(0, 5),
     more=st.integers(0, 50),
@@ -218,7 +214,6 @@ def test_whatever_is_printed_is_accepted_and_says_the_same(
             assert rules.window_s == said["stabilizationWindowSeconds"]
 
 
-@pytest.mark.req("ASC-15", "ASC-3")
 @given(current=st.integers(1, 40), value=st.floats(0.1, 500), target=st.integers(1, 100), total=st.booleans())
 def test_a_value_and_an_average_ask_for_the_count_that_hpa_computes(
     current: int, value: float, target: int, total: bool

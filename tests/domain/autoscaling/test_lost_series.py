@@ -18,7 +18,6 @@ def told(watch: SeriesWatch, series: int, at_s: int) -> bool:
     return bool(watch.note(0, series, (T + at_s) * SECOND))
 
 
-@pytest.mark.req("SGP-4", "SGP-10", "SGP-1")
 def test_a_fall_blocks_until_it_has_lasted_and_a_further_one_begins_anew() -> None:
     watch = SeriesWatch(1)
     assert not told(watch, 8, 0)
@@ -30,7 +29,6 @@ def test_a_fall_blocks_until_it_has_lasted_and_a_further_one_begins_anew() -> No
     assert not told(watch, 4, 915)
 
 
-@pytest.mark.req("SGP-4")
 def test_series_that_come_back_end_it_and_uncounted_ones_say_nothing() -> None:
     watch = SeriesWatch(1)
     assert [told(watch, entry, 15 * n) for n, entry in enumerate([0, 3, 2, 3, 0, 2])] == [
@@ -43,7 +41,6 @@ def test_series_that_come_back_end_it_and_uncounted_ones_say_nothing() -> None:
     ]
 
 
-@pytest.mark.req("SGP-4", "ASC-5")
 def test_fewer_replicas_explain_as_many_series_fewer_and_no_more() -> None:
     watch = SeriesWatch(1)
     told(watch, 10, 0)  # two for each of five replicas
@@ -53,7 +50,6 @@ def test_fewer_replicas_explain_as_many_series_fewer_and_no_more() -> None:
     assert told(watch, 7, 635)  # eight are the usual number by now
 
 
-@pytest.mark.req("SGP-8", "ORC-4")
 @pytest.mark.parametrize(
     ("line", "wrong"),
     [({"series_vary": True}, ""), ({"series_vary": "yes"}, "series_vary"), ({"source": "pushed"}, "no series")],

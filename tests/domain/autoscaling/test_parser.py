@@ -20,7 +20,6 @@ def block(value: object, *, external_scaling: bool = False) -> ScalingBlock | Sc
     return read_block(located(value, "fleet.yml", 7), external_scaling=external_scaling)
 
 
-@pytest.mark.req("ASC-2", "ASC-20")
 @pytest.mark.parametrize(
     "value",
     [
@@ -45,7 +44,6 @@ def test_a_block_within_its_limits_is_kept_as_it_was_written(value: dict[str, An
     assert (kept.line, kept.controller_mode) == (7, "native")
 
 
-@pytest.mark.req("ASC-2", "ASC-20", "AUT-1")
 @pytest.mark.parametrize(
     ("value", "field", "reason"),
     [
@@ -92,7 +90,6 @@ def test_an_invalid_block_is_not_used_and_names_field_reason_and_line(value: obj
     assert reason in error.reason
 
 
-@pytest.mark.req("AUT-1")
 @pytest.mark.parametrize(
     ("written", "meant"),
     [
@@ -107,7 +104,6 @@ def test_three_controllers_and_two_aliases_are_known_and_nothing_is_guessed(writ
     assert (kept.controller_mode if isinstance(kept, ScalingBlock) else None) == meant
 
 
-@pytest.mark.req("AUT-1")
 @pytest.mark.parametrize("mode", ["external_hpa", "external_keda", "hpa", "keda"])
 def test_outside_kubernetes_nothing_external_can_write_the_count(mode: str) -> None:
     error = block(VALID | {"controller_mode": mode})

@@ -29,7 +29,6 @@ def ask(
     return recommend(block, current=current, signals=signals, aggregation={name: per}, **more)
 
 
-@pytest.mark.req("ASC-3", "ORC-2")
 @pytest.mark.parametrize(
     ("current", "value", "per", "target", "low", "high", "desired"),
     [
@@ -57,7 +56,6 @@ def test_the_published_equation_to_the_integer(
     assert found.desired == desired
 
 
-@pytest.mark.req("ASC-3")
 @pytest.mark.parametrize("current", range(1, 60))
 @pytest.mark.parametrize("each", [0.1, 0.3, 1 / 3, 7.7, 60, 1e-9, 1e11])
 def test_on_target_no_rounding_error_ever_adds_a_replica(current: int, each: float) -> None:
@@ -65,7 +63,6 @@ def test_on_target_no_rounding_error_ever_adds_a_replica(current: int, each: flo
     assert ask(OPEN | {"target": each}, current, each, per="per_replica").desired == current
 
 
-@pytest.mark.req("ASC-5", "ASC-20")
 @pytest.mark.parametrize(
     ("current", "value", "reason"),
     [
@@ -83,7 +80,6 @@ def test_the_edge_of_the_deadband_is_inside(current: int, value: float, reason: 
     assert ask(block, current, value, per="per_replica").reason == reason
 
 
-@pytest.mark.req("ASC-20")
 @pytest.mark.parametrize(("target", "share"), [(2, 0.05), (3, 0.1), (7, 0.3), (0.3, 0.1), (1e9, 0.07)])
 def test_rounding_does_not_move_the_edge_of_the_deadband(target: float, share: float) -> None:
     block = OPEN | {"target": target, "deadband": share}
@@ -91,7 +87,6 @@ def test_rounding_does_not_move_the_edge_of_the_deadband(target: float, share: f
         assert ask(block, 10, value, per="per_replica").reason == "deadband"
 
 
-@pytest.mark.req("ASC-5", "ASC-20")
 def test_a_direction_needs_its_samples_in_a_row_and_turning_round_begins_anew() -> None:
     block = OPEN | {"scale_down_stabilization_samples": 3, "scale_up_stabilization_samples": 2, "min": 1}
     streak, told = ("", 0), []
@@ -113,7 +108,6 @@ def test_a_direction_needs_its_samples_in_a_row_and_turning_round_begins_anew() 
     ]
 
 
-@pytest.mark.req("ASC-16")
 @pytest.mark.parametrize(
     ("current", "value", "desired"),
     [(9, 100, 8), (9, 900, 8), (1, 100, 2), (0, 0, 1), (6, 100, 5)],
@@ -126,7 +120,6 @@ def test_a_count_out_of_bounds_comes_nearer_by_a_step_even_when_the_load_is_on_t
     assert found.desired == desired
 
 
-@pytest.mark.req("ASC-13")
 @pytest.mark.parametrize(
     ("current", "step", "up", "down"), [(10, "25%", 13, 7), (1, "10%", 2, 0), (100, "10%", 110, 90), (3, 2, 5, 1)]
 )
@@ -136,7 +129,6 @@ def test_steps_cap_a_change_in_replicas_or_in_exact_percent(current: int, step: 
     assert ask(block, current, 0).desired == down
 
 
-@pytest.mark.req("ASC-13", "ORC-4")
 def test_a_window_goes_down_to_its_highest_and_up_to_its_lowest_recommendation() -> None:
     block = OPEN | {"stabilization_window_s": 300}
     history = [(600, 10), (60, 4), (120, 5), (540, 9)]
@@ -148,7 +140,6 @@ def test_a_window_goes_down_to_its_highest_and_up_to_its_lowest_recommendation()
     assert ask(block, 5, 300, history=[(300, 9)]).desired == 3  # at exactly its length it is over
 
 
-@pytest.mark.req("ASC-13")
 def test_of_several_signals_the_highest_decides_and_a_missing_one_only_stops_shrinking() -> None:
     block = {key: OPEN[key] for key in OPEN if key not in ("signal", "target")}
     block["signals"] = [{"signal": "jobs", "target": 100}, {"signal": "cpu", "target": 50}]
@@ -164,7 +155,6 @@ def test_of_several_signals_the_highest_decides_and_a_missing_one_only_stops_shr
     assert both().reason == "skip_metrics"
 
 
-@pytest.mark.req("ASC-13", "ORC-3")
 def test_at_zero_only_demand_above_the_threshold_wakes_and_below_it_sends_to_sleep() -> None:
     block = OPEN | {"activation": 5}
     assert ask(block, 0, 5).reason == "inactive"
@@ -174,7 +164,6 @@ def test_at_zero_only_demand_above_the_threshold_wakes_and_below_it_sends_to_sle
     assert ask(OPEN, 0, None).reason == "skip_metrics"  # never inferred from min: 0 alone
 
 
-@pytest.mark.req("ASC-13")
 def test_a_schedule_is_a_floor_while_its_window_is_open() -> None:
     block = OPEN | {"min": 1, "schedules": [{"window": "08:00-18:00", "min": 4}]}
     assert ask(block, 2, 100, now=9 * 3600).desired == 4
@@ -182,7 +171,6 @@ def test_a_schedule_is_a_floor_while_its_window_is_open() -> None:
     assert ask(block, 4, 100, now=19 * 3600).desired == 1
 
 
-@pytest.mark.req("ASC-13")
 @pytest.mark.parametrize(
     ("current", "each", "ceiling", "desired", "reason"),
     [
@@ -201,7 +189,6 @@ def test_growing_past_the_cost_ceiling_is_not_asked_for(
     assert ask(block, 9, 0).desired == 0  # shrinking is never held by cost
 
 
-@pytest.mark.req("ASC-3", "SGP-4")
 @pytest.mark.parametrize("value", [float("nan"), float("inf"), float("-inf"), -1.0])
 def test_what_is_no_number_moves_nothing(value: float) -> None:
     found = ask(OPEN, 5, value)
@@ -254,7 +241,6 @@ def test_wrong_arguments_are_named() -> None:
             wrong()
 
 
-@pytest.mark.req("ASC-13")
 @pytest.mark.parametrize(
     ("fields", "current", "load"),
     [

@@ -100,7 +100,6 @@ def see(chance: Random, one: ScalingBlock, seen: Seen, glance: TickInput, curren
     seen.per_replica[:], seen.no_down[:], seen.again[:] = glance.per_replica, glance.no_down, glance.again
 
 
-@pytest.mark.req("ASC-14", "ASC-15", "ASC-13")
 @settings(max_examples=EXAMPLES, deadline=None)
 @given(st.integers(0, 2**32))
 def test_plain_numbers_and_columns_say_the_same_at_every_tick(seed: int) -> None:
@@ -128,7 +127,6 @@ def test_plain_numbers_and_columns_say_the_same_at_every_tick(seed: int) -> None
             single.consume()
 
 
-@pytest.mark.req("ASC-13", "ORC-4")
 @pytest.mark.parametrize("window", [15, 45, 300, 3600])
 @pytest.mark.parametrize("pace", [1, 5, 15])
 def test_windows_are_the_same_too_to_the_second_and_beyond_what_is_remembered_step_by_step(
@@ -152,7 +150,6 @@ def test_windows_are_the_same_too_to_the_second_and_beyond_what_is_remembered_st
         assert (plain[0], plain[2]) == (int(columns.desired[0]), Reason(int(columns.reason[0])))
 
 
-@pytest.mark.req("ASC-3")
 @given(st.one_of(st.floats(0, allow_nan=False), st.integers(0, 2**31).map(float), st.floats(2**31 - 3, 2**31 + 3)))
 def test_rounding_up_is_that_of_the_columns(quotient: float) -> None:
     assert _ceil(quotient) == int(ceil_exact(np.array([quotient]))[0])
@@ -161,7 +158,6 @@ def test_rounding_up_is_that_of_the_columns(quotient: float) -> None:
         assert _ceil(near) == int(ceil_exact(np.array([near]))[0])
 
 
-@pytest.mark.req("ASC-14", "ASC-15")
 @pytest.mark.parametrize(("up_s", "down_s"), [(100, 150), (150, 100)])
 def test_the_extremes_of_two_windows_are_those_of_the_columns_while_entries_merge(up_s: int, down_s: int) -> None:
     rules = {"scaleUp": {"stabilizationWindowSeconds": up_s}, "scaleDown": {"stabilizationWindowSeconds": down_s}}

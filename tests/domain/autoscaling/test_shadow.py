@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-import pytest
-
 from fleetwarden.domain.autoscaling.shadow import JUDGED, UNSEEN, ShadowRun, compare
 from fleetwarden.domain.autoscaling.tracking.columns import Reason
 from fleetwarden.domain.identifiers import SECOND
@@ -36,7 +34,6 @@ def runs(rows: Sequence[Row], *, lasting: bool = False) -> list[ShadowRun]:
     return found
 
 
-@pytest.mark.req("ASC-19")
 def test_hours_agreement_and_time_with_too_few_are_those_of_the_judged_time() -> None:
     told = compare(
         runs(
@@ -58,7 +55,6 @@ def test_hours_agreement_and_time_with_too_few_are_those_of_the_judged_time() ->
     assert (told.since, told.until) == (0, 8 * HOUR * SECOND)
 
 
-@pytest.mark.req("ASC-19")
 def test_a_wish_that_stands_is_one_action_and_a_turn_is_a_reversal() -> None:
     told = compare(
         runs(
@@ -77,7 +73,6 @@ def test_a_wish_that_stands_is_one_action_and_a_turn_is_a_reversal() -> None:
     assert (told.theirs.actions, told.theirs.reversals) == (2, 1)
 
 
-@pytest.mark.req("ASC-19")
 def test_a_count_that_nobody_saw_is_no_action_of_anybody() -> None:
     told = compare(
         runs([(1, 2, 2, 2, "deadband"), (1, 0, 0, 0, "skip_unobserved"), (1, 2, 2, 2, "deadband")]), since=0, seen=0
@@ -85,7 +80,6 @@ def test_a_count_that_nobody_saw_is_no_action_of_anybody() -> None:
     assert (told.theirs.actions, told.ours.actions) == (0, 0)
 
 
-@pytest.mark.req("ASC-19")
 def test_a_run_that_lasts_is_known_as_far_as_it_was_seen_and_the_rest_is_cut() -> None:
     made = runs([(2, 2, 2, 2, "deadband"), (9, 2, 3, 3, "scale_up")], lasting=True)
     told = compare(made, since=HOUR * SECOND, seen=3 * HOUR * SECOND)

@@ -52,7 +52,6 @@ TWO = {"signals": [{"signal": "quick", "target": 10}, {"signal": "slow", "target
 QUICK_ONLY = (False, True)
 
 
-@pytest.mark.req("ASC-5", "ASC-13")
 def test_fewer_need_three_samples_of_the_slow_signal_too() -> None:
     both = Both(block(**TWO))
     reasons = [both.tick(15 * n, 10.0, 20.0, again=(False, n % 4 != 0)) for n in range(9)]
@@ -60,7 +59,6 @@ def test_fewer_need_three_samples_of_the_slow_signal_too() -> None:
     assert both.single.count == 3
 
 
-@pytest.mark.req("ASC-5", "ASC-13")
 def test_the_quick_signals_ticks_do_not_undo_what_the_slow_one_asks_for() -> None:
     both = Both(block(**TWO, scale_up_stabilization_samples=3))
     reasons = [both.tick(15 * n, 50.0, 90.0, again=(False, n % 4 != 0)) for n in range(9)]
@@ -68,7 +66,6 @@ def test_the_quick_signals_ticks_do_not_undo_what_the_slow_one_asks_for() -> Non
     assert reasons == [Reason.STABILIZING, *between, Reason.STABILIZING, *between, Reason.SCALE_UP]
 
 
-@pytest.mark.req("ASC-5", "ASC-13")
 def test_what_the_slow_signal_said_holds_against_fewer_until_it_says_so_itself() -> None:
     both = Both(block(**TWO, scale_down_stabilization_samples=2))
     assert both.tick(0, 10.0, 50.0) is Reason.DEADBAND
@@ -78,7 +75,6 @@ def test_what_the_slow_signal_said_holds_against_fewer_until_it_says_so_itself()
     assert both.tick(240, 10.0, 10.0) is Reason.SCALE_DOWN
 
 
-@pytest.mark.req("ASC-13", "ORC-4")
 def test_a_window_remembers_what_the_slow_signal_asked_for_and_not_the_count_that_was_there() -> None:
     both = Both(block(**TWO, stabilization_window_s=60, scale_down_stabilization_samples=1))
     both.tick(0, 50.0, 90.0)
@@ -91,7 +87,6 @@ def test_a_window_remembers_what_the_slow_signal_asked_for_and_not_the_count_tha
     assert both.tick(75, 10.0, 10.0) is Reason.SCALE_DOWN
 
 
-@pytest.mark.req("ASC-13", "SGP-1")
 @pytest.mark.parametrize("fields", [{"stabilization_window_s": 300}, {"behavior": {}}])
 def test_after_an_outage_longer_than_the_window_no_single_sample_shrinks(fields: dict[str, Any]) -> None:
     steady = {} if "behavior" in fields else {"scale_down_stabilization_samples": 1, "deadband": 0}
@@ -108,7 +103,6 @@ def test_after_an_outage_longer_than_the_window_no_single_sample_shrinks(fields:
     assert after == [Reason.WINDOW] * 19 + [Reason.SCALE_DOWN] * 2
 
 
-@pytest.mark.req("ASC-13")
 def test_one_missing_sample_makes_a_window_no_longer() -> None:
     both = Both(block(signal="q", target=10, stabilization_window_s=300, scale_down_stabilization_samples=1))
     both.tick(0, 50.0)
@@ -117,7 +111,6 @@ def test_one_missing_sample_makes_a_window_no_longer() -> None:
     assert both.tick(300, 10.0) is Reason.SCALE_DOWN
 
 
-@pytest.mark.req("ASC-13")
 def test_while_the_signal_that_counts_is_missing_the_window_is_of_the_count_as_it_is() -> None:
     both = Both(block(**TWO, stabilization_window_s=300, scale_down_stabilization_samples=1))
     both.tick(0, 10.0, 50.0)
@@ -127,7 +120,6 @@ def test_while_the_signal_that_counts_is_missing_the_window_is_of_the_count_as_i
     assert both.tick(615, 10.0, 50.0) is Reason.DEADBAND
 
 
-@pytest.mark.req("ASC-12")
 def test_at_a_bound_the_reason_says_which_one_holds() -> None:
     both = Both(block(signal="q", target=10, max=5, min=2))
     assert both.tick(0, 90.0) is Reason.AT_MAX

@@ -65,7 +65,6 @@ def test_records_that_hold_together_have_no_problem() -> None:
     assert reasons(catalogue(unit("web", depends_on=("db",)), unit("db"))) == []
 
 
-@pytest.mark.req("CON-6")
 @pytest.mark.parametrize(
     ("broken", "told"),
     [
@@ -91,7 +90,6 @@ def test_every_reference_resolves_and_nothing_depends_on_itself(broken: Catalogu
     assert told in reasons(broken)
 
 
-@pytest.mark.req("CON-5")
 @pytest.mark.parametrize(
     ("broken", "told"),
     [
@@ -124,7 +122,6 @@ def test_a_unit_fits_exactly() -> None:
     assert reasons(catalogue(unit(headroom=12))) == []  # 6 and 12 are 20 less 2
 
 
-@pytest.mark.req("CON-3", "CON-14")
 def test_two_writers_none_and_strangers_are_refused() -> None:
     ours = registrations_for(unit())
     theirs = ControllerRegistration(
@@ -144,7 +141,6 @@ def test_two_writers_none_and_strangers_are_refused() -> None:
     assert writer_of(catalogue(registrations=(*ours, theirs)), "web") is None
 
 
-@pytest.mark.req("CON-14")
 @pytest.mark.parametrize(("mode", "writer"), [("external_hpa", "hpa"), ("external_keda", "keda")])
 def test_a_delegated_unit_is_written_by_its_controller_and_watched_by_us(mode: str, writer: str) -> None:
     one = unit(controller_mode=mode)
@@ -153,7 +149,6 @@ def test_a_delegated_unit_is_written_by_its_controller_and_watched_by_us(mode: s
     assert reasons(catalogue(one)) == []
 
 
-@pytest.mark.req("CON-7")
 @pytest.mark.parametrize("recovery", list(OfflineRecovery))
 def test_nothing_new_is_accepted_for_an_offline_domain(recovery: OfflineRecovery) -> None:
     offline = {"hall": FailureDomain(name="hall", offline=True)}
@@ -163,7 +158,6 @@ def test_nothing_new_is_accepted_for_an_offline_domain(recovery: OfflineRecovery
     assert domain_problem(catalogue(), unit()) is None
 
 
-@pytest.mark.req("CON-6")
 @given(st.dictionaries(st.sampled_from("abcdef"), st.frozensets(st.sampled_from("abcdef"), max_size=3)))
 def test_a_ring_is_found_exactly_where_there_is_one(edges: dict[str, frozenset[str]]) -> None:
     """Against the plain definition: some unit reaches itself."""
@@ -190,7 +184,6 @@ def test_a_ring_is_found_exactly_where_there_is_one(edges: dict[str, frozenset[s
             assert all(later in edges[earlier] for earlier, later in pairwise(ring))
 
 
-@pytest.mark.req("CON-1")
 def test_records_are_closed_and_cannot_be_changed() -> None:
     body = msgspec.json.encode(unit())
     assert msgspec.json.decode(body, type=ScaleUnit) == unit()
@@ -201,7 +194,6 @@ def test_records_are_closed_and_cannot_be_changed() -> None:
     hash(unit())  # only possible where nothing inside can be changed
 
 
-@pytest.mark.req("CON-1", "CON-4")
 @pytest.mark.parametrize(
     ("make", "told"),
     [

@@ -52,7 +52,6 @@ def code(found: UnitRefusal | None) -> str:
 POOL = "pools: {edge: {capacity: 12, headroom: 2}}"
 
 
-@pytest.mark.req("CON-16", "CON-11")
 def test_a_pool_gives_what_it_has_less_its_headroom_and_not_one_more() -> None:
     known = fleet({"web": "pool: edge", "api": "pool: edge"}, POOL)
     assert code(ask(known, 6, allocated={"api": 4})) == ""
@@ -64,7 +63,6 @@ def test_a_pool_gives_what_it_has_less_its_headroom_and_not_one_more() -> None:
     assert code(ask(known, 5, current=6, allocated={"api": 9})) == ""  # what shrinks is never held by what is missing
 
 
-@pytest.mark.req("CON-16")
 def test_a_change_that_has_begun_counts_with_the_larger_of_its_two_counts() -> None:
     known = fleet({"web": "pool: edge", "api": "pool: edge"}, POOL)
     assert code(ask(known, 6, allocated={"api": 2}, under_way={"api": 5})) != ""
@@ -77,7 +75,6 @@ def test_a_unit_that_was_never_changed_takes_its_floor() -> None:
     assert code(ask(known, 6)) != ""
 
 
-@pytest.mark.req("CON-5")
 def test_the_hard_ceiling_holds_everybody_and_the_reserve_holds_load_following_only() -> None:
     known = fleet({"web": "max_units: 8, burst_units: 3"})
     assert code(ask(known, 5)) == ""
@@ -89,7 +86,6 @@ def test_the_hard_ceiling_holds_everybody_and_the_reserve_holds_load_following_o
     assert code(ask(known, 9, follows_load=False)) == "quota"
 
 
-@pytest.mark.req("CON-4", "ASC-16")
 @pytest.mark.parametrize(
     ("current", "desired", "expected"),
     [(1, 6, ""), (1, 7, "bounds"), (9, 8, ""), (9, 9, "bounds"), (9, 10, "bounds"), (3, 0, "bounds"), (0, 1, "")],
@@ -98,7 +94,6 @@ def test_outside_its_bounds_a_count_may_only_come_nearer(current: int, desired: 
     assert code(ask(fleet({"web": "max_units: 50"}), desired, current=current)) == expected
 
 
-@pytest.mark.req("CON-2", "CON-11")
 def test_no_more_units_of_a_workload_change_at_once_than_it_says() -> None:
     known = fleet(
         {"web": "workload: api", "api": "workload: api"},
@@ -109,7 +104,6 @@ def test_no_more_units_of_a_workload_change_at_once_than_it_says() -> None:
     assert code(ask(known, 2, under_way={"web": 2})) == ""
 
 
-@pytest.mark.req("CON-8", "CON-15", "AUT-24")
 def test_outside_its_window_a_unit_queues_or_refuses_as_it_says() -> None:
     queueing = ask(fleet({"web": WINDOW % "queue"}), 2)
     assert queueing is not None
@@ -123,7 +117,6 @@ def test_outside_its_window_a_unit_queues_or_refuses_as_it_says() -> None:
     assert ask(fleet({"web": WINDOW % "deny"}), 2, follows_load=False, any_time=True) is None
 
 
-@pytest.mark.req("CON-7")
 def test_nothing_that_follows_load_is_accepted_for_an_offline_domain() -> None:
     known = fleet({"web": "failure_domain: hall"}, "failure_domains: {hall: {offline: true}}")
     assert code(ask(known, 2)) == "domain"
@@ -131,7 +124,6 @@ def test_nothing_that_follows_load_is_accepted_for_an_offline_domain() -> None:
     assert code(ask(known, 2, follows_load=False)) == ""
 
 
-@pytest.mark.req("CON-3", "AUT-25")
 def test_a_broken_contract_stops_load_following_and_never_a_person() -> None:
     known = fleet({"web": "pool: small"}, "pools: {small: {capacity: 3}}")
     assert code(ask(known, 2)) == "contract"
@@ -142,7 +134,6 @@ def test_a_service_that_is_no_unit_is_not_limited() -> None:
     assert ask(fleet({"api": ""}), 99) is None
 
 
-@pytest.mark.req("CON-16")
 @given(st.lists(st.tuples(st.sampled_from("abcd"), st.integers(1, 6)), max_size=25), st.integers(4, 16))
 def test_however_changes_follow_each_other_a_pool_is_never_over_full(steps: list[tuple[str, int]], most: int) -> None:
     known = fleet(dict.fromkeys("abcd", "pool: edge"), f"pools: {{edge: {{capacity: {max(most, 6)}}}}}")

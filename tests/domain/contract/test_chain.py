@@ -67,7 +67,6 @@ def outcome(**over: Any) -> ObservedOutcome:
     return ObservedOutcome(**{**base, "fence": FENCE, "evidence": (look(10), look(11)), **over})
 
 
-@pytest.mark.req("CON-10", "CON-13")
 def test_one_chain_holds_and_any_other_fence_or_revision_breaks_it() -> None:
     assert chain_problems(intent(), decision(), execution(), outcome()) == ()
     assert chain_problems(intent(), decision(fence=OTHER)) == (
@@ -84,14 +83,12 @@ def test_one_chain_holds_and_any_other_fence_or_revision_breaks_it() -> None:
     assert "the decision belongs to another intent" in chain_problems(intent(), decision(intent_id="sha256:1"))
 
 
-@pytest.mark.req("CON-14")
 def test_what_is_only_observed_is_never_executed() -> None:
     assert chain_problems(intent(), decision(observe_only=True), execution()) == (
         "an observation-only decision can have no execution",
     )
 
 
-@pytest.mark.req("CON-9")
 @pytest.mark.parametrize(
     ("over", "field"),
     [
@@ -110,7 +107,6 @@ def test_an_end_carries_its_evidence_and_nothing_else_does(over: dict[str, Any],
         execution(**over)
 
 
-@pytest.mark.req("CON-9")
 def test_a_rollback_says_what_it_returns_to_and_its_outcome_keeps_the_evidence() -> None:
     back = intent(operation=IntentOperation.ROLLBACK)
     done = execution(operation=IntentOperation.ROLLBACK, target_replicas=3)
@@ -121,7 +117,6 @@ def test_a_rollback_says_what_it_returns_to_and_its_outcome_keeps_the_evidence()
     assert chain_problems(back, decision(), done, kept) == ()
 
 
-@pytest.mark.req("CON-13")
 def test_converged_takes_two_looks_the_second_strictly_later() -> None:
     with pytest.raises(ValueError, match="two observations"):
         outcome(evidence=(look(10),))
@@ -130,7 +125,6 @@ def test_converged_takes_two_looks_the_second_strictly_later() -> None:
     assert outcome(status=OutcomeStatus.PENDING, evidence=()).evidence == ()
 
 
-@pytest.mark.req("AUT-3")
 def test_the_same_wish_on_the_same_revision_is_the_same_intent_and_nothing_else_is() -> None:
     same = intent_id("web", "native", 2, "scale", 4)
     assert same == intent_id("web", "native", 2, "scale", 4)
@@ -144,7 +138,6 @@ def test_the_same_wish_on_the_same_revision_is_the_same_intent_and_nothing_else_
     assert len({same, *others}) == 6
 
 
-@pytest.mark.req("CON-1")
 def test_lifecycle_records_are_closed_and_deeply_immutable() -> None:
     for record in (intent(), decision(), execution(), outcome()):
         body = msgspec.json.encode(record)
@@ -154,7 +147,6 @@ def test_lifecycle_records_are_closed_and_deeply_immutable() -> None:
         hash(record)
 
 
-@pytest.mark.req("AUT-3", "CON-10")
 @pytest.mark.parametrize(
     ("over", "field"),
     [

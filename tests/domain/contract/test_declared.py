@@ -19,7 +19,6 @@ def fleet(text: str) -> Fleet:
     return read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "sha256:0", parsers=BUILT_IN)
 
 
-@pytest.mark.req("CON-1")
 def test_a_small_fleet_declares_nothing_and_everything_is_generated() -> None:
     found = fleet(f"version: 1\nservices: [{{name: web, {SCALING}}}, {{name: db}}, {{name: api, {SCALING}}}]")
     assert not found.problems
@@ -55,7 +54,6 @@ def test_what_is_declared_is_what_counts() -> None:
     assert not window.is_open(monday + 45 * 3600 * SECOND)  # Tuesday evening
 
 
-@pytest.mark.req("CON-5", "AUT-25")
 def test_a_unit_that_does_not_fit_is_held_and_said_with_its_line_and_the_others_stand() -> None:
     found = fleet(
         "version: 1\n"
@@ -71,7 +69,6 @@ def test_a_unit_that_does_not_fit_is_held_and_said_with_its_line_and_the_others_
     assert any("do not fit into pool small: 4 less 0 reserved" in entry.reason for entry in told)
 
 
-@pytest.mark.req("CON-6")
 def test_a_pool_that_nobody_declared_is_never_made_up() -> None:
     found = fleet(f"version: 1\nservices: [{{name: web, {SCALING}, unit: {{pool: egde}}}}]")
     assert "workload 'egde' is not declared" in found.unit_problems["web"]

@@ -35,7 +35,6 @@ TYPES: dict[str, type[Record]] = {
 KEPT = msgspec.json.decode(FIXTURES.read_bytes())
 
 
-@pytest.mark.req("CON-1")
 @pytest.mark.parametrize("name", sorted(TYPES))
 def test_old_records_still_load_to_the_same_bytes(name: str) -> None:
     assert KEPT[name], f"no fixture of {name}"
@@ -44,7 +43,6 @@ def test_old_records_still_load_to_the_same_bytes(name: str) -> None:
         assert canonical_json(record) == canonical_json(body)
 
 
-@pytest.mark.req("CON-1")
 @pytest.mark.parametrize("name", sorted(TYPES))
 def test_a_field_that_version_1_does_not_have_is_refused(name: str) -> None:
     for body in KEPT[name]:

@@ -6,7 +6,6 @@ import itertools
 from typing import Any
 
 import msgspec
-import pytest
 
 from fleetwarden.domain.events.correlation import SAME_WITHIN, Placed, place
 from fleetwarden.domain.events.model import AlertState, EventClass, FleetEvent, Phase, Severity
@@ -45,7 +44,6 @@ def fold(*events: FleetEvent, start: int = NOW, step: int = SECOND) -> tuple[lis
     return placed, known
 
 
-@pytest.mark.req("EVT-1", "OBS-3")
 def test_a_firing_and_its_resolve_are_one_outage() -> None:
     placed, state = fold(
         an_event(starts_at=at(-9)), an_event(Phase.RESOLVED, starts_at=at(-9), ends_at=at(-1), severity=Severity.INFO)
@@ -56,7 +54,6 @@ def test_a_firing_and_its_resolve_are_one_outage() -> None:
     assert (state.firing, state.starts_at, state.changed_at) == (False, at(-9), at(-1))
 
 
-@pytest.mark.req("EVT-1")
 def test_a_second_delivery_is_known_by_its_start() -> None:
     placed, state = fold(an_event(starts_at=at(-9)), an_event(starts_at=at(-9)))
     assert placed[1].same_as == 1
@@ -64,7 +61,6 @@ def test_a_second_delivery_is_known_by_its_start() -> None:
     assert state.seen_at == NOW + 2 * SECOND
 
 
-@pytest.mark.req("OBS-3")
 def test_beginning_again_after_the_end_is_a_flap_and_beginning_again_without_one_is_none() -> None:
     firing, over = an_event(starts_at=at(-9)), an_event(Phase.RESOLVED, starts_at=at(-9), ends_at=at(-8))
     again = an_event(starts_at=at(-7))
@@ -72,7 +68,6 @@ def test_beginning_again_after_the_end_is_a_flap_and_beginning_again_without_one
     assert not fold(firing, again)[0][1].flap
 
 
-@pytest.mark.req("OBS-3")
 def test_the_order_of_arrival_does_not_matter_for_where_an_alert_stands() -> None:
     told = [
         an_event(starts_at=at(-9)),
@@ -90,7 +85,6 @@ def test_the_order_of_arrival_does_not_matter_for_where_an_alert_stands() -> Non
         assert (state.firing, state.starts_at) == (True, at(-7)), order
 
 
-@pytest.mark.req("OBS-3")
 def test_a_sender_whose_start_is_the_time_of_its_message_reminds_without_a_new_outage() -> None:
     down = an_event(starts_at=at(-9), repeating=True)
     reminder = an_event(starts_at=at(-4), repeating=True)
@@ -103,7 +97,6 @@ def test_a_sender_whose_start_is_the_time_of_its_message_reminds_without_a_new_o
     assert state.starts_at == at(-0.5)
 
 
-@pytest.mark.req("OBS-3")
 def test_an_up_that_was_overtaken_by_a_newer_down_ends_nothing() -> None:
     placed, state = fold(
         an_event(starts_at=at(-3), repeating=True),
@@ -115,7 +108,6 @@ def test_an_up_that_was_overtaken_by_a_newer_down_ends_nothing() -> None:
     assert state.firing
 
 
-@pytest.mark.req("OBS-3")
 def test_an_outage_that_its_sender_took_for_ended_begins_again_with_the_same_start() -> None:
     firing = an_event(starts_at=at(-9))
     first_end = an_event(Phase.RESOLVED, starts_at=at(-9), ends_at=at(1))
@@ -134,7 +126,6 @@ def test_an_outage_that_its_sender_took_for_ended_begins_again_with_the_same_sta
     assert soon[2].late
 
 
-@pytest.mark.req("EVT-1")
 def test_without_any_time_the_same_words_soon_after_are_a_delivery_and_later_on_a_reminder() -> None:
     soon, _ = fold(an_event(), an_event())
     assert soon[1].same_as == 1
@@ -146,7 +137,6 @@ def test_without_any_time_the_same_words_soon_after_are_a_delivery_and_later_on_
     assert not state.firing
 
 
-@pytest.mark.req("EVT-5")
 def test_a_note_neither_begins_nor_ends_anything() -> None:
     placed, state = fold(an_event(starts_at=at(-9)), an_event(Phase.NOTE, status="no_data"))
     assert placed[1].state is None
@@ -154,7 +144,6 @@ def test_a_note_neither_begins_nor_ends_anything() -> None:
     assert state.firing
 
 
-@pytest.mark.req("OBS-3")
 def test_a_start_in_the_future_is_not_believed() -> None:
     _, state = fold(an_event(starts_at=at(60)))
     assert state is not None
@@ -162,7 +151,6 @@ def test_a_start_in_the_future_is_not_believed() -> None:
     assert msgspec.structs.asdict(state)["starts_at"] == at(60)
 
 
-@pytest.mark.req("OBS-3", "EVT-1")
 def test_a_start_far_in_the_future_makes_no_later_outage_late() -> None:
     ahead = an_event(starts_at=at(60 * 24 * 365))
     placed, state = fold(ahead, an_event(starts_at=at(-1)), start=at(0))
@@ -174,7 +162,6 @@ def test_a_start_far_in_the_future_makes_no_later_outage_late() -> None:
     assert not state.firing
 
 
-@pytest.mark.req("OBS-3", "EVT-1")
 def test_a_delivery_that_comes_after_its_end_is_late_whatever_clock_its_sender_has() -> None:
     ahead, over = an_event(starts_at=at(60)), an_event(Phase.RESOLVED, starts_at=at(60), ends_at=at(61))
     placed, state = fold(ahead, over, ahead)

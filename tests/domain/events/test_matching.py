@@ -23,7 +23,6 @@ def meant(declared: dict[str, str], labels: dict[str, str], **over: Any) -> str 
     return matcher.service_of(an_event(Phase.FIRING, service=None, labels=labels, **{"subject": "x", **over}))
 
 
-@pytest.mark.req("EVT-4")
 def test_any_entry_may_fit_and_all_of_its_labels_have_to() -> None:
     declared = {"shop": '[{job: store, env: prod}, {monitor: "shop *"}]', "other": ""}
     assert meant(declared, {"job": "store", "env": "prod"}) == "shop"
@@ -33,7 +32,6 @@ def test_any_entry_may_fit_and_all_of_its_labels_have_to() -> None:
     assert meant(declared, {"monitor": "Shop front"}) is None
 
 
-@pytest.mark.req("EVT-4")
 def test_without_an_entry_a_label_that_equals_a_services_name_decides() -> None:
     declared = {"shop": "", "db": ""}
     assert meant(declared, {"job": "shop"}) == "shop"
@@ -43,20 +41,17 @@ def test_without_an_entry_a_label_that_equals_a_services_name_decides() -> None:
     assert meant(declared, {"job": "SHOP"}) is None
 
 
-@pytest.mark.req("EVT-4")
 def test_an_entry_outranks_a_name_and_the_more_literal_of_two() -> None:
     declared = {"shop": '[{job: "web-*"}]', "cart": '[{job: "web-cart*"}]', "web-cart-1": ""}
     assert meant(declared, {"job": "web-cart-1"}) == "cart"
     assert meant(declared, {"job": "web-front"}) == "shop"
 
 
-@pytest.mark.req("EVT-4")
 def test_what_could_be_about_two_is_about_none() -> None:
     declared = {"a": "[{team: x}]", "b": "[{team: x}]"}
     assert meant(declared, {"team": "x", "job": "a"}) is None
 
 
-@pytest.mark.req("EVT-4")
 @pytest.mark.parametrize(
     ("text", "why"),
     [

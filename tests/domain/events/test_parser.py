@@ -16,7 +16,6 @@ def read(text: str) -> EventsDocument:
     return read_events_file(yaml_tree.parse(text, "events.yml"))
 
 
-@pytest.mark.req("EVT-3", "RUN-14")
 def test_everything_that_can_be_declared() -> None:
     found = read(
         """
@@ -35,7 +34,6 @@ sources:
     assert found["main"].signature_header == "X-Fleetwarden-Signature"
 
 
-@pytest.mark.req("EVT-3", "RUN-14")
 @pytest.mark.parametrize(
     ("text", "why"),
     [
@@ -65,7 +63,6 @@ def test_a_mistake_refuses_the_file_with_its_reason(text: str, why: str) -> None
     assert "events.yml:1" in str(told.value)
 
 
-@pytest.mark.req("RUN-14")
 def test_a_file_that_cannot_be_used_leaves_the_last_good_one_in_force(tmp_path: Path) -> None:
     path = tmp_path / "events.yml"
     file = EventsFile(tmp_path)

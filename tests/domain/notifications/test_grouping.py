@@ -29,7 +29,6 @@ def numbered(rows: list[Delivery], first: int = 1) -> list[Delivery]:
     return [msgspec.structs.replace(row, seq=place) for place, row in enumerate(rows, first)]
 
 
-@pytest.mark.req("PLB-5")
 def test_the_same_kind_about_the_same_subject_is_one_message_with_a_count() -> None:
     news = [told(1), told(2), told(3, text="another sentence"), told(4, subject="api"), told(5, kind="worker")]
     web, api, worker = fold("oncall", [], news, NOW)
@@ -38,7 +37,6 @@ def test_the_same_kind_about_the_same_subject_is_one_message_with_a_count() -> N
     assert (api.subject, api.count, worker.kind) == ("api", 1, "worker")
 
 
-@pytest.mark.req("PLB-5")
 def test_what_waits_is_joined_and_what_was_tried_is_left_as_it_is() -> None:
     [first] = numbered(fold("oncall", [], [told(1)], NOW))
     [joined] = fold("oncall", [first], [told(2, severity="error")], NOW + SECOND)
@@ -48,7 +46,6 @@ def test_what_waits_is_joined_and_what_was_tried_is_left_as_it_is() -> None:
     assert (fresh.seq, fresh.count) == (0, 1)
 
 
-@pytest.mark.req("PLB-5")
 def test_a_critical_notice_goes_at_once_behind_what_was_said_of_its_subject_before() -> None:
     [before] = numbered(fold("oncall", [], [told(1)], NOW))
     flushed, critical = fold("oncall", [before], [told(2, severity="critical")], NOW + SECOND)
@@ -59,7 +56,6 @@ def test_a_critical_notice_goes_at_once_behind_what_was_said_of_its_subject_befo
     assert again.not_before == NOW + SECOND + WINDOW  # the same within the window waits for its end, and no longer
 
 
-@pytest.mark.req("PLB-5", "POL-15")
 @pytest.mark.parametrize("severity", ["error", "critical"])
 def test_a_storm_is_a_bounded_number_of_messages_and_none_is_uncounted(severity: str) -> None:
     news = [told(n, subject=f"s{n}", severity=severity) for n in range(10_000)]
@@ -72,7 +68,6 @@ def test_a_storm_is_a_bounded_number_of_messages_and_none_is_uncounted(severity:
     assert [(entry.seq, entry.count) for entry in more] == [(PER_WINDOW_MAX + 1, 10_000 - PER_WINDOW_MAX + 1)]
 
 
-@pytest.mark.req("PLB-5")
 def test_a_target_that_fails_for_long_gets_no_pile_afterwards() -> None:
     rows: list[Delivery] = []
     for minute in range(60):
@@ -87,12 +82,10 @@ def test_a_target_that_fails_for_long_gets_no_pile_afterwards() -> None:
     assert sum(row.count for row in rows) == 6_000
 
 
-@pytest.mark.req("PLB-5")
 def test_back_off_doubles_up_to_five_minutes() -> None:
     assert [retry_after(n) // SECOND for n in (1, 2, 3, 6, 7, 8, 20, 1000)] == [5, 10, 20, 160, 300, 300, 300, 300]
 
 
-@pytest.mark.req("PLB-5", "RUN-14")
 def test_a_message_says_how_many_and_shows_no_secret() -> None:
     news = [told(n, text=f"line {n}: password=CANARY{n} and\nmore") for n in range(12)]
     [row] = numbered(fold("oncall", [], news, NOW))

@@ -34,7 +34,6 @@ def problems(text: str) -> list[str]:
     return [str(problem) for problem in caught.value.problems]
 
 
-@pytest.mark.req("PLB-5")
 def test_every_route_that_matches_is_used_and_each_target_once() -> None:
     document = read(GOOD)
     assert document.targets["oncall"] == Target(name="oncall", url_file="oncall.url", line=3)
@@ -47,7 +46,6 @@ def test_every_route_that_matches_is_used_and_each_target_once() -> None:
     assert read("version: 1\n") == NotifyDocument(digest="d")
 
 
-@pytest.mark.req("PLB-5")
 @pytest.mark.parametrize(
     ("text", "told"),
     [
@@ -74,14 +72,12 @@ def test_what_cannot_be_meant_is_refused_with_its_place(text: str, told: str) ->
     assert any(told in problem for problem in problems(text)), problems(text)
 
 
-@pytest.mark.req("RUN-14")
 @pytest.mark.parametrize("field", ["url: 'nourl CANARY1'", "url: [CANARY1]", "urll: 'json://u:CANARY1@h'"])
 def test_no_problem_shows_an_address(field: str) -> None:
     assert "CANARY1" not in "\n".join(problems(f"targets: {{a: {{{field}}}}}\n"))
     assert "CANARY1" not in repr(Target(name="a", url="json://u:CANARY1@h"))
 
 
-@pytest.mark.req("PLB-5", "REC-14")
 def test_a_bad_file_keeps_the_last_good_one_and_a_first_bad_one_makes_notices_wait(tmp_path: Path) -> None:
     path = tmp_path / "notify.yml"
     file = NotifyFile(tmp_path)

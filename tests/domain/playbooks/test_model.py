@@ -40,7 +40,6 @@ def names(steps: tuple[PlaybookStep, ...]) -> list[str]:
     return [step.kind.value for step in steps]
 
 
-@pytest.mark.req("PLB-6", "PLB-3", "PLB-2", "PLB-1")
 @pytest.mark.parametrize(
     ("kind", "outages", "expected"),
     [
@@ -58,7 +57,6 @@ def test_the_class_chooses_pressure_before_flapping_before_down(kind: EventClass
     assert (StepKind.DECIDE in names(steps)) == (expected == "service_down"), "nothing else ever acts"
 
 
-@pytest.mark.req("EVT-5", "EVT-2", "PLB-6", "POL-12")
 @pytest.mark.parametrize(
     ("given", "status"),
     [
@@ -88,7 +86,6 @@ def entry(name: str, *on: str, **fields: Any) -> PlaybookEntry:
     return PlaybookEntry(name=name, on=on, steps=(PlaybookStep(kind=StepKind.NOTIFY),), **fields)
 
 
-@pytest.mark.req("PLB-6")
 def test_source_and_severity_come_before_the_source_and_the_first_that_fits_wins() -> None:
     by_source, exact = entry("all", "alertmanager"), entry("exact", "alertmanager:critical")
     assert look_up([by_source, exact], event()) == exact
@@ -99,7 +96,6 @@ def test_source_and_severity_come_before_the_source_and_the_first_that_fits_wins
     assert look_up([entry("p", "alertmanager", class_="pressure"), by_source], event()) == by_source
 
 
-@pytest.mark.req("PLB-6")
 def test_a_source_of_events_yml_is_named_by_its_own_name_too() -> None:
     by_kind, by_name = entry("kind", "grafana"), entry("name", "house")
     assert look_up([by_kind, by_name], event(source="grafana", origin="house")) == by_name
@@ -108,7 +104,6 @@ def test_a_source_of_events_yml_is_named_by_its_own_name_too() -> None:
     assert look_up([by_name], event(source="grafana", origin="yard")) is None
 
 
-@pytest.mark.req("PLB-6")
 @pytest.mark.parametrize("word", ["uptime_kuma", "uptimekuma", "kuma", "uptime-kuma"])
 def test_a_playbook_may_spell_its_source_as_senders_do(word: str) -> None:
     beat = event(source="uptime-kuma")
@@ -128,7 +123,6 @@ def log(*lines: tuple[int, str, bool]) -> list[dict[str, Any]]:
     return [{"step": place, "kind": kind, "ok": ok, "outcome": kind} for place, kind, ok in lines]
 
 
-@pytest.mark.req("PLB-1", "PLB-4")
 def test_a_list_is_walked_step_by_step_and_a_failure_goes_to_the_escalation() -> None:
     taken: list[tuple[int, str, bool]] = []
     for place, kind in enumerate(("confirm", "decide", "act", "watch")):
@@ -172,7 +166,6 @@ def test_every_list_ends_and_nothing_acts_after_a_failure(shape: list[tuple[str,
         pytest.fail("it does not end")
 
 
-@pytest.mark.req("PLB-7")
 @pytest.mark.parametrize(
     ("statuses", "expected"),
     [
@@ -188,7 +181,6 @@ def test_failures_in_a_row_end_with_one_that_was_healed(statuses: list[str], exp
     assert failures_in_a_row(outages) == outages[:expected]
 
 
-@pytest.mark.req("PLB-7")
 def test_alerts_that_were_stored_at_once_are_one_failure() -> None:
     first, second, before = event(3, at=9, status="failed"), event(2, at=9, status="failed"), event(1, status="failed")
     assert failures_in_a_row([first, second, before]) == [first, before]

@@ -36,7 +36,6 @@ def read(text: str) -> tuple[PlaybookEntry, ...]:
     return read_playbooks_file(yaml_tree.parse(text, "playbooks.yml"))
 
 
-@pytest.mark.req("PLB-4")
 def test_a_playbook_is_a_list_of_steps() -> None:
     [one] = read(GOOD)
     assert (one.name, one.on, one.class_, one.services) == (
@@ -92,7 +91,6 @@ def test_a_bad_file_is_refused_with_its_line(text: str, line: int, words: str) -
     )
 
 
-@pytest.mark.req("PLB-4", "REC-14")
 def test_a_broken_file_leaves_the_last_good_one_in_force(tmp_path: Path) -> None:
     file = tmp_path / "playbooks.yml"
     file.write_text(GOOD)
@@ -110,7 +108,6 @@ def test_a_broken_file_leaves_the_last_good_one_in_force(tmp_path: Path) -> None
     assert kept.problems == ()
 
 
-@pytest.mark.req("PLB-4", "RUN-16")
 def test_what_is_registered_is_checked_like_the_file() -> None:
     reset()
     try:

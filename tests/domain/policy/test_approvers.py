@@ -14,7 +14,6 @@ TEAMS = st.sets(st.sampled_from(["dba", "sec", "web"])).map(lambda names: tuple(
 RULES = st.none() | st.builds(Approvers, teams=st.none() | TEAMS, count=st.integers(1, 5))
 
 
-@pytest.mark.req("POL-18")
 @given(deciding=RULES, finals=st.lists(RULES, max_size=3), owner=st.sampled_from(["", "web"]), voter=TEAMS)
 def test_a_final_rule_never_lets_somebody_in_whom_it_keeps_out(
     deciding: Approvers | None, finals: list[Approvers | None], owner: str, voter: tuple[str, ...]
@@ -27,7 +26,6 @@ def test_a_final_rule_never_lets_somebody_in_whom_it_keeps_out(
             assert together.count >= alone.count
 
 
-@pytest.mark.req("POL-18")
 @pytest.mark.parametrize(
     ("approvers", "owner", "needed"),
     [
@@ -45,7 +43,6 @@ def test_no_list_is_the_owners_and_an_empty_one_is_nobody(
     assert needed_for(approvers, owner) == needed
 
 
-@pytest.mark.req("POL-18")
 def test_a_member_of_any_named_team_may_answer_and_nobody_else() -> None:
     needed = Needed(count=2, teams=("dba", "sec"))
     assert vote_problem(needed, ("web", "sec")) is None
@@ -53,7 +50,6 @@ def test_a_member_of_any_named_team_may_answer_and_nobody_else() -> None:
     assert vote_problem(Needed(), ()) is None
 
 
-@pytest.mark.req("RUN-14")
 @pytest.mark.parametrize("names", [("two words",), ("",), ("a" * 64,), tuple(f"t{n}" for n in range(21))])
 def test_teams_that_are_no_names_are_refused(names: tuple[str, ...]) -> None:
     with pytest.raises(Misconfigured):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from unittest.mock import patch
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -27,13 +26,11 @@ def spread(ledger: UseList, most: int, window_s: int, *, target: str = "web") ->
     return blast(limit, ledger, NOW, kind=RESTART, target=target, dry_run=False)
 
 
-@pytest.mark.req("POL-3")
 def test_a_use_exactly_one_window_ago_no_longer_counts() -> None:
     assert rated(UseList((RESTART, "web", 60)), 1, 60).used == 0
     assert rated(UseList((RESTART, "web", 59.999999)), 1, 60).full
 
 
-@pytest.mark.req("POL-3")
 def test_the_next_slot_opens_when_the_oldest_counted_use_leaves() -> None:
     use = rated(UseList((RESTART, "web", 50), (RESTART, "web", 20), (RESTART, "web", 10)), 2, 60)
     assert use.full
@@ -41,21 +38,18 @@ def test_the_next_slot_opens_when_the_oldest_counted_use_leaves() -> None:
     assert use.next_slot_at == NOW + 40 * SECOND
 
 
-@pytest.mark.req("POL-14")
 def test_a_limit_of_0_is_full_at_once_and_no_waiting_opens_it() -> None:
     use = rated(UseList(), 0, 60)
     assert use.full
     assert use.next_slot_at is None
 
 
-@pytest.mark.req("POL-3")
 def test_other_kinds_other_targets_and_dry_runs_have_budgets_of_their_own() -> None:
     ledger = UseList(("stop_service", "web", 1), (RESTART, "shop", 1), (RESTART, "web", 1, True))
     assert rated(ledger, 1, 60).used == 0
     assert rated(ledger, 1, 60, dry_run=True).full
 
 
-@pytest.mark.req("POL-21")
 def test_a_recheck_does_not_count_its_own_decision() -> None:
     ledger = UseList((RESTART, "web", 30), (RESTART, "web", 1))
     assert rated(ledger, 2, 60).full
@@ -67,7 +61,6 @@ def test_a_use_later_than_now_counts_so_that_a_stepped_clock_opens_nothing() -> 
     assert rated(UseList((RESTART, "web", -30)), 1, 60).full
 
 
-@pytest.mark.req("POL-3")
 def test_blast_counts_distinct_targets_with_the_one_asked_for() -> None:
     ledger = UseList((RESTART, "a", 1), (RESTART, "a", 2), (RESTART, "b", 3), (RESTART, "web", 4))
     use = spread(ledger, 3, 60)
@@ -76,7 +69,6 @@ def test_blast_counts_distinct_targets_with_the_one_asked_for() -> None:
     assert spread(ledger, 3, 60, target="new").exceeded
 
 
-@pytest.mark.req("POL-3")
 def test_blast_says_when_enough_targets_will_have_left() -> None:
     ledger = UseList((RESTART, "a", 10), (RESTART, "b", 20), (RESTART, "c", 30))
     assert spread(ledger, 2, 60).next_slot_at == NOW + 40 * SECOND  # b leaves, c left before: a and web remain
@@ -89,7 +81,6 @@ def test_blast_says_when_enough_targets_will_have_left() -> None:
     most=st.integers(0, 6),
     window_s=st.integers(1, 80),
 )
-@pytest.mark.req("POL-3", "POL-6")
 def test_a_slot_is_free_exactly_when_fewer_than_max_uses_lie_in_the_window(
     ages: Sequence[int], most: int, window_s: int
 ) -> None:
@@ -111,7 +102,6 @@ def test_a_slot_is_free_exactly_when_fewer_than_max_uses_lie_in_the_window(
     most=st.integers(0, 6),
     window_s=st.integers(1, 80),
 )
-@pytest.mark.req("POL-3")
 def test_the_moment_that_blast_names_is_the_first_at_which_it_would_pass(
     ages: dict[str, int], most: int, window_s: int
 ) -> None:

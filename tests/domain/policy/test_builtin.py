@@ -4,21 +4,17 @@ from __future__ import annotations
 
 from importlib.resources import files
 
-import pytest
-
 from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.policy.document import SHIPPED_TEXT
 from fleetwarden.domain.policy.engine import SHIPPED
 from tests.domain.policy.ledgers import policy_of
 
 
-@pytest.mark.req("POL-4")
 def test_the_file_in_the_package_is_byte_for_byte_the_embedded_text() -> None:
     shipped = files("fleetwarden").joinpath("data", "action-policy.default.yml").read_bytes()
     assert shipped == SHIPPED_TEXT.encode()
 
 
-@pytest.mark.req("POL-4", "POL-19")
 def test_the_text_says_what_the_records_say() -> None:
     policy = policy_of(SHIPPED_TEXT)
 
@@ -31,12 +27,10 @@ def test_the_text_says_what_the_records_say() -> None:
     assert without_places(policy.plain()["rules"]) == without_places(SHIPPED.plain()["rules"])
 
 
-@pytest.mark.req("POL-4")
 def test_its_digest_is_that_of_the_text() -> None:
     assert SHIPPED.digest == digest(SHIPPED_TEXT.encode())
 
 
-@pytest.mark.req("POL-19", "POL-4")
 def test_it_allows_by_itself_only_what_changes_nothing() -> None:
     assert {rule.kind: rule.tier for rule in SHIPPED.rules} == {"diagnose": "auto", "noop": "auto", "notify": "auto"}
     assert SHIPPED.defaults.plain() == {

@@ -46,7 +46,6 @@ def memory_of(services: Mapping[str, Service], *looks: tuple[int, dict[str, Obse
     return made
 
 
-@pytest.mark.req("POL-15")
 @pytest.mark.parametrize(
     ("total", "threshold"), [(1, 3), (3, 3), (9, 3), (10, 3), (11, 4), (20, 6), (21, 7), (100, 30), (101, 31)]
 )
@@ -62,7 +61,6 @@ def test_the_threshold_is_the_smallest_count_that_is_both(total: int, percent: f
     assert threshold == least or (threshold - 1) * 100 < total * percent + 1e-6
 
 
-@pytest.mark.req("POL-15")
 @pytest.mark.parametrize("status", [DOWN, UNKNOWN])
 def test_who_was_up_and_fell_is_sick_for_ten_minutes(status: ServiceStatus) -> None:
     services = fleet()
@@ -72,7 +70,6 @@ def test_who_was_up_and_fell_is_sick_for_ten_minutes(status: ServiceStatus) -> N
     assert count_unhealthy(services, memory.fell, {}, Storms(), 6 + RECENT)[FLEET].names == ()
 
 
-@pytest.mark.req("POL-15")
 @pytest.mark.parametrize(
     "looks",
     [
@@ -97,7 +94,6 @@ def test_what_is_meant_to_be_stopped_or_is_not_declared_any_more_is_forgotten() 
     assert set(memory.fell) == {"b"}
 
 
-@pytest.mark.req("POL-15")
 def test_an_action_in_flight_is_no_failure() -> None:
     services = fleet()
     kinds = {
@@ -111,7 +107,6 @@ def test_an_action_in_flight_is_no_failure() -> None:
     assert count_unhealthy(services, {"a": 0, "b": 0}, kinds, Storms(), 0)[FLEET].names == ("a",)
 
 
-@pytest.mark.req("POL-15")
 def test_a_group_of_three_has_a_breaker_of_its_own_and_a_pair_has_none() -> None:
     services = {**fleet("a", "b", "c", group="web"), **fleet("d", "e", group="db"), **fleet(*"fghijklmno")}
     found = count_unhealthy(services, dict.fromkeys(("a", "b", "c", "d", "e"), 0), {}, Storms(), 1)
@@ -129,7 +124,6 @@ def of(sick: int, total: int = 8) -> dict[str, UnhealthyCount]:
     return {FLEET: UnhealthyCount(names=tuple(f"s{number}" for number in range(sick)), total=total)}
 
 
-@pytest.mark.req("POL-15")
 def test_it_closes_after_five_calm_minutes_in_a_row() -> None:
     storms = step(Storms(), of(3), LIMITS, 0)
     assert storms.open[FLEET].sick == 3
@@ -143,7 +137,6 @@ def test_it_closes_after_five_calm_minutes_in_a_row() -> None:
     assert not step(storms, of(0), LIMITS, 10 + 2 * CALM).open
 
 
-@pytest.mark.req("POL-15")
 def test_closed_by_a_person_it_opens_again_only_for_new_sickness() -> None:
     services = fleet(*"abcdef")
     fell = dict.fromkeys(("a", "b", "c"), 5)

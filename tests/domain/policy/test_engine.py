@@ -29,7 +29,6 @@ def override(name: str = "o", **rule: Any) -> Rule:
 # Tiers and sources
 
 
-@pytest.mark.req("POL-2")
 @pytest.mark.parametrize(
     ("tier", "verdict", "code"),
     [
@@ -58,7 +57,6 @@ def test_each_tier_has_its_verdict(tier: str, verdict: Verdict, code: str) -> No
     assert said.queued_by == (("tier",) if verdict is QUEUE else ())
 
 
-@pytest.mark.req("POL-4")
 @pytest.mark.parametrize(
     "kind", ["restart_service", "stop_service", "start_service", "merge_promotion", "rollback_service"]
 )
@@ -68,7 +66,6 @@ def test_shipped_everything_that_changes_something_waits_for_a_person(kind: str)
     assert said.reason == "no rule matches, and by the shipped default it requires approval: approve or reject it"
 
 
-@pytest.mark.req("POL-4")
 @pytest.mark.parametrize("kind", ["diagnose", "notify", "noop"])
 def test_shipped_what_changes_nothing_goes_ahead_also_under_a_file_that_does_not_speak_of_it(kind: str) -> None:
     for policy in (SHIPPED, policy_of("defaults: {rate_limit: {max: 1, window_s: 60}}\n")):
@@ -78,28 +75,24 @@ def test_shipped_what_changes_nothing_goes_ahead_also_under_a_file_that_does_not
     assert said.verdict is DENY
 
 
-@pytest.mark.req("POL-4", "POL-5")
 @pytest.mark.parametrize("kind", ["diagnose", "notify", "noop", "restart_service"])
 def test_a_tier_that_the_file_writes_into_its_defaults_comes_before_the_rules_that_ship(kind: str) -> None:
     said = ruling("defaults: {tier: forbidden}\n", asking(kind, "web"))
     assert (said.verdict, said.rule, said.rule_source) == (DENY, "defaults", "defaults of policy.yml")
 
 
-@pytest.mark.req("POL-5")
 def test_the_file_s_defaults_decide_where_none_of_its_rules_matches() -> None:
     said = ruling("defaults: {tier: auto}\n", asking(RESTART, "web"))
     assert (said.verdict, said.rule, said.rule_source) == (ALLOW, "defaults", "defaults of policy.yml")
     assert said.numbers["rate"]["source"] == "shipped default"
 
 
-@pytest.mark.req("POL-4", "POL-5")
 def test_an_override_beats_a_rule_of_the_file_however_specific() -> None:
     text = "rules:\n  - {kind: restart_service, target: web, group: g, tier: forbidden}\n"
     said = ruling(text, asking(RESTART, "web", group="g"), overrides=[override(kind="*", tier="auto")])
     assert (said.verdict, said.rule_source) == (ALLOW, "override:o")
 
 
-@pytest.mark.req("POL-5")
 def test_among_overrides_the_most_specific_decides_and_the_stricter_at_a_tie() -> None:
     overrides = [
         override("a", kind="*", target="web", tier="auto"),
@@ -120,33 +113,28 @@ rules:
 """
 
 
-@pytest.mark.req("POL-5")
 def test_a_final_rule_is_not_loosened_by_a_more_specific_one() -> None:
     said = ruling(FINAL, asking(RESTART, "db-1"))
     assert (said.verdict, said.code, said.rule_source) == (QUEUE, "tier", "policy.yml:2")
     assert said.numbers["final"] == ["policy.yml:2: * db-*, approval_required, rate 1 per 600 s, final"]
 
 
-@pytest.mark.req("POL-5")
 def test_a_final_rule_is_not_loosened_by_an_override() -> None:
     said = ruling(FINAL, asking(RESTART, "db-2"), overrides=[override(kind=RESTART, target="db-2", tier="auto")])
     assert (said.verdict, said.rule_source) == (QUEUE, "policy.yml:2")
 
 
-@pytest.mark.req("POL-5")
 def test_another_rule_may_be_stricter_than_a_final_one() -> None:
     said = ruling(FINAL, asking("stop_service", "db-1"))
     assert (said.verdict, said.rule_source) == (DENY, "policy.yml:4")
 
 
-@pytest.mark.req("POL-5")
 def test_the_limits_of_a_final_rule_bind_as_well() -> None:
     said = ruling(FINAL, asking(RESTART, "db-1"), ledger=UseList((RESTART, "db-1", 60)))
     assert (said.verdict, said.code, said.rule_source) == (DENY, "rate", "policy.yml:2")
     assert said.numbers["rate"]["max"] == 1
 
 
-@pytest.mark.req("POL-5")
 def test_a_final_rule_without_limits_binds_by_the_defaults_that_it_would_have_alone() -> None:
     text = 'rules:\n  - {kind: "*", target: "db-*", tier: auto, final: true}\n'
     loose = override(kind=RESTART, target="db-1", tier="auto", rate_limit={"max": 100, "window_s": 3600})
@@ -154,7 +142,6 @@ def test_a_final_rule_without_limits_binds_by_the_defaults_that_it_would_have_al
     assert ruling(text, asking(RESTART, "db-1"), overrides=[loose], ledger=uses).code == "rate"
 
 
-@pytest.mark.req("POL-5")
 def test_the_window_of_a_final_rule_binds_as_well() -> None:
     text = """\
 rules:
@@ -165,7 +152,6 @@ rules:
     assert (said.verdict, said.code, said.rule_source) == (QUEUE, "window", "policy.yml:2")
 
 
-@pytest.mark.req("POL-5")
 def test_a_final_override_binds_beside_the_override_that_decides() -> None:
     overrides = [
         override("lock", kind="*", tier="approval_required", final=True),
@@ -175,7 +161,6 @@ def test_a_final_override_binds_beside_the_override_that_decides() -> None:
     assert (said.verdict, said.rule_source) == (QUEUE, "override:lock")
 
 
-@pytest.mark.req("POL-5")
 def test_of_several_binding_limits_the_one_that_keeps_closed_longest_is_named() -> None:
     text = """\
 rules:
@@ -187,7 +172,6 @@ rules:
     assert said.rule_source == "policy.yml:2"
 
 
-@pytest.mark.req("POL-5")
 def test_of_several_binding_blast_radii_the_one_that_keeps_closed_longest_is_named() -> None:
     text = """\
 rules:
@@ -207,7 +191,6 @@ rules:
 # Structure and irreversible requests
 
 
-@pytest.mark.req("POL-13", "POL-14")
 def test_a_malformed_request_is_denied_before_anything_else() -> None:
     said = ruling(AUTO, asking("scale_service", "web", {"replicas": "3"}), situation=FROZEN)
     assert (said.verdict, said.code, said.rule, said.rule_source) == (DENY, "structure", "structural check", "built in")
@@ -215,7 +198,6 @@ def test_a_malformed_request_is_denied_before_anything_else() -> None:
     assert said.numbers == {}
 
 
-@pytest.mark.req("POL-16")
 @pytest.mark.parametrize("tier", ["auto", "auto_notify"])
 def test_a_deploy_that_cannot_be_undone_waits_for_a_person_whatever_a_rule_says(tier: str) -> None:
     text = f"rules:\n  - {{kind: deploy_service, target: web, tier: {tier}, final: true}}\n"
@@ -226,7 +208,6 @@ def test_a_deploy_that_cannot_be_undone_waits_for_a_person_whatever_a_rule_says(
     assert ruling(text, marked, waives=frozenset({"tier"})).verdict is ALLOW
 
 
-@pytest.mark.req("POL-16")
 def test_a_forbidden_deploy_stays_forbidden_when_it_cannot_be_undone() -> None:
     text = "rules:\n  - {kind: deploy_service, target: web, tier: forbidden}\n"
     assert ruling(text, asking("deploy_service", "web", {"version": "2", "irreversible": True})).verdict is DENY
@@ -235,7 +216,6 @@ def test_a_forbidden_deploy_stays_forbidden_when_it_cannot_be_undone() -> None:
 # Freeze
 
 
-@pytest.mark.req("POL-12", "POL-14")
 def test_a_freeze_denies_before_the_tier_is_asked_and_says_whose_it_is() -> None:
     for text in (AUTO, AUTO.replace("auto", "forbidden")):
         said = ruling(text, asking(RESTART, "web"), situation=FROZEN)
@@ -244,7 +224,6 @@ def test_a_freeze_denies_before_the_tier_is_asked_and_says_whose_it_is() -> None
         assert said.numbers == {"freeze": ["frozen by ann: lunch"]}
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_file_freezes_too() -> None:
     said = ruling(AUTO, asking(RESTART, "web"), situation=Situation(freeze_file="/data/FREEZE"))
     assert (said.verdict, said.code) == (DENY, "freeze")
@@ -268,7 +247,6 @@ def test_a_limit_that_a_rule_itself_gives_to_what_changes_nothing_holds(kind: st
 # Budgets
 
 
-@pytest.mark.req("POL-3")
 def test_a_full_rate_limit_denies_with_the_uses_and_the_next_slot() -> None:
     uses = UseList((RESTART, "web", 2900), (RESTART, "web", 1300), (RESTART, "web", 100))
     said = ruling(AUTO, asking(RESTART, "web"), ledger=uses)
@@ -287,7 +265,6 @@ def test_a_full_rate_limit_denies_with_the_uses_and_the_next_slot() -> None:
     )
 
 
-@pytest.mark.req("POL-14")
 def test_a_limit_of_0_means_none() -> None:
     said = ruling(AUTO.replace("auto}", "auto, rate_limit: {max: 0, window_s: 60}}"), asking(RESTART, "web"))
     assert (said.verdict, said.code) == (DENY, "rate")
@@ -296,7 +273,6 @@ def test_a_limit_of_0_means_none() -> None:
     assert (wide.verdict, wide.code) == (QUEUE, "blast")
 
 
-@pytest.mark.req("POL-19")
 def test_a_rule_s_block_replaces_the_default_s_whole() -> None:
     text = """\
 defaults: {tier: auto, rate_limit: {max: 1, window_s: 3600}, blast_radius: {max_targets: 1, window_s: 3600}}
@@ -308,7 +284,6 @@ rules:
     assert ruling(text, asking(RESTART, "shop"), ledger=uses).code == "blast"
 
 
-@pytest.mark.req("POL-3")
 def test_a_wave_that_grows_too_wide_asks_a_person() -> None:
     uses = UseList((RESTART, "a", 30), (RESTART, "b", 20), (RESTART, "c", 10))
     said = ruling(AUTO, asking(RESTART, "web"), ledger=uses)
@@ -322,7 +297,6 @@ def test_a_wave_that_grows_too_wide_asks_a_person() -> None:
     assert ruling(AUTO, asking(RESTART, "c"), ledger=uses).verdict is ALLOW
 
 
-@pytest.mark.req("POL-3")
 def test_a_dry_run_is_measured_against_dry_runs_only() -> None:
     real = UseList(*((RESTART, "web", second) for second in (1, 2, 3)))
     dry = UseList(*((RESTART, "web", second, True) for second in (1, 2, 3)))
@@ -331,7 +305,6 @@ def test_a_dry_run_is_measured_against_dry_runs_only() -> None:
     assert ruling(AUTO, asking(RESTART, "web"), ledger=dry).verdict is ALLOW
 
 
-@pytest.mark.req("POL-21")
 def test_the_re_check_before_the_side_effect_counts_its_own_decision_once() -> None:
     uses = UseList((RESTART, "web", 100), (RESTART, "web", 50), (RESTART, "web", 1))
     assert ruling(AUTO, asking(RESTART, "web"), ledger=uses, exclude_decision=3).verdict is ALLOW
@@ -344,7 +317,6 @@ def test_the_re_check_before_the_side_effect_counts_its_own_decision_once() -> N
 NIGHTLY = 'rules:\n  - {kind: restart_service, target: "*", tier: TIER, maintenance_window: "02:00-05:00"}\n'
 
 
-@pytest.mark.req("POL-3")
 @pytest.mark.parametrize("tier", ["auto", "auto_notify"])
 def test_outside_the_window_the_automatic_tiers_ask_a_person(tier: str) -> None:
     said = ruling(NIGHTLY.replace("TIER", tier), asking(RESTART, "web"))
@@ -363,7 +335,6 @@ def test_outside_the_window_the_automatic_tiers_ask_a_person(tier: str) -> None:
     assert inside.numbers["window"]["open"] is True
 
 
-@pytest.mark.req("POL-3")
 def test_what_a_person_decides_anyway_does_not_wait_for_the_window() -> None:
     said = ruling(NIGHTLY.replace("TIER", "approval_required"), asking(RESTART, "web"))
     assert said.queued_by == ("tier",)
@@ -397,7 +368,6 @@ rules:
 """
 
 
-@pytest.mark.req("POL-14", "POL-15")
 def test_the_first_check_that_denies_ends_it_and_the_order_is_fixed() -> None:
     denying: dict[str, dict[str, Any]] = {
         "structure": {"request": asking(RESTART, "*")},
@@ -418,7 +388,6 @@ def test_the_first_check_that_denies_ends_it_and_the_order_is_fixed() -> None:
         assert (said.verdict, said.code) == (DENY, code)
 
 
-@pytest.mark.req("POL-14", "POL-15")
 def test_of_several_checks_that_ask_the_first_is_the_reason_and_all_are_named() -> None:
     few = Situation(min_healthy="web would have 0 of 1 healthy")
     said = ruling(EVERYTHING_ASKS, asking(RESTART, "web"), ledger=WIDE, situation=few)
@@ -428,7 +397,6 @@ def test_of_several_checks_that_ask_the_first_is_the_reason_and_all_are_named() 
     assert (asked.code, asked.queued_by) == ("tier", ("tier", "min_healthy", "blast"))
 
 
-@pytest.mark.req("POL-14")
 def test_a_later_denial_beats_an_earlier_question() -> None:
     said = ruling(SHIPPED, asking(RESTART, "web"), ledger=FULL)
     assert (said.verdict, said.code, said.queued_by) == (DENY, "rate", ())
@@ -439,7 +407,6 @@ def test_a_later_denial_beats_an_earlier_question() -> None:
 # What a grant answers
 
 
-@pytest.mark.req("AUT-24", "POL-14")
 def test_a_grant_answers_exactly_what_was_asked() -> None:
     few = Situation(min_healthy="web would have 0 of 1 healthy")
 
@@ -455,7 +422,6 @@ def test_a_grant_answers_exactly_what_was_asked() -> None:
     )
 
 
-@pytest.mark.req("AUT-24")
 @pytest.mark.parametrize(
     ("text", "more"),
     [
@@ -470,7 +436,6 @@ def test_no_grant_answers_a_denial(text: str, more: dict[str, Any]) -> None:
     assert ruling(text, asking(RESTART, "web"), waives=everything, **more).verdict is DENY
 
 
-@pytest.mark.req("AUT-24")
 def test_a_granted_notification_tier_still_notifies() -> None:
     said = ruling(NIGHTLY.replace("TIER", "auto_notify"), asking(RESTART, "web"), waives=frozenset({"window"}))
     assert (said.verdict, said.notify) == (ALLOW_NOTIFY, True)
@@ -479,14 +444,12 @@ def test_a_granted_notification_tier_still_notifies() -> None:
 # Failing closed
 
 
-@pytest.mark.req("POL-2", "POL-14")
 def test_whatever_goes_wrong_inside_is_a_denial_that_names_it() -> None:
     said = ruling(AUTO, asking(RESTART, "web"), ledger=BrokenLedger())
     assert (said.verdict, said.code, said.rule_source) == (DENY, "error", "built in")
     assert "ConnectionError: the ledger is gone" in said.reason
 
 
-@pytest.mark.req("POL-2")
 @pytest.mark.parametrize(
     ("kind", "params"),
     [
@@ -500,12 +463,10 @@ def test_no_request_makes_it_raise(kind: str, params: Any) -> None:
     assert ruling('rules:\n  - {kind: "*", tier: auto}\n', asking(kind, "web", params)).verdict is DENY
 
 
-@pytest.mark.req("POL-2")
 def test_a_time_past_the_calendar_is_a_denial() -> None:
     assert ruling(NIGHTLY.replace("TIER", "auto"), asking(RESTART, "web"), now=10**20).verdict is DENY
 
 
-@pytest.mark.req("POL-14")
 def test_overrides_that_cannot_be_read_can_be_answered_with_a_denial() -> None:
     error = StoreUnavailable("the store is gone")
     said = refuse(SHIPPED, "error", f"denied, overrides cannot be read: {error}")

@@ -11,7 +11,6 @@ from fnmatch import fnmatchcase
 from math import prod
 from typing import Any
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -215,7 +214,6 @@ def decided(
     )
 
 
-@pytest.mark.req("POL-2", "POL-3", "POL-5", "POL-14", "POL-16", "POL-19", "AUT-24")
 @given(rules=RULES, defaults=DEFAULTS, overrides=st.lists(RULE, max_size=3), request=REQUEST, uses=USES,
        situation=SITUATION, waives=WAIVES)  # fmt: skip
 def test_the_decision_is_the_model_s(
@@ -234,7 +232,6 @@ def strictness(said: Ruling) -> int:
     return VERDICTS.index(said.verdict.value)
 
 
-@pytest.mark.req("POL-5")
 @given(rules=st.lists(RULE, min_size=1, max_size=6), defaults=DEFAULTS, overrides=st.lists(RULE, max_size=2),
        request=REQUEST, uses=USES, place=st.integers(0, 5))  # fmt: skip
 def test_making_a_rule_final_never_loosens(
@@ -246,7 +243,6 @@ def test_making_a_rule_final_never_loosens(
     assert strictness(decided(made_final, defaults, overrides, request, uses, {})) >= strictness(before)
 
 
-@pytest.mark.req("POL-5")
 @given(rules=RULES, defaults=DEFAULTS, overrides=st.lists(RULE, max_size=3), request=REQUEST, uses=USES)
 def test_nothing_loosens_what_a_final_rule_says_by_itself(
     rules: Any, defaults: Any, overrides: Any, request: Any, uses: Any
@@ -257,7 +253,6 @@ def test_nothing_loosens_what_a_final_rule_says_by_itself(
         assert strictness(said) >= strictness(alone)
 
 
-@pytest.mark.req("POL-3", "POL-12")
 @given(rules=RULES, defaults=DEFAULTS, request=REQUEST, uses=USES, more=USES, situation=SITUATION)
 def test_neither_a_further_use_nor_a_freeze_ever_loosens(
     rules: Any, defaults: Any, request: Any, uses: Any, more: Any, situation: Any
@@ -267,7 +262,6 @@ def test_neither_a_further_use_nor_a_freeze_ever_loosens(
     assert strictness(after) >= strictness(before)
 
 
-@pytest.mark.req("AUT-24")
 @given(rules=RULES, defaults=DEFAULTS, request=REQUEST, uses=USES, situation=SITUATION, waives=WAIVES)
 def test_a_grant_only_ever_turns_a_question_into_an_allowance(
     rules: Any, defaults: Any, request: Any, uses: Any, situation: Any, waives: Any

@@ -25,14 +25,12 @@ def scaling(*names: str, **block: Any) -> Fleet:
     return Fleet(services=services | {"static": Service(name="static")})
 
 
-@pytest.mark.req("POL-10")
 def test_a_rule_behind_a_stricter_one_with_the_same_selectors_never_decides() -> None:
     assert warnings_of(
         "kind: stop_service, target: web, tier: auto", "kind: stop_service, target: web, tier: forbidden"
     ) == ["policy.yml:2  this rule never decides: policy.yml:3 selects the same and is stricter (forbidden)"]
 
 
-@pytest.mark.req("POL-10")
 def test_a_rule_that_stands_again_with_the_same_tier_never_decides() -> None:
     again = "kind: stop_service, target: web, group: g, tier: auto"
     assert warnings_of(again, again, again) == [
@@ -87,7 +85,6 @@ def test_a_block_that_the_tier_leaves_without_effect_is_pointed_out() -> None:
 AUTO = "defaults: {blast_radius: {max_targets: 100, window_s: 60}}\nrules:\n  - {kind: scale_service, tier: auto"
 
 
-@pytest.mark.req("POL-5", "POL-10")
 def test_a_rate_limit_that_allows_fewer_steps_than_the_cooldown_is_pointed_out() -> None:
     policy = policy_of(f"{AUTO}, rate_limit: {{max: 11, window_s: 3600}}}}\n")
     (warning,) = throttle_warnings(policy, scaling("web", cooldown_s=300))
@@ -120,7 +117,6 @@ def test_a_limit_of_the_defaults_is_named_as_theirs() -> None:
     assert str(warning).startswith("shipped default  rate_limit 3 per 3600 s allows fewer")
 
 
-@pytest.mark.req("POL-5", "POL-10")
 def test_a_blast_radius_smaller_than_the_services_that_scale_under_it_is_pointed_out() -> None:
     wide = "rules:\n  - {kind: scale_service, tier: auto, rate_limit: {max: 100, window_s: 3600}}\n"
     names = [f"s{number}" for number in range(7)]
@@ -137,7 +133,6 @@ def test_where_a_person_is_asked_anyway_no_limit_holds_anything_back() -> None:
     assert throttle_warnings(policy_of("rules:\n  - {kind: scale_service, tier: forbidden}\n"), scaling("web")) == ()
 
 
-@pytest.mark.req("POL-18")
 def test_a_rule_that_lets_nobody_approve_says_so() -> None:
     assert warnings_of("kind: a, tier: approval_required, approvers: {teams: []}") == [
         "policy.yml:2  approvers: the list of teams is empty, so nobody can approve requests under this rule"

@@ -54,7 +54,6 @@ def only_problem(text: str) -> str:
     return found[0]
 
 
-@pytest.mark.req("POL-19")
 def test_every_part_of_a_file_is_read() -> None:
     policy = policy_of(WHOLE)
     first, second = policy.rules
@@ -89,7 +88,6 @@ def test_every_part_of_a_file_is_read() -> None:
     assert policy.digest == "sha256:test"
 
 
-@pytest.mark.req("POL-9")
 def test_options_are_read_and_can_be_asked_for_by_name() -> None:
     policy = policy_of(WHOLE)
     assert [policy.option(name) for name in ("watch_scale_down", "allow_self_approval", "approval_expires_s")] == [
@@ -102,7 +100,6 @@ def test_options_are_read_and_can_be_asked_for_by_name() -> None:
         policy.option("watch_scale_dwon")
 
 
-@pytest.mark.req("POL-19")
 @pytest.mark.parametrize("text", ["version: 1\n", "rules: []\n", "defaults: {}\n", "options: {}\n"])
 def test_what_a_file_leaves_out_is_as_shipped(text: str) -> None:
     policy = policy_of(text)
@@ -112,7 +109,6 @@ def test_what_a_file_leaves_out_is_as_shipped(text: str) -> None:
     assert policy.options.approval_expires_s == 86_400
 
 
-@pytest.mark.req("POL-19", "POL-5")
 def test_a_decision_can_tell_the_file_s_defaults_from_the_shipped_ones() -> None:
     defaults = policy_of("defaults: {tier: auto}\n").defaults
     assert defaults.source_of("tier") == "defaults of policy.yml"
@@ -133,7 +129,6 @@ def test_what_is_read_can_be_written_and_read_again() -> None:
     assert (again.defaults, again.options) == (policy.defaults, policy.options)
 
 
-@pytest.mark.req("POL-14")
 def test_one_reading_names_every_problem_with_its_line() -> None:
     text = """\
 version: 1
@@ -150,7 +145,6 @@ rules:
     ]
 
 
-@pytest.mark.req("POL-14", "POL-2")
 @pytest.mark.parametrize("word", ["bogus", "off", "no", "on", "AUTO", "true", "null", "1", "[auto]", "{a: b}", '""'])
 def test_a_tier_is_one_of_four_words(word: str) -> None:
     for text, line in ((a_rule(f"tier: {word}"), 2), (f"version: 1\ndefaults: {{tier: {word}}}\n", 2)):
@@ -159,7 +153,6 @@ def test_a_tier_is_one_of_four_words(word: str) -> None:
         assert "not one of auto, auto_notify, approval_required, forbidden" in problem
 
 
-@pytest.mark.req("POL-14")
 @pytest.mark.parametrize(
     "block",
     ["{max: 3}", "{window_s: 60}", "{}", "null", "false", "3", "[3, 60]", '"3/60"', "{max: 3, window_s: 60, burst: 1}"],
@@ -170,7 +163,6 @@ def test_a_limit_is_complete_or_refused(block: str) -> None:
     assert problems_of(f"defaults: {{rate_limit: {block}}}\n")
 
 
-@pytest.mark.req("POL-14")
 def test_a_limit_cannot_be_switched_off_and_the_refusal_says_what_to_write() -> None:
     assert "cannot be switched off, write a larger one, such as {max: 3, window_s: 3600}" in only_problem(
         a_rule("tier: auto, rate_limit: null")
@@ -195,7 +187,6 @@ FIGURES = [
 ]
 
 
-@pytest.mark.req("POL-14")
 @pytest.mark.parametrize("figure", FIGURES)
 def test_a_limit_s_figures_are_whole_numbers_in_range(figure: str) -> None:
     assert "rate_limit.max" in only_problem(a_rule(f"tier: auto, rate_limit: {{max: {figure}, window_s: 60}}"))
@@ -204,13 +195,11 @@ def test_a_limit_s_figures_are_whole_numbers_in_range(figure: str) -> None:
     )
 
 
-@pytest.mark.req("POL-14")
 @pytest.mark.parametrize("figure", ["0", "31536001", *(figure for figure in FIGURES if figure != "1000001")])
 def test_a_limit_s_window_is_a_whole_number_of_seconds_in_range(figure: str) -> None:
     assert "rate_limit.window_s" in only_problem(a_rule(f"tier: auto, rate_limit: {{max: 1, window_s: {figure}}}"))
 
 
-@pytest.mark.req("POL-14")
 @pytest.mark.parametrize(("most", "window_s"), [(0, 1), (1_000_000, 31_536_000)])
 def test_the_ends_of_the_ranges_are_in_them(most: int, window_s: int) -> None:
     (rule,) = policy_of(a_rule(f"tier: auto, rate_limit: {{max: {most}, window_s: {window_s}}}")).rules
@@ -234,20 +223,17 @@ WINDOWS = [
 ]
 
 
-@pytest.mark.req("POL-14")
 @pytest.mark.parametrize(("hours", "reason"), WINDOWS)
 def test_hours_that_cannot_be_understood_are_refused(hours: str, reason: str) -> None:
     for window in (f'"{hours}"', f'{{hours: "{hours}"}}'):
         assert reason in only_problem(a_rule(f"tier: auto, maintenance_window: {window}"))
 
 
-@pytest.mark.req("POL-14")
 @pytest.mark.parametrize("window", ["null", "true", "2", "[]", "{}", "{hours: 3}", "{hours: null}", "{days: [mon]}"])
 def test_a_window_of_another_shape_is_refused(window: str) -> None:
     assert "maintenance_window" in only_problem(a_rule(f"tier: auto, maintenance_window: {window}"))
 
 
-@pytest.mark.req("POL-14")
 @pytest.mark.parametrize(
     ("more", "reason"),
     [
@@ -281,7 +267,6 @@ def test_zone_days_and_exceptions_are_refused_when_they_mean_nothing(more: str, 
     assert reason in only_problem(a_rule(f'tier: auto, maintenance_window: {{hours: "02:00-05:00", {more}}}'))
 
 
-@pytest.mark.req("POL-3")
 @pytest.mark.parametrize("zone", ["UTC", "Etc/UTC", "America/Argentina/Ushuaia", "Etc/GMT+5", "Asia/Kolkata"])
 def test_any_zone_of_the_iana_list_is_understood(zone: str) -> None:
     (rule,) = policy_of(a_rule(f'tier: auto, maintenance_window: {{hours: "02:00-05:00", zone: {zone}}}')).rules
@@ -289,7 +274,6 @@ def test_any_zone_of_the_iana_list_is_understood(zone: str) -> None:
     assert rule.window.zone_name == zone
 
 
-@pytest.mark.req("POL-16")
 @pytest.mark.parametrize("name", ["kind", "target", "group", "substrate"])
 def test_an_empty_selector_selects_nothing_and_is_refused(name: str) -> None:
     assert "an empty selection selects nothing" in only_problem(f'rules:\n  - {{{name}: "", tier: auto}}\n')
@@ -297,7 +281,6 @@ def test_an_empty_selector_selects_nothing_and_is_refused(name: str) -> None:
     assert problems_of(f"rules:\n  - {{{name}: null, tier: auto}}\n")
 
 
-@pytest.mark.req("POL-16")
 def test_a_rule_that_selects_nothing_is_not_a_rule_for_everything() -> None:
     assert "the rule selects nothing" in only_problem("rules:\n  - {tier: auto}\n")
     (rule,) = policy_of('rules:\n  - {kind: "*", tier: forbidden}\n').rules
@@ -306,7 +289,6 @@ def test_a_rule_that_selects_nothing_is_not_a_rule_for_everything() -> None:
     assert (rule.kind, rule.target, rule.group) == ("*", "*", "web")
 
 
-@pytest.mark.req("POL-14", "POL-5")
 @pytest.mark.parametrize(
     ("rule", "reason"),
     [
@@ -333,7 +315,6 @@ def test_a_bad_rule_is_refused_with_its_line(rule: str, reason: str) -> None:
     assert reason in problem
 
 
-@pytest.mark.req("POL-14")
 @pytest.mark.parametrize(
     ("said", "reason"),
     [
@@ -353,7 +334,6 @@ def test_approvers_that_cannot_be_read_reject_the_file(said: str, reason: str) -
     assert reason in only_problem(a_rule(f"tier: approval_required, approvers: {said}"))
 
 
-@pytest.mark.req("POL-14", "POL-19")
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
@@ -401,7 +381,6 @@ def test_a_policy_given_as_a_value_names_the_place_of_a_rule() -> None:
     assert rule.where == "policy rule 1"
 
 
-@pytest.mark.req("POL-10")
 def test_check_gives_problems_and_warnings_and_never_raises() -> None:
     bad = parser.check(yaml_tree.parse("version: 3\n", "p.yml"))
     assert [str(problem) for problem in bad.problems] == [
@@ -420,7 +399,6 @@ def test_check_gives_problems_and_warnings_and_never_raises() -> None:
 FLAT: dict[str, Any] = {"kind": "restart_service", "target": "web", "tier": "forbidden", "final": True}
 
 
-@pytest.mark.req("POL-19", "POL-4")
 @pytest.mark.parametrize(
     "record",
     [
@@ -439,13 +417,11 @@ def test_a_stored_override_is_flat_or_a_payload(record: dict[str, Any]) -> None:
     assert read_override("no-web", record, active=True) == expected
 
 
-@pytest.mark.req("POL-4")
 def test_an_override_that_is_switched_off_is_none_even_if_it_is_broken() -> None:
     assert read_override("x", {"tier": "bogus"}, active=False) is None
     assert read_override("x", FLAT | {"active": False}, active=True) is None
 
 
-@pytest.mark.req("POL-14")
 @pytest.mark.parametrize(
     ("record", "reason"),
     [
@@ -496,13 +472,11 @@ JUNK = st.recursive(
 )
 
 
-@pytest.mark.req("POL-14")
 @given(junk=JUNK)
 def test_any_value_is_a_policy_or_misconfigured(junk: object) -> None:
     assert_policy_or_misconfigured(lambda: located(junk, "junk.yml"))
 
 
-@pytest.mark.req("POL-14")
 @given(
     text=st.text(alphabet=st.characters(codec="utf-8"), max_size=60)
     | st.text(alphabet="rules: []{}-\n\"'kindt*a,0", max_size=60)
@@ -523,7 +497,6 @@ def assert_policy_or_misconfigured(tree: Callable[[], Node]) -> None:
     assert policy is None or policy.plain()["source"] == "junk.yml"
 
 
-@pytest.mark.req("POL-14")
 @given(junk=st.dictionaries(st.sampled_from(["kind", "target", "tier", "scope", "rule_json", "rate_limit"]), JUNK))
 def test_any_record_is_an_override_or_misconfigured(junk: dict[str, Any]) -> None:
     problems: Sequence[Problem] = ()

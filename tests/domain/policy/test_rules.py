@@ -25,7 +25,6 @@ def deciding(request: Any, *rules: Rule) -> Rule | None:
     return by_index
 
 
-@pytest.mark.req("POL-5")
 @pytest.mark.parametrize(
     ("stronger", "weaker"),
     [
@@ -51,7 +50,6 @@ def test_the_more_specific_rule_decides_wherever_it_stands(stronger: Rule, weake
     assert deciding(request, weaker, stronger) is stronger
 
 
-@pytest.mark.req("POL-5")
 def test_at_a_tie_the_stricter_tier_decides() -> None:
     request = asking("restart_service", "web")
     rules = [rule("restart_service", "web", tier) for tier in (AUTO, FORBIDDEN, AUTO_NOTIFY, APPROVAL)]
@@ -69,7 +67,6 @@ def test_at_a_full_tie_the_one_that_stands_first_decides() -> None:
     assert deciding(asking("ab", "xy"), second, first) is second
 
 
-@pytest.mark.req("POL-5")
 @pytest.mark.parametrize(
     ("selector", "value", "other"),
     [("group", "web", "db"), ("source", "api", "operator"), ("substrate", "process", ""), ("direction", "up", "down")],
@@ -80,7 +77,6 @@ def test_a_selector_matches_only_its_own_word(selector: str, value: str, other: 
     assert not chosen.matches(asking("restart_service", "web", None, **{selector: other}))
 
 
-@pytest.mark.req("POL-5")
 def test_case_matters() -> None:
     assert not rule("restart_service", "WEB-*").matches(asking("restart_service", "web-1"))
 
@@ -115,7 +111,6 @@ REQUESTS = st.builds(
 )
 
 
-@pytest.mark.req("POL-5")
 @given(rules=RULES, request=REQUESTS)
 def test_the_index_finds_what_looking_at_every_rule_finds(rules: list[Rule], request: Any) -> None:
     index = RuleIndex(rules)

@@ -28,7 +28,6 @@ def said(kind: object, target: object = "web", params: object = None, **fields: 
     return validation.check(asking(kind, target, params, **fields))  # type: ignore[arg-type]
 
 
-@pytest.mark.req("POL-13")
 @pytest.mark.parametrize("kind", sorted(KNOWN_KINDS))
 @pytest.mark.parametrize("source", list(Source))
 def test_each_source_may_ask_for_its_own_kinds_only(source: Source, kind: Kind) -> None:
@@ -42,7 +41,6 @@ def test_each_source_may_ask_for_its_own_kinds_only(source: Source, kind: Kind) 
         assert not validation.may_ask(source, kind)
 
 
-@pytest.mark.req("POL-13", "POL-11")
 @pytest.mark.parametrize("kind", ["merge_promotion", "redeploy_stack", "secret.delete", "x"])
 def test_an_outside_requester_may_ask_for_kinds_of_its_own_and_our_controllers_may_not(kind: str) -> None:
     assert said(kind, params={"anything": [1, {"goes": None}]}) is None
@@ -50,19 +48,16 @@ def test_an_outside_requester_may_ask_for_kinds_of_its_own_and_our_controllers_m
     assert "does not know" in str(said(kind, source="reconciler"))
 
 
-@pytest.mark.req("POL-13")
 @pytest.mark.parametrize("kind", ["", "restart *", "*", "9lives", "a" * 65, "två", 7, None, ["restart_service"]])
 def test_what_can_name_no_kind_is_refused(kind: object) -> None:
     assert "is not a valid kind" in str(said(kind))
 
 
-@pytest.mark.req("POL-13")
 @pytest.mark.parametrize("source", ["", "cron", 7, None, ["api"]])
 def test_an_unknown_source_is_refused(source: object) -> None:
     assert "unknown source" in str(said("restart_service", source=source))
 
 
-@pytest.mark.req("POL-13")
 @pytest.mark.parametrize("value", [True, False, "3", 3.0, -1, None, [3], 100_001, 10**30])
 @pytest.mark.parametrize("name", ["replicas", "from_replicas"])
 def test_a_count_is_a_whole_number_of_at_least_0_and_never_text_or_true(name: str, value: object) -> None:
@@ -71,19 +66,16 @@ def test_a_count_is_a_whole_number_of_at_least_0_and_never_text_or_true(name: st
     assert "whole number from 0 to 100000" in answer
 
 
-@pytest.mark.req("POL-13")
 @pytest.mark.parametrize("replicas", [0, 1, 100_000])
 def test_every_count_in_range_passes(replicas: int) -> None:
     assert said("scale_service", params={"replicas": replicas}) is None
 
 
-@pytest.mark.req("POL-13")
 def test_a_scale_without_a_count_is_refused_and_never_read_as_one() -> None:
     assert "needs the param 'replicas'" in str(said("scale_service"))
     assert "needs the param 'replicas'" in str(said("scale_service", params={"from_replicas": 3}))
 
 
-@pytest.mark.req("POL-13")
 def test_a_deploy_needs_a_version_or_an_image() -> None:
     assert "'version' or 'image'" in str(said("deploy_service"))
     assert "'version' or 'image'" in str(said("deploy_service", params={"irreversible": True}))
@@ -91,7 +83,6 @@ def test_a_deploy_needs_a_version_or_an_image() -> None:
     assert said("deploy_service", params={"image": "shop@sha256:1"}) is None
 
 
-@pytest.mark.req("POL-13")
 @pytest.mark.parametrize(
     ("kind", "params", "hint"),
     [
@@ -106,7 +97,6 @@ def test_a_param_that_the_kind_does_not_have_is_refused(kind: str, params: dict[
     assert hint in str(said(kind, params=params))
 
 
-@pytest.mark.req("POL-13")
 @pytest.mark.parametrize(
     ("kind", "params"),
     [
@@ -129,7 +119,6 @@ def test_a_param_of_the_wrong_type_or_out_of_range_is_refused(kind: str, params:
     assert f"param {name!r} of {kind} is" in str(said(kind, params=params))
 
 
-@pytest.mark.req("ASC-20", "REC-10")
 @pytest.mark.parametrize(
     ("kind", "params"),
     [
@@ -149,13 +138,11 @@ def test_what_the_product_itself_asks_for_passes(kind: str, params: dict[str, An
     assert said(kind, params=params) is None
 
 
-@pytest.mark.req("POL-16")
 @pytest.mark.parametrize("target", ["", " ", "\t", None, 3, ["web"]])
 def test_an_empty_target_selects_nothing(target: object) -> None:
     assert "an empty selection selects nothing" in str(said("restart_service", target))
 
 
-@pytest.mark.req("POL-16")
 @pytest.mark.parametrize("target", ["*", "web-*", "web-?", "web[12]"])
 def test_a_pattern_is_no_target(target: str) -> None:
     assert "is a pattern" in str(said("restart_service", target))
@@ -181,7 +168,6 @@ def test_params_are_a_mapping(params: object) -> None:
     assert "params must be a mapping" in str(said("restart_service", params=params))
 
 
-@pytest.mark.req("POL-13")
 def test_params_that_could_not_be_stored_whole_are_refused_with_the_limit_named() -> None:
     overhead = len('{"note":""}')
     fits, too_long = ({"note": "x" * (MAX_PARAMS_BYTES - overhead + extra)} for extra in (0, 1))
@@ -192,7 +178,6 @@ def test_params_that_could_not_be_stored_whole_are_refused_with_the_limit_named(
     )
 
 
-@pytest.mark.req("POL-16")
 def test_only_a_deploy_can_be_marked_as_irreversible() -> None:
     marked = {"version": "2", "irreversible": True}
     assert validation.is_irreversible(asking("deploy_service", "web", marked))
@@ -208,7 +193,6 @@ JSON = st.recursive(
 )
 
 
-@pytest.mark.req("POL-13")
 @given(
     kind=st.sampled_from([*KNOWN_KINDS, "own"]) | JSON,
     target=st.text(max_size=6) | JSON,

@@ -32,7 +32,6 @@ def told(fleet: Fleet) -> list[str]:
 
 
 # ------------------------------------------------------------------------------------------------ as declared
-@pytest.mark.req("REC-11")
 def test_dependencies_are_read_in_their_order() -> None:
     fleet = read("{name: web, depends_on: [db, cache]}", "{name: db}", "{name: cache}")
     assert fleet.problems == ()
@@ -40,14 +39,12 @@ def test_dependencies_are_read_in_their_order() -> None:
     assert fleet.services["db"].depends_on == ()
 
 
-@pytest.mark.req("REC-11", "REC-8")
 def test_an_unknown_name_is_refused_at_its_line_and_the_others_stand() -> None:
     fleet = read("{name: web, depends_on: [dbb]}", "{name: db}")
     assert list(fleet.services) == ["db"]
     assert told(fleet) == ["fleet.yml:3  web: depends_on: no service 'dbb' in the registry (did you mean 'db'?)"]
 
 
-@pytest.mark.req("REC-11", "REC-8")
 @pytest.mark.parametrize(
     ("entries", "refused", "ring"),
     [
@@ -69,21 +66,18 @@ def test_services_that_wait_for_each_other_are_refused_with_the_ring(
     assert set(fleet.services) == {entry[7] for entry in entries} - set(refused)
 
 
-@pytest.mark.req("REC-11", "REC-8")
 def test_who_depends_on_a_ring_is_in_none_and_stands() -> None:
     fleet = read("{name: web, depends_on: [a]}", "{name: a, depends_on: [b]}", "{name: b, depends_on: [a]}")
     assert list(fleet.services) == ["web"]
     assert fleet.rejected == ("a", "b")
 
 
-@pytest.mark.req("REC-11", "REC-8")
 def test_a_name_stands_once_and_a_list_has_an_end() -> None:
     assert "'db' appears twice" in told(read("{name: web, depends_on: [db, db]}", "{name: db}"))[0]
     many = ", ".join(f"s{number}" for number in range(DEPENDENCIES_MAX + 1))
     assert f"at most {DEPENDENCIES_MAX}" in told(read(f"{{name: web, depends_on: [{many}]}}"))[0]
 
 
-@pytest.mark.req("REC-11")
 def test_an_override_cannot_name_dependencies() -> None:
     layer = parse("version: 1\nservices:\n  - {name: web, depends_on: [db]}\n", "desired-state.yml")
     fleet = read_fleet(
@@ -95,7 +89,6 @@ def test_an_override_cannot_name_dependencies() -> None:
 NAMES = "abcdef"
 
 
-@pytest.mark.req("REC-11")
 @given(st.dictionaries(st.sampled_from(NAMES), st.lists(st.sampled_from(NAMES), unique=True), min_size=1))
 def test_exactly_those_that_reach_themselves_are_refused(needs: dict[str, list[str]]) -> None:
     def reached(name: str) -> set[str]:
@@ -117,7 +110,6 @@ def test_exactly_those_that_reach_themselves_are_refused(needs: dict[str, list[s
         assert all(after in needs[before] for before, after in pairwise(way))
 
 
-@pytest.mark.req("REC-11")
 def test_a_very_long_chain_is_no_ring_and_needs_no_recursion() -> None:
     needs = {f"s{number}": [f"s{number + 1}"] for number in range(20_000)}
     assert refuse_cycles(needs) == {}
@@ -143,7 +135,6 @@ def held(
 UP, DOWN, STARTING = InstanceStatus.UP, InstanceStatus.DOWN, InstanceStatus.STARTING
 
 
-@pytest.mark.req("REC-11")
 @pytest.mark.parametrize(
     ("db", "why"),
     [
@@ -164,7 +155,6 @@ def test_it_waits_for_what_is_known_to_be_down_and_not_for_what_nobody_sees(
     assert (found is None) if why is None else (found is not None and "depends on db" in found and why in found)
 
 
-@pytest.mark.req("REC-11")
 @pytest.mark.parametrize(
     ("kind", "direction", "waits"),
     [
@@ -181,7 +171,6 @@ def test_stopping_and_going_back_never_wait(kind: str, direction: str, waits: bo
     assert (held(seen(DOWN, DOWN), kind=kind, direction=direction) is not None) is waits
 
 
-@pytest.mark.req("REC-11")
 def test_a_dependency_that_is_declared_stopped_or_rejected_is_named() -> None:
     stopped = a_service("db", replicas=2, desired=DesiredState.STOPPED, source="fleet.yml:3")
     assert "declared stopped (fleet.yml:3)" in str(held(seen(), service=stopped))
@@ -190,12 +179,10 @@ def test_a_dependency_that_is_declared_stopped_or_rejected_is_named() -> None:
     assert "rejected" in found
 
 
-@pytest.mark.req("REC-11")
 def test_zero_replicas_on_purpose_hold_nobody_up() -> None:
     assert held(an_observation(DB, at=5, instances=[]), service=a_service("db", replicas=0)) is None
 
 
-@pytest.mark.req("REC-11")
 @pytest.mark.parametrize("kind", [Kind.RESTART, Kind.STOP, Kind.START, Kind.SCALE])
 def test_what_is_under_repair_is_waited_for(kind: str) -> None:
     record = OutboxRecord(

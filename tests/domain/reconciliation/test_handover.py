@@ -6,7 +6,6 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.reconciliation.handover import check_handover
 
-pytestmark = pytest.mark.req("K8S-9")
 HPA, KEDA = {"external_hpa": "HorizontalPodAutoscaler shop/web"}, {"external_keda": "ScaledObject shop/web"}
 
 

@@ -8,7 +8,6 @@ from fleetwarden.domain.reconciliation.overrides import ForeignChange, ForeignFi
 from fleetwarden.domain.reconciliation.planner import converge
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.parametrize(("status", "kind"), [(ForeignState.HELD, None), (ForeignState.ADOPTED, Kind.STOP)])
 def test_a_manual_stop_is_enforced_only_once_adopted(status, kind):
     fields = {"before": "running", "after": "stopped", "writer": "", "at": 0, "hold_until": None, "pauses": False}

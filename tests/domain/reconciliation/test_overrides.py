@@ -51,7 +51,6 @@ def seen(replicas=2, **fields):
     return an_observation(a_service("web", replicas=replicas), at=100, **fields)
 
 
-@pytest.mark.req("AUT-12")
 def test_an_override_changes_what_it_names_and_nothing_else():
     counted = layered(WEB, override(replicas=4), ())
     assert (counted.replicas, counted.desired, counted.version) == (4, DesiredState.RUNNING, "1")
@@ -61,7 +60,6 @@ def test_an_override_changes_what_it_names_and_nothing_else():
     assert layered(WEB, None, ()) is WEB
 
 
-@pytest.mark.req("AUT-12")
 def test_what_an_override_needs_is_asked_for_in_the_name_of_whoever_set_it():
     need = converge(layered(WEB, override(replicas=4), ()), seen())
     assert isinstance(need, PlannedAction)
@@ -75,7 +73,6 @@ def test_what_an_override_needs_is_asked_for_in_the_name_of_whoever_set_it():
     assert (repair.kind, repair.by) == (Kind.RESTART, "")
 
 
-@pytest.mark.req("AUT-11")
 def test_only_an_override_sets_the_count_of_a_service_with_a_scaling_block():
     scaled = a_service("web", replicas=2, scaling=ScalingBlock(line=3))
     for entry, look in ((scaled, seen(5)), (layered(scaled, None, [change()]), seen(7))):
@@ -87,7 +84,6 @@ def test_only_an_override_sets_the_count_of_a_service_with_a_scaling_block():
     assert need.params == {"replicas": 4}
 
 
-@pytest.mark.req("REC-9", "AUT-11")
 def test_a_change_after_an_override_is_held_though_the_service_follows_load():
     scaled = a_service("web", replicas=2, scaling=ScalingBlock(line=3))
     held = layered(scaled, override(replicas=4), [change()])
@@ -101,7 +97,6 @@ def test_a_change_after_an_override_is_held_though_the_service_follows_load():
     assert asked_for(layered(scaled, override(replicas=5), ()), change())
 
 
-@pytest.mark.req("REC-9")
 def test_a_held_change_is_what_is_asked_for_and_names_its_release():
     held = layered(WEB, override(replicas=3), [change()])
     rest = converge(held, seen(5, version="1"))
@@ -112,7 +107,6 @@ def test_a_held_change_is_what_is_asked_for_and_names_its_release():
     assert still_needed(a_request(held, kind=Kind.SCALE, params={"replicas": 2}), held, seen(5, version="1"))
 
 
-@pytest.mark.req("REC-9")
 def test_a_paused_service_needs_nothing_whatever_is_seen():
     paused = layered(WEB, None, [change(pauses=True, hold_until=None)])
     for look in (None, seen(5), seen(5, status=ServiceStatus.DOWN), seen(1)):
@@ -121,7 +115,6 @@ def test_a_paused_service_needs_nothing_whatever_is_seen():
         assert rest.code == "foreign_paused"
 
 
-@pytest.mark.req("REC-9")
 def test_an_adopted_change_is_asked_for_without_being_held():
     kept = layered(WEB, None, [change(status=ForeignState.ADOPTED, hold_until=None, ended_by="ada")])
     assert (kept.replicas, kept.held, kept.paused) == (5, "", "")
@@ -130,7 +123,6 @@ def test_an_adopted_change_is_asked_for_without_being_held():
     assert (need.params, need.by) == ({"replicas": 5}, "ada")
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.parametrize(
     ("fields", "found"),
     [
@@ -151,13 +143,11 @@ def test_what_is_not_as_we_left_it_is_a_change_and_what_cannot_be_told_is_none(f
     assert [(change.field.value, change.before, change.after) for change in changes_since(left, look)] == found
 
 
-@pytest.mark.req("REC-9")
 def test_a_look_that_began_before_our_action_ended_says_nothing():
     left = Baseline(service="web", replicas=2, stopped=False, at=100)
     assert changes_since(left, seen(5)) == ()
 
 
-@pytest.mark.req("REC-9")
 def test_what_an_action_left_is_known_as_far_as_it_says():
     before = Baseline(service="web", replicas=2, version="1", stopped=False, at=1)
     scaled = left_by(before, "web", Kind.SCALE, {"replicas": 7}, 9)
@@ -168,7 +158,6 @@ def test_what_an_action_left_is_known_as_far_as_it_says():
     assert left_by(None, "web", Kind.DEPLOY, {"version": "2"}, 9).version is None
 
 
-@pytest.mark.req("REC-9")
 def test_a_baseline_keeps_what_a_look_does_not_tell():
     before = Baseline(service="web", replicas=2, version="1", stopped=False, at=1)
     stopped = baseline_of(WEB, seen(0, presence=Presence.STOPPED_BY_OTHER), before)
@@ -177,7 +166,6 @@ def test_a_baseline_keeps_what_a_look_does_not_tell():
     assert baseline_of(WEB, seen(4), None).replicas == 4
 
 
-@pytest.mark.req("REC-9")
 @pytest.mark.parametrize(
     ("field", "after", "asked"),
     [

@@ -61,7 +61,6 @@ def look(at: int, *instances: ObservedInstance, **changes: object) -> ObservedSe
     return msgspec.structs.replace(base, **changes)
 
 
-@pytest.mark.req("PRO-6", "AUT-10")
 def test_the_key_on_the_instance_proves_a_restart_as_soon_as_it_is_newer_than_the_call() -> None:
     restart = record(Kind.RESTART, replica=1)
     found = look(CALLED + 1, instance(0, "old"), instance(1, KEY))
@@ -69,7 +68,6 @@ def test_the_key_on_the_instance_proves_a_restart_as_soon_as_it_is_newer_than_th
     assert judge(restart, msgspec.structs.replace(found, observed_at=CALLED - 1)).done is None
 
 
-@pytest.mark.req("PRO-6")
 def test_absence_proves_nothing_before_the_horizon_and_failure_after_it() -> None:
     restart = record(Kind.RESTART, replica=1)
     assert judge(restart, look(HORIZON, instance(0, "old"), instance(1, "old"))).done is None
@@ -77,14 +75,12 @@ def test_absence_proves_nothing_before_the_horizon_and_failure_after_it() -> Non
     assert (late.done, late.code) == (False, "not_done")
 
 
-@pytest.mark.req("AUT-10")
 def test_a_slot_that_was_planned_and_never_ran_is_no_proof() -> None:
     restart = record(Kind.RESTART, replica=1)
     planned = look(HORIZON + 1, instance(0, "old"), instance(1, KEY, ran=False))
     assert judge(restart, planned).done is False
 
 
-@pytest.mark.req("AUT-10")
 def test_half_a_start_is_named_partial_and_not_claimed_as_done() -> None:
     start = record(Kind.START, before={"existing": 0, "total": 0}, replicas=2)
     half = judge(start, look(HORIZON + 1, instance(0, KEY)))
@@ -92,7 +88,6 @@ def test_half_a_start_is_named_partial_and_not_claimed_as_done() -> None:
     assert judge(start, look(CALLED + 1, instance(0, KEY), instance(1, KEY))).done is True
 
 
-@pytest.mark.req("AUT-10")
 def test_a_scale_down_is_proved_by_a_count_that_was_not_so_before() -> None:
     down = record(Kind.SCALE, before={"existing": 3, "total": 3}, replicas=1)
     assert judge(down, look(CALLED + 1, instance(0, "old"))).done is True
@@ -100,7 +95,6 @@ def test_a_scale_down_is_proved_by_a_count_that_was_not_so_before() -> None:
     assert judge(same, look(HORIZON + 1, instance(0, "old"))).done is False
 
 
-@pytest.mark.req("AUT-10")
 def test_a_stop_is_proved_by_its_key_or_by_instances_that_are_gone() -> None:
     stop = record(Kind.STOP, before={"existing": 2, "total": 2})
     marked = look(CALLED + 1, presence=Presence.STOPPED_BY_US, stop_key=KEY)
@@ -108,7 +102,6 @@ def test_a_stop_is_proved_by_its_key_or_by_instances_that_are_gone() -> None:
     assert judge(stop, look(HORIZON + 1, instance(0, "old"), instance(1, "old"))).done is False
 
 
-@pytest.mark.req("AUT-10")
 def test_what_died_by_itself_was_not_stopped() -> None:
     stop = record(Kind.STOP, before={"existing": 2, "total": 2})
     dead = look(HORIZON + 1, instance(0, "older"), instance(1, "older"), existing=0)
@@ -121,7 +114,6 @@ def test_what_died_by_itself_was_not_stopped() -> None:
     assert judge(stop, other).done is False
 
 
-@pytest.mark.req("PRO-6")
 def test_a_start_adds_to_what_lives_already() -> None:
     lived = {"id": "0", "status": "up", "identity": instance(0, "older").identity}
     start = record(Kind.START, before={"existing": 1, "total": 1, "instances": [lived]}, replicas=2)
@@ -130,21 +122,18 @@ def test_a_start_adds_to_what_lives_already() -> None:
     assert judge(start, look(HORIZON + 1, instance(0, KEY))).code == "partial"
 
 
-@pytest.mark.req("AUT-10")
 def test_a_start_that_may_have_left_a_dead_slot_out_is_left_to_a_person() -> None:
     died = {"id": "1", "status": "down", "identity": instance(1, "older").identity}
     start = record(Kind.START, before={"existing": 1, "total": 2, "instances": [died]}, replicas=2)
     assert judge(start, look(HORIZON + 1, instance(0, KEY), instance(1, "older"))).done is None
 
 
-@pytest.mark.req("PRO-8")
 def test_without_a_lateness_bound_only_a_person_settles_negatives() -> None:
     restart = msgspec.structs.replace(record(Kind.RESTART, replica=1), negatives_by_person=True)
     assert judge(restart, look(HORIZON * 9, instance(1, "old"))).done is None
     assert judge(restart, look(HORIZON * 9, instance(1, KEY))).done is True
 
 
-@pytest.mark.req("AUT-10")
 def test_without_keys_an_identity_that_was_not_there_before_is_the_evidence() -> None:
     blank = ObservedInstance(id="0", status=InstanceStatus.UP, identity="new")
     assert judge(record(Kind.RESTART), look(HORIZON + 1, blank)).done is None
@@ -155,7 +144,6 @@ def test_without_keys_an_identity_that_was_not_there_before_is_the_evidence() ->
     assert judge(known, look(HORIZON + 1, same)).done is False
 
 
-@pytest.mark.req("AUT-10")
 def test_a_list_of_what_ran_before_that_was_cut_proves_nothing() -> None:
     before = {"existing": 2, "total": 2, "instances": [{"id": "0", "identity": "old"}]}
     cut = record(Kind.RESTART, before=before)
@@ -163,7 +151,6 @@ def test_a_list_of_what_ran_before_that_was_cut_proves_nothing() -> None:
     assert judge(cut, look(HORIZON + 1, other)).done is None
 
 
-@pytest.mark.req("AUT-8")
 def test_an_interrupted_dry_run_ends_without_looking() -> None:
     assert judge(record(Kind.RESTART, dry_run=True), None).done is False
 
@@ -175,7 +162,6 @@ def running(slot: int, version: str, key: str = "", *, ran: bool = True) -> Obse
 BEFORE = {"total": 2, "instances": [{"id": "0", "version": "1.0"}, {"id": "1", "version": "1.0"}]}
 
 
-@pytest.mark.req("PRO-6", "REC-3")
 @pytest.mark.parametrize("kind", [Kind.DEPLOY, Kind.ROLLBACK])
 @pytest.mark.parametrize(
     ("seen", "done", "code"),
@@ -196,7 +182,6 @@ def test_a_rollout_is_judged_by_the_versions_that_run(
     assert (found.done, found.code) == (done, code)
 
 
-@pytest.mark.req("PRO-6", "REC-3")
 def test_a_version_that_ran_before_proves_no_rollout() -> None:
     before = {"total": 1, "instances": [{"id": "0", "version": "1.1"}]}
     found = judge(record(Kind.DEPLOY, before=before, version="1.1"), look(HORIZON + 1, running(0, "1.1", "earlier")))
@@ -205,7 +190,6 @@ def test_a_version_that_ran_before_proves_no_rollout() -> None:
     assert early.done is None
 
 
-@pytest.mark.req("PRO-6")
 @pytest.mark.parametrize(("alive", "ends"), [(0, (False, "partial")), (1, (True, ""))])
 def test_a_rollout_is_not_done_while_a_replica_that_was_dead_is_not_replaced(
     alive: int, ends: tuple[bool, str]

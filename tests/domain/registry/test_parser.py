@@ -60,14 +60,12 @@ def refused(entry: str, override: str | None = None) -> str:
 
 
 # ------------------------------------------------------------------------------------------------ what is declared
-@pytest.mark.req("REC-2")
 def test_only_a_name_is_needed_and_means_running_with_one_replica() -> None:
     web = one("name: web")
     assert (web.desired, web.replicas, web.wanted, web.mode) == (DesiredState.RUNNING, 1, 1, Mode.LIVE)
     assert (web.substrate, web.scaling, web.version, web.source) == ("", None, "", "fleet.yml:3")
 
 
-@pytest.mark.req("REC-2")
 def test_a_registry_without_a_version_is_read_as_version_1_and_says_so() -> None:
     found = fleet("services:\n- {name: a}\n- {name: b, replicas: 2}\n")
     assert {name: (s.desired.value, s.replicas, s.scaling) for name, s in found.services.items()} == {
@@ -78,7 +76,6 @@ def test_a_registry_without_a_version_is_read_as_version_1_and_says_so() -> None
     assert found.error == ""
 
 
-@pytest.mark.req("REC-8")
 def test_zero_replicas_means_zero_in_the_registry_and_in_the_override() -> None:
     assert one("{name: a, replicas: 0}").replicas == 0
     assert one("{name: a, replicas: 4}", "version: 1\nservices: [{name: a, replicas: 0}]").replicas == 0
@@ -139,7 +136,6 @@ def test_a_group_gives_its_mode_and_a_service_may_have_its_own() -> None:
 
 
 # ------------------------------------------------------------------------------------------------ the override layer
-@pytest.mark.req("REC-2")
 def test_the_override_layer_sets_count_state_and_version_of_single_services() -> None:
     override = 'version: 1\nservices:\n- {name: a, replicas: 3, version: "2.0"}\n- {name: b, desired: stopped}\n'
     found = services('  - {name: a, version: "1.0"}\n  - {name: b, replicas: 2}\n  - {name: c}', override)
@@ -150,7 +146,6 @@ def test_the_override_layer_sets_count_state_and_version_of_single_services() ->
     assert (c.replicas, c.source) == (1, "fleet.yml:5")
 
 
-@pytest.mark.req("REC-2")
 def test_an_override_of_an_unknown_service_is_a_finding_of_its_own() -> None:
     found = services("  - name: web", "version: 1\nservices: [{name: wbe, replicas: 2}]")
     assert found.problems == (
@@ -160,7 +155,6 @@ def test_an_override_of_an_unknown_service_is_a_finding_of_its_own() -> None:
     assert found.rejected == ()
 
 
-@pytest.mark.req("REC-2", "REC-8")
 @pytest.mark.parametrize(
     ("override", "reason"),
     [
@@ -191,7 +185,6 @@ def test_an_overridden_value_has_to_be_valid_too() -> None:
     )
 
 
-@pytest.mark.req("REC-8")
 def test_doubled_override_entries_reject_their_service() -> None:
     found = services("  - name: web", "version: 1\nservices:\n- {name: web, replicas: 2}\n- {name: web, replicas: 3}\n")
     assert found.rejected == ("web",)
@@ -205,7 +198,6 @@ def test_an_override_is_no_reason_to_keep_an_entry_that_is_rejected() -> None:
 
 
 # ------------------------------------------------------------------------------------------------ refused entries
-@pytest.mark.req("REC-8")
 @pytest.mark.parametrize(
     ("entry", "reason"),
     [
@@ -270,7 +262,6 @@ def test_a_bad_value_rejects_its_entry_with_the_reason(entry: str, reason: str) 
     assert refused(entry).startswith(reason)
 
 
-@pytest.mark.req("ACT-3")
 def test_versions_are_listed_with_their_own_commands() -> None:
     block = "{command: [x], port: 80, versions: {'1': {}, '2': {command: [y, '{port}'], irreversible: true}}}"
     spec = process(block, "version: '2',").process
@@ -282,7 +273,6 @@ def test_versions_are_listed_with_their_own_commands() -> None:
     assert process("{versions: {'1': {command: [x]}}}", "version: '1',").process is not None
 
 
-@pytest.mark.req("ACT-3")
 def test_a_version_that_is_not_listed_is_a_finding_of_the_layer_that_names_it() -> None:
     block = "{command: [x], versions: {'1.0': {}, '1.1': {}}}"
     reason = "version: \"1.2\" is not one of the listed versions 1.0, 1.1 (did you mean '1.1'?)"
@@ -294,7 +284,6 @@ def test_a_version_that_is_not_listed_is_a_finding_of_the_layer_that_names_it() 
     assert newer.services["web"].version == "1.1"
 
 
-@pytest.mark.req("REC-8")
 @pytest.mark.parametrize(
     ("block", "reason"),
     [
@@ -383,7 +372,6 @@ def test_a_version_from_the_override_fills_the_placeholder() -> None:
     assert one(entry, 'version: 1\nservices: [{name: web, version: "2"}]').version == "2"
 
 
-@pytest.mark.req("REC-8")
 def test_every_problem_of_every_entry_is_named_at_its_line_and_good_entries_stand() -> None:
     found = services(
         "  - name: good\n"
@@ -410,7 +398,6 @@ def test_every_problem_of_every_entry_is_named_at_its_line_and_good_entries_stan
         assert problem.reason.startswith(reason)
 
 
-@pytest.mark.req("REC-8")
 def test_of_two_entries_with_one_name_neither_is_used_and_both_lines_are_named() -> None:
     found = services("  - {name: a, replicas: 2}\n  - name: b\n  - {name: a, replicas: 3}\n")
     assert list(found.services) == ["b"]
@@ -491,7 +478,6 @@ def test_the_services_that_stand_never_share_a_port(wanted: list[tuple[int, int]
 BLOCK = "{max: 6, signal: cpu, target: 50}"
 
 
-@pytest.mark.req("ASC-2", "AUT-11")
 def test_a_scaling_block_is_kept_as_it_was_written_and_typed() -> None:
     found = services(f"  - name: web\n    scaling: {BLOCK}\n")
     scaling = found.services["web"].scaling
@@ -509,7 +495,6 @@ def test_ports_of_all_replicas_that_a_block_allows_belong_to_its_service() -> No
     assert "ports 9000 to 9002" in found.problems[0].reason
 
 
-@pytest.mark.req("AUT-19", "ASC-2")
 @pytest.mark.parametrize(
     "block", ["{max: 3, signal: cpu, target: 0}", "text", "{max: 3, signal: cpu, target: 5, mni: 1}"]
 )
@@ -526,7 +511,6 @@ def test_an_invalid_block_leaves_its_service_static_and_is_named(block: str) -> 
     )
 
 
-@pytest.mark.req("AUT-1")
 def test_an_external_writer_of_a_local_process_is_an_invalid_block() -> None:
     web = one(f"{{name: web, process: {{command: [x]}}, scaling: {BLOCK[:-1]}, controller_mode: hpa}}}}")
     assert web.scaling is None
@@ -534,7 +518,6 @@ def test_an_external_writer_of_a_local_process_is_an_invalid_block() -> None:
     assert (web.scaling_error.field, web.scaling_error.line) == ("controller_mode", 3)
 
 
-@pytest.mark.req("ASC-2")
 def test_the_override_switches_a_block_off_or_brings_its_own() -> None:
     entry = f"{{name: web, scaling: {BLOCK}}}"
     assert one(entry, "version: 1\nservices: [{name: web, scaling: null}]").scaling is None
@@ -543,7 +526,6 @@ def test_the_override_switches_a_block_off_or_brings_its_own() -> None:
     assert brought.raw["max"] == 9
 
 
-@pytest.mark.req("ASC-20")
 def test_an_invalid_block_of_the_override_never_reveals_the_registrys() -> None:
     web = one(f"{{name: web, scaling: {BLOCK}}}", "version: 1\nservices: [{name: web, scaling: {max: 9}}]")
     assert web.scaling is None
@@ -551,7 +533,6 @@ def test_an_invalid_block_of_the_override_never_reveals_the_registrys() -> None:
     assert web.scaling_error.file == "desired-state.yml"
 
 
-@pytest.mark.req("AUT-25")
 def test_a_block_that_becomes_invalid_on_reload_still_holds_the_count() -> None:
     first = services(f"  - {{name: web, scaling: {BLOCK}}}")
     entry = "version: 1\nservices: [{name: web, scaling: {max: 0}}]"
@@ -565,7 +546,6 @@ def test_a_block_that_becomes_invalid_on_reload_still_holds_the_count() -> None:
 
 
 # ------------------------------------------------------------------------------------------------ a wrong top level
-@pytest.mark.req("REC-2", "REC-8")
 @pytest.mark.parametrize(
     ("text", "line", "reason"),
     [
@@ -596,7 +576,6 @@ def test_a_wrong_top_level_is_an_error_and_never_a_smaller_fleet(text: str, line
     assert str(found.problems[0]) in found.error
 
 
-@pytest.mark.req("REC-2")
 @pytest.mark.parametrize(
     "override", ["", "services: {}", "version: 3\nservices: []", "version: 1\ngroups: {}\nservices: []"]
 )
@@ -661,7 +640,6 @@ def test_whatever_stands_in_the_files_the_answer_is_a_fleet_with_every_mistake_n
             assert service.process is None or service.process.command
 
 
-@pytest.mark.req("POL-15")
 def test_a_group_says_how_many_of_its_services_must_stay_healthy() -> None:
     found = fleet("version: 1\ngroups: {web: {min_healthy: 2}, db: {}}\nservices:\n- {name: a, group: web}\n")
     assert found.problems == ()

@@ -9,7 +9,6 @@ from fleetwarden.domain.rollouts.rollback import verified_before
 ADOPTED = Service(name="web").with_spec(DockerSpec(container="web"))
 
 
-@pytest.mark.req("DWH-5")
 @pytest.mark.parametrize(
     ("service", "running", "quarantined", "target"),
     [(ADOPTED, "ab", "", "a"), (ADOPTED, "a", "", ""), (ADOPTED, "b", "a", ""), (Service(name="web"), "b", "", "")],

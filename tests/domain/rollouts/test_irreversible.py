@@ -21,18 +21,15 @@ def why(kind: Kind, *, ran: str, declared: str = "c", **fields: Any) -> str:
     return irreversible(a_request(web, kind=kind, evidence=Evidence(facts={"version": ran}), **fields), web)
 
 
-@pytest.mark.req("POL-16")
 @pytest.mark.parametrize("kind", [Kind.START, Kind.RESTART, Kind.SCALE])
 def test_what_would_start_it_because_the_earlier_version_is_not_listed_cannot_be_undone(kind: Kind) -> None:
     assert "version a is no longer listed" in why(kind, ran="a")
     assert [why(kind, ran=entry) for entry in ("", "b", "c")] == ["", "", ""]
 
 
-@pytest.mark.req("POL-16")
 def test_what_starts_nothing_asks_nobody() -> None:
     assert why(Kind.STOP, ran="a") == why(Kind.SCALE, ran="a", direction="down") == ""
 
 
-@pytest.mark.req("POL-16")
 def test_a_rollback_leaves_what_runs_whatever_is_declared_by_now() -> None:
     assert "version c, which it would leave" in why(Kind.ROLLBACK, ran="c", declared="b", params={"version": "b"})

@@ -45,14 +45,12 @@ def before(leaving: Sequence[str], verdicts: Sequence[DeployWatch], **known: Any
     return verified_before(WEB, leaving=leaving, verdicts=verdicts, **known)
 
 
-@pytest.mark.req("DWH-3", "DWH-5")
 def test_the_newest_that_was_verified_is_taken() -> None:
     assert before(["3"], [a_watch(3, "3"), a_watch(2, "2"), a_watch(1, "1")]) == Target(
         version="2", reason="version 2 passed watch V-2"
     )
 
 
-@pytest.mark.req("DWH-5")
 @pytest.mark.parametrize(
     ("verdict", "known", "why"),
     [
@@ -72,19 +70,16 @@ def test_one_that_is_unfit_is_passed_over_and_told(verdict: DeployWatch, known: 
     assert before(["3"], [verdict, a_watch(1, "1")], **known).version == "1"
 
 
-@pytest.mark.req("DWH-5")
 def test_an_older_verdict_never_makes_good_for_a_newer_one() -> None:
     assert before(["3"], [a_watch(2, "2", WatchStatus.FAILED), a_watch(1, "2")]).version == ""
 
 
-@pytest.mark.req("DWH-5", "POL-16")
 def test_nothing_leads_back_from_what_cannot_be_undone() -> None:
     assert before(["9"], [a_watch(1, "1")]) == Target(
         version="", reason="version 9, which it would leave, is marked irreversible"
     )
 
 
-@pytest.mark.req("DWH-5")
 def test_a_rollback_that_failed_is_not_rolled_back_and_a_deploy_is() -> None:
     known: dict[str, Any] = {"running": ["3"], "verdicts": [a_watch(1, "1")], "quarantined": (), "complete": {}}
     failed = a_watch(5, "3", WatchStatus.FAILED)
@@ -95,7 +90,6 @@ def test_a_rollback_that_failed_is_not_rolled_back_and_a_deploy_is() -> None:
     )
 
 
-@pytest.mark.req("DWH-5")
 @pytest.mark.parametrize(
     ("last", "running", "version"),
     [

@@ -41,7 +41,6 @@ def code(sample: SentSample) -> Rejection | None:
     return None if verdict is None else verdict[0]
 
 
-@pytest.mark.req("SIG-4", "SIG-5")
 @pytest.mark.parametrize(
     ("over", "expected"),
     [
@@ -77,7 +76,6 @@ def test_each_wrong_sample_has_its_own_code(over: dict[str, Any], expected: Reje
     assert code(sent(**over)) is expected
 
 
-@pytest.mark.req("SIG-1", "SIG-4")
 @pytest.mark.parametrize(
     "over",
     [
@@ -122,7 +120,6 @@ def keys(tmp_path: Path) -> Keys:
     return Keys(tmp_path)
 
 
-@pytest.mark.req("SIG-6")
 def test_what_is_signed_is_the_documented_form() -> None:
     """A sender in another language has the page only."""
     page = Path(__file__).parents[3].joinpath("docs/reference/signals-yml.md").read_text(encoding="utf-8")
@@ -132,7 +129,6 @@ def test_what_is_signed_is_the_documented_form() -> None:
     assert set(json.loads(example)) == set(SentSample.__struct_fields__) - {"attestation"}
 
 
-@pytest.mark.req("SIG-6")
 def test_either_key_of_a_source_may_sign_and_nothing_may_be_changed_on_the_way(keys: Keys) -> None:
     for signed in (keys.by_hmac(sent(sequence=1)), keys.by_ed25519(sent(sequence=1))):
         assert keys.authenticator.problem(signed) is None
@@ -151,7 +147,6 @@ def test_either_key_of_a_source_may_sign_and_nothing_may_be_changed_on_the_way(k
             assert "does not match" in problem
 
 
-@pytest.mark.req("SIG-4", "SIG-6")
 def test_an_unsigned_sample_an_unknown_key_and_anothers_key_are_refused(keys: Keys) -> None:
     for source in ("shop-1", "free"):  # a name without keys is no way around those that have some
         assert "not signed" in str(keys.authenticator.problem(sent(source=source)))
@@ -161,7 +156,6 @@ def test_an_unsigned_sample_an_unknown_key_and_anothers_key_are_refused(keys: Ke
     assert keys.authenticator.problem(sent()) is None
 
 
-@pytest.mark.req("SIG-6")
 def test_a_key_goes_out_of_use_and_comes_into_use_without_a_restart(keys: Keys) -> None:
     signed = keys.by_hmac(sent())
     (keys.folder / "k1.key").write_bytes(b"another secret")
@@ -172,7 +166,6 @@ def test_a_key_goes_out_of_use_and_comes_into_use_without_a_restart(keys: Keys) 
     assert "no key 'k1'" in str(keys.authenticator.problem(keys.by_hmac(sent())))
 
 
-@pytest.mark.req("SIG-6", "SEC-1")
 @pytest.mark.parametrize("content", [None, b"", b" \n"])
 def test_a_key_file_that_is_gone_or_empty_vouches_for_nobody_and_shows_nothing(
     keys: Keys, content: bytes | None
@@ -191,7 +184,6 @@ def test_a_key_file_that_is_gone_or_empty_vouches_for_nobody_and_shows_nothing(
     assert signed.attestation.signature not in problem
 
 
-@pytest.mark.req("SIG-6")
 @pytest.mark.parametrize("signature", ["", "é", "\udc80", "AAAA", "x" * 10_000])
 @pytest.mark.parametrize("key_id", ["k1", "k2"])
 def test_a_signature_that_is_none_is_refused_in_words(keys: Keys, key_id: str, signature: str) -> None:

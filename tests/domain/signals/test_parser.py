@@ -29,7 +29,6 @@ def read(text: str, *, default_url: str = "") -> SignalsDocument:
     return read_signals_file(parse(text, "signals.yml"), default_url=default_url)
 
 
-@pytest.mark.req("SIG-1", "SIG-6")
 def test_what_is_declared_is_in_force() -> None:
     document = read(GOOD)
     assert document.sources["main"].url == "http://127.0.0.1:9090"
@@ -45,7 +44,6 @@ def test_what_is_declared_is_in_force() -> None:
     assert [key.id for key in document.keys["shop-1"]] == ["k1", "k2"]
 
 
-@pytest.mark.req("SIG-1")
 def test_a_signal_answers_for_its_services_only() -> None:
     document = read(GOOD)
     assert document.definition("api", "sent") is None
@@ -54,7 +52,6 @@ def test_a_signal_answers_for_its_services_only() -> None:
     assert document.definition("api", "nothing") is None
 
 
-@pytest.mark.req("SIG-1")
 def test_the_prometheus_of_the_settings_is_the_source_where_none_is_named() -> None:
     text = "signals:\n  a: {kind: cpu, query: up, by: service, aggregation: fleet_total, unit: x}\n"
     assert read(text, default_url="http://127.0.0.1:9").definitions["a"].source == "prometheus"
@@ -62,7 +59,6 @@ def test_the_prometheus_of_the_settings_is_the_source_where_none_is_named() -> N
         read(text)
 
 
-@pytest.mark.req("SIG-1", "SIG-4", "SEC-1")
 @pytest.mark.parametrize(
     ("old", "new", "line", "said"),
     [
@@ -104,7 +100,6 @@ def test_a_wrong_file_is_refused_with_its_line(old: str, new: str, line: int, sa
     assert any(said in problem and f"signals.yml:{line}" in problem for problem in problems), problems
 
 
-@pytest.mark.req("SIG-1")
 def test_a_file_that_cannot_be_used_leaves_the_last_good_one_in_force(tmp_path: Path) -> None:
     path = tmp_path / "signals.yml"
     file = SignalsFile(tmp_path)
@@ -131,7 +126,6 @@ def test_a_file_that_cannot_be_used_leaves_the_last_good_one_in_force(tmp_path: 
     assert (file.current(), file.problems) == (SignalsDocument(), ())
 
 
-@pytest.mark.req("SIG-2", "SIG-9")
 def test_a_deployment_tightens_caps() -> None:
     assert read(GOOD).caps == GLOBAL_CAPS
     assert (GLOBAL_CAPS.timeout_s, GLOBAL_CAPS.window_s) == (10.0, 86_400.0)
@@ -141,7 +135,6 @@ def test_a_deployment_tightens_caps() -> None:
     assert read(GOOD + "caps: {page_size: 1000}\n").caps == GLOBAL_CAPS
 
 
-@pytest.mark.req("SIG-2", "SIG-9")
 @pytest.mark.parametrize(
     ("caps", "said"),
     [
@@ -167,14 +160,12 @@ def test_a_looser_or_wrong_cap_is_refused_with_its_line(caps: str, said: str) ->
     assert said in problem.reason
 
 
-@pytest.mark.req("SIG-4")
 def test_what_looks_like_a_credential_is_found_in_a_time_that_grows_with_the_text() -> None:
     """A thousand times the text, and no more than a thousand times the steps: a backtracking search would never end."""
     assert credential_problem("://" + ":" * 200_000) is None
     assert credential_problem("http://bot:hunter2@host/x") is not None
 
 
-@pytest.mark.req("ASC-14", "SEC-1")
 @pytest.mark.parametrize("url", ["http://u:hunter2@127.0.0.1:1", "http://127.0.0.1:1/?token=hunter2"])
 def test_a_backtest_takes_no_address_with_a_secret_and_does_not_repeat_it(url: str, tmp_path: Path) -> None:
     with pytest.raises(Misconfigured) as raised:

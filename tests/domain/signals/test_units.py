@@ -72,7 +72,6 @@ class World:
         return "none" if columns.fault[0] else "thin" if columns.no_down[0] else "good"
 
 
-@pytest.mark.req("ORC-2")
 @pytest.mark.parametrize(
     ("unit", "target", "wrong"),
     [
@@ -102,7 +101,6 @@ def test_a_target_that_does_not_go_with_its_unit_is_named_and_its_samples_move_n
         assert World(target, unit).told(target) == "none"
 
 
-@pytest.mark.req("ORC-2", "SGP-1")
 def test_a_fraction_beside_a_target_in_percent_shrinks_nothing_until_percent_was_seen() -> None:
     world = World(60, "percent")
     assert [world.told(entry) for entry in (0.9, 0.55, 0.0)] == ["thin", "thin", "good"]
@@ -110,7 +108,6 @@ def test_a_fraction_beside_a_target_in_percent_shrinks_nothing_until_percent_was
     assert World(60, "items").told(0.9) == "good"
 
 
-@pytest.mark.req("ORC-2", "SGP-1")
 @pytest.mark.parametrize(
     ("unit", "value", "told"), [("fraction", 55, "none"), ("ratio", 55, "none"), ("ratio", 2, "good")]
 )
@@ -118,7 +115,6 @@ def test_percent_beside_a_target_as_a_fraction_is_no_sample(unit: str, value: fl
     assert World(0.6, unit).told(value) == told
 
 
-@pytest.mark.req("SIG-1", "ORC-4")
 def test_a_sample_of_which_its_source_is_not_sure_shrinks_nothing() -> None:
     world = World(10, "items")
     assert [world.told(5, confidence=entry) for entry in (1.0, 0.5, 0.49, 0.0)] == ["good", "good", "thin", "thin"]
@@ -126,7 +122,6 @@ def test_a_sample_of_which_its_source_is_not_sure_shrinks_nothing() -> None:
     assert "confidence 49%" in world.see(5, confidence=0.49).thin[0]
 
 
-@pytest.mark.req("SIG-6")
 def test_sources_whose_attestation_fails_are_named_in_the_warnings_of_status() -> None:
     counts = {("a", "attestation"): 3, ("a", "unattested"): 1, ("b", "stale"): 9, ("c", "unattested"): 1}
     told = ScalingViews(rejections=lambda: counts).warnings(a_fleet(), reconciler_on=True)

@@ -17,7 +17,6 @@ def read(value: Any) -> tuple[WatchBlock | None, list[str]]:
     return found, [problem.reason for problem in findings.problems]
 
 
-@pytest.mark.req("DWH-3", "DWH-8")
 def test_what_is_not_written_is_left_to_the_settings() -> None:
     assert read({}) == (WatchBlock(), [])
     written = {"window_s": 60, "poll_s": 5, "grace_s": 0, "checks": [{"signal": "error_rate", "max": 0.01}]}
@@ -25,7 +24,6 @@ def test_what_is_not_written_is_left_to_the_settings() -> None:
     assert read(written) == (WatchBlock(window_s=60, poll_s=5, grace_s=0, checks=checks), [])
 
 
-@pytest.mark.req("DWH-3", "DWH-8")
 @pytest.mark.parametrize(
     ("value", "told"),
     [
@@ -52,7 +50,6 @@ def test_a_block_with_a_mistake_is_refused_with_its_line(value: Any, told: str) 
     assert any(told in problem for problem in problems), problems
 
 
-@pytest.mark.req("DWH-3")
 @pytest.mark.parametrize(("value", "breaks"), [(0.5, False), (1.0, False), (1.1, True), (0.4, True)])
 def test_a_bound_includes_its_edges(value: float, breaks: bool) -> None:
     assert bool(SignalCheck(signal="a", max=1.0, min=0.5).problem(value)) is breaks

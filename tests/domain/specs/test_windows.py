@@ -42,7 +42,6 @@ def at(text: str, zone: str = "UTC", fold: int = 0) -> int:
     return instant(local)
 
 
-@pytest.mark.req("POL-3")
 def test_the_start_belongs_to_the_window_and_the_end_does_not() -> None:
     night = window("02:00-05:00")
     assert not night.is_open(at("2026-12-02T01:59:59.999999"))
@@ -51,7 +50,6 @@ def test_the_start_belongs_to_the_window_and_the_end_does_not() -> None:
     assert not night.is_open(at("2026-12-02T05:00"))
 
 
-@pytest.mark.req("POL-3")
 def test_a_window_may_cross_midnight() -> None:
     night = window("22:00-04:00")
     assert night.is_open(at("2026-12-02T23:00"))
@@ -60,7 +58,6 @@ def test_a_window_may_cross_midnight() -> None:
     assert not night.is_open(at("2026-12-03T21:59"))
 
 
-@pytest.mark.req("POL-3")
 @pytest.mark.parametrize("hours", ["22:00-24:00", "22:00-00:00"])
 def test_midnight_can_be_written_as_the_end_of_the_day_or_the_beginning_of_the_next(hours: str) -> None:
     late = window(hours)
@@ -68,7 +65,6 @@ def test_midnight_can_be_written_as_the_end_of_the_day_or_the_beginning_of_the_n
     assert not late.is_open(at("2026-12-03T00:00"))
 
 
-@pytest.mark.req("POL-3")
 def test_days_and_exceptions_name_the_day_on_which_the_window_opens() -> None:
     monday_night = window("22:00-04:00", days="mon", excepting=("2026-12-14",))
     assert monday_night.is_open(at("2026-12-08T03:00"))  # Tuesday morning, opened on Monday
@@ -77,7 +73,6 @@ def test_days_and_exceptions_name_the_day_on_which_the_window_opens() -> None:
     assert not monday_night.is_open(at("2026-12-15T03:00"))
 
 
-@pytest.mark.req("POL-3")
 def test_hours_are_those_of_the_zone_also_after_the_clocks_changed() -> None:
     night = window("02:30-03:30", "Europe/Berlin")
     assert night.is_open(at("2026-12-02T01:45"))  # winter: UTC+1
@@ -85,7 +80,6 @@ def test_hours_are_those_of_the_zone_also_after_the_clocks_changed() -> None:
     assert night.is_open(at("2026-07-02T00:45"))
 
 
-@pytest.mark.req("POL-3")
 def test_an_hour_that_daylight_saving_skips_never_opens_and_the_rest_of_the_window_does() -> None:
     assert not any(
         window("02:00-03:00", "Europe/Berlin").is_open(at("2027-03-28T00:00") + minute * MINUTE)
@@ -97,7 +91,6 @@ def test_an_hour_that_daylight_saving_skips_never_opens_and_the_rest_of_the_wind
     assert half.opens_at(before) == at("2027-03-28T01:00")  # the clock jumps from 02:00 to 03:00, into the window
 
 
-@pytest.mark.req("POL-3")
 def test_an_hour_that_daylight_saving_repeats_is_open_both_times() -> None:
     early = window("02:00-02:30", "Europe/Berlin")
     first, second = (at("2027-10-31T02:10", "Europe/Berlin", fold=fold) for fold in (0, 1))
@@ -109,7 +102,6 @@ def test_an_hour_that_daylight_saving_repeats_is_open_both_times() -> None:
     assert early.opens_at(between) == at("2027-10-31T02:00", "Europe/Berlin", fold=1)
 
 
-@pytest.mark.req("POL-3")
 def test_an_open_window_opens_now_and_a_closed_one_says_when() -> None:
     night = window("02:00-05:00", days="mon", excepting=("2026-12-07",))
     inside = at("2026-12-14T03:00")
@@ -182,13 +174,11 @@ MOMENTS = st.builds(
 )
 
 
-@pytest.mark.req("POL-3")
 @given(one=windows(), now=MOMENTS)
 def test_a_window_agrees_with_the_model_of_wall_time(one: MaintenanceWindow, now: int) -> None:
     assert one.is_open(now) is open_in_the_model(one, now)
 
 
-@pytest.mark.req("POL-3")
 @given(one=windows(), now=MOMENTS)
 def test_the_next_opening_is_the_first_open_minute_of_the_model(one: MaintenanceWindow, now: int) -> None:
     opens = one.opens_at(now)

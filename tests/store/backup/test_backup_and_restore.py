@@ -35,7 +35,6 @@ def target(request, places):
     return places(request.param)
 
 
-@pytest.mark.req("RUN-13")
 def test_a_backup_has_a_manifest_and_every_table(source, tmp_path):
     source.filled()
     file = tmp_path / "fleet.backup"
@@ -49,7 +48,6 @@ def test_a_backup_has_a_manifest_and_every_table(source, tmp_path):
     connection.close()
 
 
-@pytest.mark.req("RUN-13")
 def test_a_backup_refuses_an_existing_file_and_a_missing_store(places, tmp_path):
     place = places("sqlite")
     with pytest.raises(NotFound, match="there is no store"):
@@ -61,7 +59,6 @@ def test_a_backup_refuses_an_existing_file_and_a_missing_store(places, tmp_path)
     assert (tmp_path / "a").read_text() == "mine"
 
 
-@pytest.mark.req("RUN-13")
 def test_a_backup_is_a_consistent_snapshot_during_writes(source, tmp_path):
     """Each transaction writes two rows; a backup that was not one snapshot would hold one of a pair."""
     store, stop = source.open(), threading.Event()
@@ -97,7 +94,6 @@ def test_a_backup_is_a_consistent_snapshot_during_writes(source, tmp_path):
     assert counts == sorted(set(counts))  # each later backup has more rows, since the writer continued
 
 
-@pytest.mark.req("RUN-13")
 def test_open_actions_are_unknown_after_a_restore_and_settle_only_after_their_horizon(source, target, tmp_path):
     numbers, file = source.filled(), tmp_path / "fleet.backup"
     source.storage.back_up(file)
@@ -128,7 +124,6 @@ def said(tx):
     return file_approval(tx).seq, tx.freezes.add(owner="ada", reason="lunch").seq
 
 
-@pytest.mark.req("RUN-13", "RUN-17")
 def test_old_fences_are_refused_and_no_id_is_reused(source, target, tmp_path):
     numbers, file = source.filled(), tmp_path / "fleet.backup"
     source.storage.back_up(file)
@@ -153,7 +148,6 @@ def test_old_fences_are_refused_and_no_id_is_reused(source, target, tmp_path):
     assert again == fresh[0] + 1
 
 
-@pytest.mark.req("RUN-13")
 def test_restoring_the_same_backup_again_uses_new_ids(source, tmp_path):
     source.filled()
     file = tmp_path / "fleet.backup"
@@ -168,7 +162,6 @@ def test_restoring_the_same_backup_again_uses_new_ids(source, tmp_path):
     assert [item < other < item + 2 * SMALL_GAP for item, other in zip(*used, strict=True)][1:] == [True, True]
 
 
-@pytest.mark.req("RUN-13")
 def test_a_non_empty_store_is_replaced_only_on_request_and_is_backed_up(source, tmp_path):
     numbers, file = source.filled(), tmp_path / "fleet.backup"
     source.storage.back_up(file)
@@ -189,7 +182,6 @@ def test_a_non_empty_store_is_replaced_only_on_request_and_is_backed_up(source, 
     assert restored.read(lambda tx: tx.outbox.get(numbers["done"])).seq == numbers["done"]
 
 
-@pytest.mark.req("RUN-13")
 def test_a_store_in_use_by_a_plane_is_not_replaced(source, tmp_path):
     source.filled()
     file = tmp_path / "fleet.backup"
@@ -201,7 +193,6 @@ def test_a_store_in_use_by_a_plane_is_not_replaced(source, tmp_path):
     assert store.read(lambda tx: tx.epochs.all()) == []
 
 
-@pytest.mark.req("RUN-13")
 def test_releasing_a_restored_store_requires_an_admin_and_a_reason(source, tmp_path):
     source.filled()
     file = tmp_path / "fleet.backup"
@@ -225,7 +216,6 @@ def test_releasing_a_restored_store_requires_an_admin_and_a_reason(source, tmp_p
         operations.release(local_admin(), reason="again")
 
 
-@pytest.mark.req("RUN-13")
 @pytest.mark.parametrize(
     ("damage", "told"),
     [
@@ -248,7 +238,6 @@ def test_a_modified_backup_is_refused_and_nothing_is_restored(places, tmp_path, 
     assert not target.database.exists()
 
 
-@pytest.mark.req("RUN-13")
 def test_a_file_that_is_not_a_backup_is_refused(places, tmp_path):
     place = places("sqlite")
     place.filled()
@@ -261,7 +250,6 @@ def test_a_file_that_is_not_a_backup_is_refused(places, tmp_path):
         place.storage.restore(place.database, replace=True)
 
 
-@pytest.mark.req("RUN-13")
 def test_a_backup_of_a_newer_schema_is_refused(places, tmp_path):
     place, file = places("sqlite"), tmp_path / "fleet.backup"
     place.filled()
@@ -276,7 +264,6 @@ def test_a_backup_of_a_newer_schema_is_refused(places, tmp_path):
         place.storage.restore(file, replace=True)
 
 
-@pytest.mark.req("RUN-13")
 @pytest.mark.needs("postgresql")
 def test_a_server_whose_clock_is_behind_the_ledger_is_refused(places, tmp_path):
     source, target, file = places("sqlite"), places("postgresql"), tmp_path / "fleet.backup"
@@ -291,7 +278,6 @@ def test_a_server_whose_clock_is_behind_the_ledger_is_refused(places, tmp_path):
         assert server.execute("SELECT count(*) FROM decisions").fetchone() == (0,)
 
 
-@pytest.mark.req("RUN-13", "PRO-7")
 def test_an_operator_settles_an_unknown_action_only_after_its_horizon(places, tmp_path):
     place, file = places("sqlite"), tmp_path / "fleet.backup"
     numbers = place.filled()

@@ -43,7 +43,6 @@ def columns(connection, table, dialect):
     return [name for (name,) in connection.execute(query.encode(), [table])]
 
 
-@pytest.mark.req("RUN-13")
 @needs_postgresql
 def test_a_copy_has_every_row_of_every_table(pair):
     source, target = pair
@@ -63,7 +62,6 @@ def test_a_copy_has_every_row_of_every_table(pair):
     assert result["ledger"]["sound"] is True
 
 
-@pytest.mark.req("RUN-13")
 @needs_postgresql
 def test_after_a_copy_open_actions_continue_only_in_the_target(pair):
     source, target = pair
@@ -91,7 +89,6 @@ def test_after_a_copy_open_actions_continue_only_in_the_target(pair):
         source.storage.copy(target.url)
 
 
-@pytest.mark.req("RUN-13")
 @needs_postgresql
 def test_returning_to_the_source_of_a_copy_starts_frozen(pair, tmp_path):
     source, target = pair
@@ -103,7 +100,6 @@ def test_returning_to_the_source_of_a_copy_starts_frozen(pair, tmp_path):
     assert len(store.read(lambda tx: tx.freezes.active())) == 1
 
 
-@pytest.mark.req("RUN-13")
 @needs_postgresql
 def test_a_copy_into_a_store_with_rows_is_refused_and_changes_neither(pair):
     source, target = pair
@@ -116,7 +112,6 @@ def test_a_copy_into_a_store_with_rows_is_refused_and_changes_neither(pair):
     source.open().close()
 
 
-@pytest.mark.req("RUN-13")
 @needs_postgresql
 def test_a_copy_while_a_plane_holds_the_store_is_refused(pair):
     source, target = pair
@@ -130,7 +125,6 @@ def test_a_copy_while_a_plane_holds_the_store_is_refused(pair):
     assert postgresql.revision_of(target.url) is None
 
 
-@pytest.mark.req("RUN-13")
 @needs_postgresql
 @pytest.mark.parametrize("stage", ["load", "arrived"])
 def test_an_interrupted_copy_leaves_at_most_one_live_store_and_can_be_resumed(pair, monkeypatch, stage):
@@ -163,7 +157,6 @@ def test_an_interrupted_copy_leaves_at_most_one_live_store_and_can_be_resumed(pa
     assert ("more" in targets) == (stage == "load")
 
 
-@pytest.mark.req("RUN-13")
 @needs_postgresql
 def test_a_corrupted_row_rolls_back_the_whole_copy(pair, monkeypatch):
     source, target = pair
@@ -183,7 +176,6 @@ def test_a_corrupted_row_rolls_back_the_whole_copy(pair, monkeypatch):
         assert connection.execute("SELECT count(*) FROM decisions").fetchone() == (0,)
 
 
-@pytest.mark.req("RUN-13")
 def test_copy_supports_only_sqlite_to_postgresql(places):
     place = places("sqlite")
     with pytest.raises(Misconfigured, match="copied to PostgreSQL"):
@@ -225,7 +217,6 @@ def released(request, places):
     return place
 
 
-@pytest.mark.req("RUN-13")
 def test_the_last_released_schema_is_backed_up_and_migrated_with_its_data(released, places):
     assert released.storage.schema() == {
         "schema": "0001",
@@ -251,7 +242,6 @@ def test_the_last_released_schema_is_backed_up_and_migrated_with_its_data(releas
     assert released.storage.migrate()["backup"] is None
 
 
-@pytest.mark.req("RUN-13")
 def test_a_start_on_an_older_schema_backs_it_up_first(released):
     store, backup = released.storage.open()
     store.close()
@@ -260,7 +250,6 @@ def test_a_start_on_an_older_schema_backs_it_up_first(released):
     assert backup.name.startswith(f"before-schema-{REVISIONS[-1]}-from-0001-")
 
 
-@pytest.mark.req("RUN-13")
 def test_a_newer_schema_is_neither_migrated_nor_opened(places):
     place = places("sqlite")
     place.filled()
@@ -274,7 +263,6 @@ def test_a_newer_schema_is_neither_migrated_nor_opened(places):
     assert place.storage.schema()["schema"] == "9999"
 
 
-@pytest.mark.req("RUN-13")
 def test_querying_the_schema_of_a_missing_store_creates_nothing(places):
     place = places("sqlite")
     assert place.storage.schema()["schema"] is None

@@ -93,7 +93,6 @@ def folder_of(tmp_path: Path) -> Path:
     return tmp_path
 
 
-@pytest.mark.req("RUN-13")
 @pytest.mark.parametrize("where", ["20", "commit"])
 @pytest.mark.slow
 def test_on_sqlite_a_killed_migration_leaves_the_store_and_the_backup_whole(tmp_path: Path, where: str) -> None:
@@ -114,7 +113,6 @@ def test_on_sqlite_a_killed_migration_leaves_the_store_and_the_backup_whole(tmp_
     goes_on(folder, str(path))
 
 
-@pytest.mark.req("RUN-13")
 @pytest.mark.needs("postgresql")
 @pytest.mark.parametrize("where", ["20", "commit"])
 @pytest.mark.slow
@@ -131,7 +129,6 @@ def test_on_postgresql_a_killed_migration_leaves_the_store_and_the_backup_whole(
     goes_on(folder, url)
 
 
-@pytest.mark.req("RUN-13")
 @pytest.mark.slow
 def test_a_kill_during_the_backup_changes_nothing_and_the_partial_file_is_rejected(tmp_path) -> None:
     folder = folder_of(tmp_path)

@@ -46,7 +46,6 @@ def counts_on(store):
     assert store.transact("new", file_approval).votes == ()
 
 
-@pytest.mark.req("POL-18", "RUN-13")
 def test_on_sqlite_old_votes_still_count(tmp_path):
     path = tmp_path / "fleet.db"
     migrated_sqlite(path, "0005")
@@ -60,7 +59,6 @@ def test_on_sqlite_old_votes_still_count(tmp_path):
     store.close()
 
 
-@pytest.mark.req("POL-18", "RUN-13")
 @pytest.mark.needs("postgresql")
 def test_on_postgresql_old_votes_still_count(postgresql):
     url = postgresql.url(postgresql.empty_database())

@@ -323,7 +323,6 @@ def test_more_threads_than_connections_wait_for_one_and_are_then_refused(server,
 # ---------------------------------------------------------------------------------------------- time and durability
 
 
-@pytest.mark.req("POL-6")
 def test_time_comes_from_the_server(store, server):
     with psycopg.connect(server.url) as other:
         row = other.execute("SELECT extract(epoch FROM clock_timestamp()) * 1000000").fetchone()
@@ -332,7 +331,6 @@ def test_time_comes_from_the_server(store, server):
     assert store.transact("now", lambda tx: tx.now()) > row[0]
 
 
-@pytest.mark.req("POL-6")
 def test_time_is_read_after_the_admission_lock_was_waited_for(store):
     inside, go, times = threading.Event(), threading.Event(), {}
 

@@ -8,7 +8,6 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.ports.stores import Store
 
 
-@pytest.mark.req("CON-16")
 def test_a_units_row_is_replaced_and_never_negative(store: Store) -> None:
     assert store.read(lambda tx: tx.allocations.all()) == {}
     store.transact("put", lambda tx: tx.allocations.put("web", 3))

@@ -31,7 +31,6 @@ def moved(approval, to, came_from=PENDING, **options):
     return lambda tx: tx.approvals.move(approval.seq, came_from=came_from, to=to, **options)
 
 
-@pytest.mark.req("POL-7")
 def test_an_approval_is_read_back_as_it_was_filed(store):
     asked = request(params={"replicas": 3})
     approval = store.transact("file", lambda tx: file_approval(tx, asked, needed=2, waives=("tier", "window")))
@@ -41,7 +40,6 @@ def test_an_approval_is_read_back_as_it_was_filed(store):
     assert (approval.expires_at, approval.ended_at) == (approval.created_at + HOUR, None)
 
 
-@pytest.mark.req("POL-7")
 def test_one_approval_is_pending_per_kind_and_target(store):
     first = store.transact("file", file_approval)
 
@@ -54,7 +52,6 @@ def test_one_approval_is_pending_per_kind_and_target(store):
     assert store.read(lambda tx: tx.approvals.in_state(PENDING)) == [first, other, scale]
 
 
-@pytest.mark.req("POL-7")
 def test_after_a_grant_another_may_be_pending(store):
     approval = store.transact("file", file_approval)
     granted = store.transact("grant", lambda tx: grant(tx, approval))
@@ -64,7 +61,6 @@ def test_after_a_grant_another_may_be_pending(store):
     assert store.read(lambda tx: tx.approvals.open_of("web", "restart_service")) == [granted, second]
 
 
-@pytest.mark.req("POL-7")
 def test_a_vote_records_its_author_time_and_reason(store, database):
     approval = store.transact("file", file_approval)
     database.lapse()
@@ -75,7 +71,6 @@ def test_a_vote_records_its_author_time_and_reason(store, database):
     assert store.read(lambda tx: tx.approvals.get(approval.seq)) == voted
 
 
-@pytest.mark.req("POL-7")
 def test_a_person_votes_once(store):
     approval = store.transact("file", lambda tx: file_approval(tx, needed=2))
     store.transact("vote", lambda tx: tx.approvals.vote(approval.seq, vote("ann")))
@@ -85,7 +80,6 @@ def test_a_person_votes_once(store):
     assert [vote.by for vote in both.votes] == ["ann", "bob"]
 
 
-@pytest.mark.req("POL-7")
 def test_a_decided_approval_takes_no_more_votes_and_no_second_grant(store):
     approval = store.transact("file", file_approval)
     store.transact("grant", lambda tx: grant(tx, approval))
@@ -95,7 +89,6 @@ def test_a_decided_approval_takes_no_more_votes_and_no_second_grant(store):
         store.transact("grant", moved(approval, GRANTED))
 
 
-@pytest.mark.req("POL-7")
 def test_nothing_is_granted_without_the_votes_that_it_needs(store):
     approval = store.transact("file", lambda tx: file_approval(tx, needed=2))
     with pytest.raises(Conflict, match="0 of the 2"):
@@ -107,7 +100,6 @@ def test_nothing_is_granted_without_the_votes_that_it_needs(store):
     assert store.transact("second", lambda tx: grant(tx, approval, "bob")).status is GRANTED
 
 
-@pytest.mark.req("POL-7")
 def test_an_expired_approval_takes_no_vote_and_is_not_granted(store, database):
     approval = store.transact("file", lambda tx: file_approval(tx, expires_at=tx.now() + 1_000))
     database.lapse()
@@ -140,7 +132,6 @@ def test_an_approval_moves_only_along_its_lifecycle_from_the_expected_state(stor
     store.transact("move", run)
 
 
-@pytest.mark.req("PRO-12", "AUT-20")
 @pytest.mark.parametrize("state", [OutboxState.RUNNING, OutboxState.RECOVERY_PENDING])
 @pytest.mark.parametrize(
     "end", [ApprovalState.EXPIRED, ApprovalState.REJECTED, ApprovalState.SUPERSEDED, ApprovalState.VOIDED]
@@ -167,7 +158,6 @@ def test_an_approval_with_an_open_action_ends_only_with_that_action(store, state
     assert store.transact("complete", complete).status is ApprovalState.CLOSED
 
 
-@pytest.mark.req("AUT-15")
 def test_if_the_completion_is_lost_the_approval_stays_visible(store):
     approval = store.transact("file", file_approval)
     store.transact("grant", lambda tx: grant(tx, approval))
@@ -184,7 +174,6 @@ def test_if_the_completion_is_lost_the_approval_stays_visible(store):
     assert store.read(lambda tx: tx.outbox.get(running.seq)) == running
 
 
-@pytest.mark.req("PRO-3")
 def test_a_superseded_approval_names_its_successor(store):
     old = store.transact("file", file_approval)
 
@@ -224,7 +213,6 @@ def test_approvals_are_counted_and_listed_by_status(store):
         store.read(lambda tx: tx.approvals.in_state(ApprovalState.REJECTED))
 
 
-@pytest.mark.req("POL-18", "POL-7")
 def test_a_grant_needs_a_required_team_and_a_rejection_does_not(store):
     approval = store.transact("file", lambda tx: file_approval(tx, teams=("dba",), needed=1))
     with pytest.raises(Refused, match="needs an approver of team dba") as refused:
@@ -234,7 +222,6 @@ def test_a_grant_needs_a_required_team_and_a_rejection_does_not(store):
     assert store.transact("yes", lambda tx: grant(tx, approval, "bob", teams=("dba",))).status is GRANTED
 
 
-@pytest.mark.req("POL-18")
 def test_an_empty_team_list_lets_nobody_approve(store):
     approval = store.transact("file", lambda tx: file_approval(tx, nobody=True))
     with pytest.raises(Refused, match="names nobody"):
@@ -243,7 +230,6 @@ def test_an_empty_team_list_lets_nobody_approve(store):
         store.transact("grant", moved(approval, GRANTED))
 
 
-@pytest.mark.req("POL-7")
 def test_an_expiry_warning_is_recorded_once_and_only_while_pending(store):
     approval = store.transact("file", file_approval)
     warned = store.transact("warn", lambda tx: tx.approvals.warned(approval.seq))
@@ -253,7 +239,6 @@ def test_an_expiry_warning_is_recorded_once_and_only_while_pending(store):
         store.transact("again", lambda tx: tx.approvals.warned(approval.seq))
 
 
-@pytest.mark.req("POL-7")
 def test_only_a_superseded_approval_is_replaced_and_only_once(store):
     approval = store.transact("file", file_approval)
     with pytest.raises(IllegalMove):

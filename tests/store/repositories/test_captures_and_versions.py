@@ -8,7 +8,6 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.identifiers import digest
 
 
-@pytest.mark.req("ACT-6")
 def test_evidence_is_kept_once_for_each_action(store):
     body = {"instances": [{"id": "0", "lines": ["ünïcode"]}]}
     made = store.transact("put", lambda tx: tx.captures.put(7, body))
@@ -19,14 +18,12 @@ def test_evidence_is_kept_once_for_each_action(store):
     assert store.read(lambda tx: tx.captures.oldest()) == made.at
 
 
-@pytest.mark.req("ACT-6")
 def test_oversized_evidence_is_refused_and_not_truncated(store):
     with pytest.raises(Refused, match="its limit is"):
         store.transact("put", lambda tx: tx.captures.put(7, {"lines": ["x" * 300_000]}))
     assert store.read(lambda tx: tx.captures.oldest()) is None
 
 
-@pytest.mark.req("ACT-6")
 def test_only_old_evidence_is_pruned(store, database):
     old = store.transact("put", lambda tx: tx.captures.put(1, {}))
     database.lapse()
@@ -36,7 +33,6 @@ def test_only_old_evidence_is_pruned(store, database):
     assert store.read(lambda tx: tx.captures.oldest()) == new.at
 
 
-@pytest.mark.req("ACT-1")
 def test_versions_are_recorded_in_order_once_per_action(store, database):
     def ran(service, version, action, **more):
         row = {"before": "", "kind": "deploy_service", "complete": True, **more}

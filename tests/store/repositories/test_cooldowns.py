@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
-
 from fleetwarden.domain.actions import ExecutionState
 from fleetwarden.ports.stores import ExecutionDraft, Tx
 from tests.store.records import carried_out, request
@@ -26,7 +24,6 @@ def ended(tx: Tx, at: int, target: str = "web", **changed: Any) -> None:
     )
 
 
-@pytest.mark.req("AUT-13", "AUT-10", "AUT-8")
 def test_only_real_successful_scales_count_and_the_newest_time_wins(store):
     def write(tx: Tx) -> None:
         ended(tx, 500)

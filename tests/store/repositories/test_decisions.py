@@ -22,7 +22,6 @@ from tests.store.records import (
 )
 
 
-@pytest.mark.req("POL-6")
 def test_a_decision_is_read_back_as_it_was_written(store):
     draft = decision_draft(
         request(params={"replicas": 2}, identity={"host": "h1"}, dry_run=True),
@@ -105,7 +104,6 @@ def uses(store, target="web", since=0, kind="restart_service", **options):
     ]
 
 
-@pytest.mark.req("POL-6")
 def test_allowed_decisions_use_the_budget_and_queued_or_denied_ones_do_not(store):
     def run(tx):
         allowed = decide(tx), decide(tx, verdict=Verdict.ALLOW_NOTIFY)
@@ -120,21 +118,18 @@ def test_allowed_decisions_use_the_budget_and_queued_or_denied_ones_do_not(store
     assert uses(store, limit=1) == [(second.seq, second.at)]
 
 
-@pytest.mark.req("POL-6")
 def test_a_use_exactly_at_the_start_of_the_window_no_longer_counts(store):
     decision = store.transact("decide", decide)
     assert uses(store, since=decision.at - 1) == [(decision.seq, decision.at)]
     assert uses(store, since=decision.at) == []
 
 
-@pytest.mark.req("AUT-8")
 def test_dry_runs_have_a_budget_of_their_own(store):
     real, dry = store.transact("decide", lambda tx: (decide(tx), decide(tx, request(dry_run=True))))
     assert [seq for seq, _ in uses(store)] == [real.seq]
     assert [seq for seq, _ in uses(store, dry_run=True)] == [dry.seq]
 
 
-@pytest.mark.req("POL-6")
 def test_an_abandoned_record_releases_its_slot_and_a_new_one_takes_it_again(store):
     def run(tx):
         decision = decide(tx)
@@ -149,13 +144,11 @@ def test_an_abandoned_record_releases_its_slot_and_a_new_one_takes_it_again(stor
     assert [seq for seq, _ in uses(store)] == [decision.seq]
 
 
-@pytest.mark.req("POL-6", "AUT-10")
 def test_a_failed_action_keeps_its_slot(store):
     record = store.transact("act", lambda tx: carried_out(tx, to=OutboxState.FAILED))
     assert [seq for seq, _ in uses(store)] == [record.decision_seq]
 
 
-@pytest.mark.req("POL-6")
 def test_a_grant_counts_when_it_is_executed_and_at_that_time(store, database):
     approval = store.transact("file", file_approval)
     store.transact("grant", lambda tx: grant(tx, approval))
@@ -169,7 +162,6 @@ def test_a_grant_counts_when_it_is_executed_and_at_that_time(store, database):
     assert uses(store, since=running.started_at) == []
 
 
-@pytest.mark.req("POL-6")
 def test_targets_are_the_newest_use_of_each_target(store, database):
     def run(tx):
         decide(tx, request("web"))
@@ -189,7 +181,6 @@ def test_targets_are_the_newest_use_of_each_target(store, database):
     assert [use.target for use in later] == ["web"]
 
 
-@pytest.mark.req("POL-6")
 @pytest.mark.parametrize("limit", [1, 2, 9])
 @pytest.mark.parametrize("dry_run", [False, True])
 def test_bulk_budget_usage_equals_per_target_usage(store, database, limit, dry_run):
@@ -220,7 +211,6 @@ def test_bulk_budget_usage_equals_per_target_usage(store, database, limit, dry_r
     assert together
 
 
-@pytest.mark.req("POL-6")
 def test_budgets_survive_a_restart(store, database):
     decision = store.transact("decide", decide)
     store.close()

@@ -35,7 +35,6 @@ def over(at: int, ends: int, **fields: Any) -> FleetEvent:
     return an_event(Phase.RESOLVED, starts_at=at, ends_at=ends, **fields)
 
 
-@pytest.mark.req("EVT-1", "EVT-2")
 def test_a_new_event_is_kept_with_a_step_and_a_second_delivery_is_counted(store: Store) -> None:
     start = now(store) - 60 * SECOND
     event = firing(start, labels={"job": "web"}, summary="web is down")
@@ -51,7 +50,6 @@ def test_a_new_event_is_kept_with_a_step_and_a_second_delivery_is_counted(store:
     assert len(store.read(lambda tx: tx.work.list(Page(kind=TRIAGE)))) == 1
 
 
-@pytest.mark.req("EVT-1", "OBS-3")
 def test_a_batch_is_correlated_in_order(store: Store) -> None:
     start = now(store) - 600 * SECOND
     made = put(
@@ -77,7 +75,6 @@ def test_a_batch_is_correlated_in_order(store: Store) -> None:
     assert store.read(lambda tx: tx.events.flaps(["web", "db"], 0)) == {"web": 1}
 
 
-@pytest.mark.req("OBS-3")
 def test_an_outage_that_recurs_with_the_same_start_time_is_a_new_event(sqlite: Database) -> None:
     store = sqlite.open()
     start = now(store) - 60 * SECOND
@@ -93,14 +90,12 @@ def test_an_outage_that_recurs_with_the_same_start_time_is_a_new_event(sqlite: D
     assert store.read(lambda tx: tx.events.outages("web", 0)) == 2
 
 
-@pytest.mark.req("OBS-3")
 def test_one_alerts_resolve_does_not_end_anothers_firing(store: Store) -> None:
     start = now(store) - 60 * SECOND
     put(store, firing(start), firing(start, fingerprint="f2"), over(start, start + SECOND))
     assert sorted(event.firing for event in store.read(lambda tx: tx.events.alerts(["web"]))) == [False, True]
 
 
-@pytest.mark.req("OBS-3", "PLB-2")
 def test_repeated_and_late_events_are_not_new_outages(store: Store) -> None:
     start = now(store) - 600 * SECOND
     late = firing(start - SECOND)
@@ -122,7 +117,6 @@ def test_repeated_and_late_events_are_not_new_outages(store: Store) -> None:
     assert [get(store, receipt.seq).ended_at for receipt in made[2:4]] == [start + 9 * SECOND] * 2
 
 
-@pytest.mark.req("OBS-3", "PLB-2")
 def test_simultaneous_alerts_are_one_outage(store: Store) -> None:
     start = now(store) - 600 * SECOND
     put(store, *(firing(start, fingerprint=f"instance {number}") for number in range(3)))
@@ -134,7 +128,6 @@ def test_simultaneous_alerts_are_one_outage(store: Store) -> None:
     assert store.read(lambda tx: tx.events.outages("web", tx.now() + SECOND)) == 0
 
 
-@pytest.mark.req("PLB-4")
 def test_a_remediation_log_grows_up_to_its_limit(store: Store) -> None:
     [item] = put(store, firing(now(store)))
     kept = store.transact("log", lambda tx: tx.events.append_log(item.seq, {"step": "confirm"}, status="running"))
@@ -154,7 +147,6 @@ def test_a_remediation_log_grows_up_to_its_limit(store: Store) -> None:
         get(store, item.seq + 1000)
 
 
-@pytest.mark.req("EVT-1")
 def test_an_oversized_event_rolls_back_its_batch(store: Store) -> None:
     with pytest.raises(Refused):
         put(store, firing(5), firing(6, fingerprint="x" * 5000))
@@ -162,7 +154,6 @@ def test_an_oversized_event_rolls_back_its_batch(store: Store) -> None:
     assert store.read(lambda tx: tx.work.list(Page())) == []
 
 
-@pytest.mark.req("EVT-1")
 def test_events_are_listed_newest_first_by_service_source_and_phase(store: Store) -> None:
     start = now(store) - 60 * SECOND
     made = put(store, firing(start), over(start, start + 1), firing(start, service=None, source="grafana"))
@@ -180,7 +171,6 @@ def test_events_are_listed_newest_first_by_service_source_and_phase(store: Store
     assert store.read(lambda tx: tx.events.counts()) == {("alertmanager", "critical"): 2, ("grafana", "critical"): 1}
 
 
-@pytest.mark.req("EVT-1")
 def test_old_events_are_pruned_in_bounded_batches_and_ids_are_not_reused(store: Store) -> None:
     made = put(store, *(firing(at, fingerprint=f"f{at}") for at in range(1, 4)))
     oldest = store.read(lambda tx: tx.events.oldest())
@@ -193,7 +183,6 @@ def test_old_events_are_pruned_in_bounded_batches_and_ids_are_not_reused(store: 
     assert again.seq > max(receipt.seq for receipt in made)
 
 
-@pytest.mark.req("EVT-1")
 def test_many_rows_are_numbered_above_an_epochs_floor(sqlite: Any) -> None:
     store = sqlite.open()
     store._connection.execute("INSERT INTO number_floors (name, floor) VALUES ('events', 500), ('work_items', 700)")

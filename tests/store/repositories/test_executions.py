@@ -46,7 +46,6 @@ def test_an_execution_is_read_back_as_it_was_written(store):
     assert {name: getattr(execution, name) for name in fields} == fields
 
 
-@pytest.mark.req("AUT-16")
 def test_one_row_per_action_and_state(store):
     record = store.transact("act", carried_out)
     pending, first = written(store, draft(record, ExecutionState.RECOVERY_PENDING), draft(record))
@@ -61,7 +60,6 @@ def test_an_execution_needs_an_action_that_exists(store):
         written(store, draft(record, action_seq=99))
 
 
-@pytest.mark.req("AUT-16")
 @pytest.mark.parametrize(
     ("end", "state", "ok"),
     [
@@ -87,7 +85,6 @@ def test_a_missing_row_is_rebuilt_from_the_outbox(store, end, state, ok):
     assert store.transact("again", lambda tx: tx.executions.rebuild(["web"], 0)) == 0
 
 
-@pytest.mark.req("AUT-16")
 def test_existing_open_and_older_executions_are_not_rebuilt(store, database):
     old = store.transact("old", carried_out)
     database.lapse()
@@ -100,7 +97,6 @@ def test_existing_open_and_older_executions_are_not_rebuilt(store, database):
     assert store.transact("rebuild", lambda tx: tx.executions.rebuild(["web", "a", "b", "c"], old.finished_at)) == 0
 
 
-@pytest.mark.req("AUT-16")
 def test_a_settled_unknown_outcome_gets_its_final_row_too(store, database):
     lost = store.transact("lost", lambda tx: start(tx, prepare(tx)))
     pending = store.transact("unknown", lambda tx: finish(tx, lost, OutboxState.RECOVERY_PENDING, outcome=UNKNOWN))
@@ -114,7 +110,6 @@ def test_a_settled_unknown_outcome_gets_its_final_row_too(store, database):
     assert states == [ExecutionState.RECOVERY_PENDING, ExecutionState.EXECUTED]
 
 
-@pytest.mark.req("AUT-10")
 def test_the_latest_execution_is_the_newest_by_time_and_never_an_unknown_one(store):
     first, second, third = (store.transact("act", carried_out) for _ in range(3))
     other = store.transact("act", lambda tx: carried_out(tx, request("db")))

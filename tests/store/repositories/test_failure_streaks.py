@@ -33,7 +33,6 @@ def failing(store, *targets, since=0):
     return store.read(lambda tx: tx.executions.failing(targets, since))
 
 
-@pytest.mark.req("REC-6")
 def test_consecutive_failures_are_counted_per_request(store, ledger):
     web: dict[str, Any] = {}
     other: dict[str, Any] = {"params": {"replica": 1}}
@@ -46,7 +45,6 @@ def test_consecutive_failures_are_counted_per_request(store, ledger):
     assert len(found) == 3
 
 
-@pytest.mark.req("REC-6")
 def test_a_success_resets_the_streaks_of_its_request_and_of_other_kinds(store, ledger):
     first: dict[str, Any] = {"params": {"replica": 0}}
     second: dict[str, Any] = {"params": {"replica": 1}}
@@ -57,7 +55,6 @@ def test_a_success_resets_the_streaks_of_its_request_and_of_other_kinds(store, l
     assert [(streak.digest, streak.count) for streak in failing(store, "web")] == [(request(**first).digest(), 1)]
 
 
-@pytest.mark.req("REC-6")
 def test_dry_runs_unknown_outcomes_and_old_failures_are_ignored(store, ledger):
     ledger((FAILED, 10, {}), (FAILED, 20, {}), (SIMULATED, 30, {}))
     record = store.transact("act", carried_out)

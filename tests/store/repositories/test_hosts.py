@@ -20,7 +20,6 @@ def publish(store, host, at, *sights, holder="p1"):
     return store.transact("publish", lambda tx: tx.hosts.publish(host, holder, at, seen))
 
 
-@pytest.mark.req("RUN-1")
 def test_a_service_belongs_to_the_first_host_that_claims_it(store):
     assert store.transact("claim", lambda tx: tx.placements.claim("web", "h1")) == "h1"
     assert store.transact("claim", lambda tx: tx.placements.claim("web", "h2")) == "h1"
@@ -28,7 +27,6 @@ def test_a_service_belongs_to_the_first_host_that_claims_it(store):
     assert store.read(lambda tx: tx.placements.all()) == {"web": "h1", "db": "h2"}
 
 
-@pytest.mark.req("RUN-1")
 def test_a_host_keeps_the_data_folder_that_it_was_first_seen_with(store):
     first = store.transact("register", lambda tx: tx.hosts.register("h1", "folder-1", "p1"))
     again = store.transact("register", lambda tx: tx.hosts.register("h1", "folder-2", "p2"))
@@ -38,7 +36,6 @@ def test_a_host_keeps_the_data_folder_that_it_was_first_seen_with(store):
         publish(store, "h9", 5)
 
 
-@pytest.mark.req("OBS-2", "RUN-1")
 def test_published_observations_keep_their_time_and_omitted_services_are_unobserved(store):
     for host in ("h1", "h2"):
         store.transact("register", lambda tx, host=host: tx.hosts.register(host, f"of {host}", "p"))
@@ -57,7 +54,6 @@ def test_published_observations_keep_their_time_and_omitted_services_are_unobser
     }
 
 
-@pytest.mark.req("OBS-2", "RUN-1")
 def test_an_older_observation_never_replaces_a_newer_one(store):
     store.transact("register", lambda tx: tx.hosts.register("h1", "f", "p1"))
     publish(store, "h1", 2_000, sight("web", 2_000), holder="p2")
@@ -71,7 +67,6 @@ def feed(store, mark):
     return store.read(lambda tx: tx.journal.after(mark, topic="notice", limit=100))
 
 
-@pytest.mark.req("RUN-1")
 @pytest.mark.needs("postgresql")
 def test_a_reader_of_the_journal_skips_nothing_that_is_committed_late(server):
     """The older transaction takes the lower number and commits last; in between the younger one's entry is there."""
@@ -98,7 +93,6 @@ def test_a_reader_of_the_journal_skips_nothing_that_is_committed_late(server):
     assert feed(other, entries[-1].mark) == []
 
 
-@pytest.mark.req("RUN-1")
 @pytest.mark.needs("postgresql")
 def test_a_number_that_was_taken_before_its_transaction_began_to_count_is_not_skipped_either(server):
     """Numbers and transactions in opposite order: the entry with the lower number belongs to the younger transaction,

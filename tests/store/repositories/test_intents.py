@@ -79,7 +79,6 @@ def brought_to(tx: Tx, state: IntentState, service: str = "web") -> IntentRow:
     return row
 
 
-@pytest.mark.req("AUT-3", "AUT-4")
 def test_a_revision_is_stored_whole_and_the_next_builds_on_it(store):
     first = store.transact("put", put)
     kept = store.read(lambda tx: tx.intents.get(first.seq))
@@ -93,7 +92,6 @@ def test_a_revision_is_stored_whole_and_the_next_builds_on_it(store):
     assert store.read(lambda tx: tx.intents.by_intent_id(second.intent.intent_id)) == second
 
 
-@pytest.mark.req("AUT-4")
 @pytest.mark.parametrize("expected", [1, 2, 7])
 def test_a_put_on_another_revision_than_the_latest_is_stale(store, expected):
     if expected != 1:
@@ -102,7 +100,6 @@ def test_a_put_on_another_revision_than_the_latest_is_stale(store, expected):
         store.transact("put", lambda tx: put(tx, intent(expected=expected)))
 
 
-@pytest.mark.req("AUT-4")
 def test_putting_an_identical_intent_returns_the_existing_row(store):
     first = store.transact("put", put)
     moved = store.transact("move", lambda tx: tx.intents.move(first, S.RECOVERY_PENDING))
@@ -111,7 +108,6 @@ def test_putting_an_identical_intent_returns_the_existing_row(store):
         store.transact("put", lambda tx: put(tx, intent(idempotency_key="other")))
 
 
-@pytest.mark.req("AUT-4", "AUT-20")
 def test_one_concurrent_revision_is_accepted_and_the_rest_are_stale(store):
     ends = race(store, *[lambda tx, n=n: put(tx, intent(desired=n)) for n in range(2, 8)])
     accepted = [result for result in ends if isinstance(result, IntentRow)]
@@ -120,13 +116,11 @@ def test_one_concurrent_revision_is_accepted_and_the_rest_are_stale(store):
     assert store.read(lambda tx: tx.intents.latest("web")) == accepted[0]
 
 
-@pytest.mark.req("AUT-4")
 def test_concurrent_identical_intents_share_one_row(store):
     ends = race(store, *[put] * 5)
     assert len({result.seq for result in ends}) == 1
 
 
-@pytest.mark.req("AUT-5")
 @pytest.mark.parametrize(("came_from", "to"), list(product(S, S)))
 def test_legal_transitions_succeed_and_all_others_raise(store, came_from, to):
     row = store.transact("bring", lambda tx: brought_to(tx, came_from))
@@ -138,7 +132,6 @@ def test_legal_transitions_succeed_and_all_others_raise(store, came_from, to):
         assert store.read(lambda tx: tx.intents.get(row.seq)) == row
 
 
-@pytest.mark.req("AUT-5")
 def test_a_transition_from_a_stale_state_is_refused(store):
     row = store.transact("put", put)
     store.transact("move", lambda tx: tx.intents.move(row, S.EXECUTED))
@@ -151,7 +144,6 @@ def test_a_transition_from_a_stale_state_is_refused(store):
             store.transact("late", change)
 
 
-@pytest.mark.req("PRO-2")
 def test_no_revision_is_accepted_while_the_latest_action_is_running_or_unknown(store):
     def begin(tx: Tx) -> IntentRow:
         row = put(tx)
@@ -173,7 +165,6 @@ def test_no_revision_is_accepted_while_the_latest_action_is_running_or_unknown(s
     assert store.transact("put", lambda tx: put(tx, intent(expected=1, desired=5))).intent.revision == 2
 
 
-@pytest.mark.req("PRO-16", "AUT-12")
 def test_an_override_is_a_final_revision_in_the_same_sequence(store):
     over = intent(operation=IntentOperation.OVERRIDE)
     row = store.transact("put", lambda tx: tx.intents.put(over, state=S.SUPERSEDED, decision_seq=None))
@@ -236,7 +227,6 @@ def accepted_together(tx: Tx, *wanted: ScaleIntent) -> list[IntentRow]:
     )
 
 
-@pytest.mark.req("AUT-3", "RUN-8")
 def test_a_batch_of_revisions_equals_single_writes_and_enters_the_ledger(store):
     def run(tx: Tx) -> list[IntentRow]:
         return [put(tx, intent("a")), *accepted_together(tx, intent("b"), intent("c")), put(tx, intent("d"))]
@@ -258,7 +248,6 @@ def test_a_batch_of_revisions_equals_single_writes_and_enters_the_ledger(store):
         assert item["digest"] == content_digest(item["kind"], item["row"])
 
 
-@pytest.mark.req("AUT-4")
 @pytest.mark.parametrize("second", [("b", 1), ("a", 0)])
 def test_one_stale_revision_rolls_back_its_batch(store, second):
     service, expected = second

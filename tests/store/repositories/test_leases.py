@@ -18,7 +18,6 @@ def check(store, fence):
     return store.transact("check", lambda tx: tx.leases.check(fence))
 
 
-@pytest.mark.req("RUN-1")
 def test_a_lease_has_one_holder(store):
     mine = acquire(store)
     assert (mine.cadence, mine.shard, mine.holder, mine.token) == ("tick", "0", "plane-1", 1)
@@ -27,7 +26,6 @@ def test_a_lease_has_one_holder(store):
     assert acquire(store, "plane-2", cadence="other").token == 1
 
 
-@pytest.mark.req("RUN-1")
 def test_extending_a_lease_keeps_its_token_and_moves_its_expiry(store, database):
     mine = acquire(store)
     before = check(store, mine)
@@ -36,7 +34,6 @@ def test_extending_a_lease_keeps_its_token_and_moves_its_expiry(store, database)
     assert check(store, mine) > before
 
 
-@pytest.mark.req("RUN-1")
 def test_an_expired_lease_is_taken_under_a_new_token_and_the_old_one_is_fenced(store, database):
     old = acquire(store, ttl=SHORT)
     database.lapse()
@@ -48,7 +45,6 @@ def test_an_expired_lease_is_taken_under_a_new_token_and_the_old_one_is_fenced(s
     assert check(store, new) > 0
 
 
-@pytest.mark.req("RUN-1")
 def test_reacquiring_an_expired_lease_takes_a_new_token(store, database):
     old = acquire(store, ttl=SHORT)
     database.lapse()
@@ -80,7 +76,6 @@ def test_releasing_a_lost_lease_changes_nothing(store, database):
     assert check(store, new) > 0
 
 
-@pytest.mark.req("AUT-20")
 def test_a_fence_with_another_token_holder_or_name_is_refused(store):
     mine = acquire(store)
     for changed in ({"token": 2}, {"holder": "plane-2"}, {"shard": "1"}, {"cadence": "other"}):
@@ -90,7 +85,6 @@ def test_a_fence_with_another_token_holder_or_name_is_refused(store):
                 run(lambda tx, other=other: tx.leases.check(other))
 
 
-@pytest.mark.req("RUN-1")
 def test_voiding_ends_every_lease_and_tokens_keep_growing(store):
     first, second = acquire(store), acquire(store, shard="1")
     assert store.transact("void", lambda tx: tx.leases.void_all()) == 2

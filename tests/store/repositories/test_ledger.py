@@ -23,7 +23,6 @@ from fleetwarden.testing.system import FakeClock
 from tests.ledger import ledgers
 from tests.store.records import decide
 
-pytestmark = pytest.mark.req("RUN-8")
 TEXT = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"))
 
 

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
-
 from fleetwarden.ports.missing_replicas import MissingRow
 from fleetwarden.ports.stores import Store
 
 
-@pytest.mark.req("ASC-18")
 def test_a_services_row_is_replaced_and_removed(store: Store) -> None:
     web, api = MissingRow(service="web", since=10), MissingRow(service="api", since=20, told_at=30)
     assert store.read(lambda tx: tx.missing_replicas.all()) == {}

@@ -51,7 +51,6 @@ def claim(store: Store, row: Delivery, seconds: float) -> Delivery:
     return store.transact("claim", run)
 
 
-@pytest.mark.req("PLB-5")
 def test_a_message_is_put_joined_claimed_and_finished(store: Store) -> None:
     now = now_of(store)
     [row] = put(store, a_message(now))
@@ -75,7 +74,6 @@ def test_a_message_is_put_joined_claimed_and_finished(store: Store) -> None:
         store.read(lambda tx: tx.deliveries.get(row.seq + 100))
 
 
-@pytest.mark.req("PLB-5")
 def test_an_unfinished_claim_expires_and_its_owner_is_fenced(database: Database) -> None:
     store = database.open()
     [row] = put(store, a_message(now_of(store)))
@@ -90,7 +88,6 @@ def test_an_unfinished_claim_expires_and_its_owner_is_fenced(database: Database)
         )
 
 
-@pytest.mark.req("PLB-5")
 def test_a_message_waits_until_due_and_can_be_expedited_after_a_failure(store: Store) -> None:
     now = now_of(store)
     later = now + 3600 * SECOND
@@ -107,7 +104,6 @@ def test_a_message_waits_until_due_and_can_be_expedited_after_a_failure(store: S
         claim(store, rows[1], 60)  # not attempted yet: it is waiting to be grouped
 
 
-@pytest.mark.req("PLB-5")
 def test_recent_returns_unattempted_and_newly_created_messages(store: Store) -> None:
     now = now_of(store)
     old, tried, fresh = put(store, a_message(now - 100), a_message(now - 100, subject="x"), a_message(now))
@@ -118,7 +114,6 @@ def test_recent_returns_unattempted_and_newly_created_messages(store: Store) -> 
     assert store.read(lambda tx: tx.deliveries.recent("chat", 0)) == []
 
 
-@pytest.mark.req("PLB-5")
 def test_messages_are_listed_counted_and_pruned(store: Store) -> None:
     now = now_of(store)
     first, second = put(store, a_message(now), a_message(now, target="chat"))
@@ -138,7 +133,6 @@ def test_messages_are_listed_counted_and_pruned(store: Store) -> None:
     assert [delivery.seq for delivery in store.read(lambda tx: tx.deliveries.list(Page()))] == [second.seq]
 
 
-@pytest.mark.req("REC-12")
 def test_a_blocked_service_is_one_row_replaced_and_removed(store: Store) -> None:
     row = BlockedRow(service="web", since=5, code="denied", reason="because")
     store.transact("put", lambda tx: tx.blocked.put(row))

@@ -31,7 +31,6 @@ from tests.store.records import (
 UNKNOWN = Outcome(ok=False, unknown_outcome=True, code="timeout")
 
 
-@pytest.mark.req("AUT-7")
 def test_a_prepared_record_carries_key_digest_request_decision_and_expiry(store):
     asked = request(params={"replicas": 2}, identity={"host": "h1"})
     written = store.transact("prepare", lambda tx: prepare(tx, asked, host="h1", policy_digest="sha256:9"))
@@ -43,7 +42,6 @@ def test_a_prepared_record_carries_key_digest_request_decision_and_expiry(store)
     assert (record.fence, record.started_at, record.finished_at, record.outcome) == (None, None, None, None)
 
 
-@pytest.mark.req("AUT-14")
 @pytest.mark.parametrize("state", ["prepared", "running", "succeeded"])
 def test_the_same_key_and_request_returns_the_existing_row(store, state):
     asked = request()
@@ -54,7 +52,6 @@ def test_the_same_key_and_request_returns_the_existing_row(store, state):
     assert again.state.value == state
 
 
-@pytest.mark.req("AUT-14")
 def test_the_same_key_with_another_request_is_a_conflict(store):
     asked = request(params={"replicas": 3})
     store.transact("first", lambda tx: prepare(tx, asked))
@@ -62,7 +59,6 @@ def test_the_same_key_with_another_request_is_a_conflict(store):
         store.transact("other", lambda tx: prepare(tx, msgspec.structs.replace(asked, params={"replicas": 9})))
 
 
-@pytest.mark.req("AUT-14")
 def test_an_abandoned_key_may_be_prepared_again_as_a_new_row(store):
     asked = request()
 
@@ -77,7 +73,6 @@ def test_an_abandoned_key_may_be_prepared_again_as_a_new_row(store):
     assert store.read(lambda tx: tx.outbox.by_key(asked.key)) == fresh
 
 
-@pytest.mark.req("PRO-3")
 @pytest.mark.parametrize("state", OPEN_RECORDS)
 def test_a_second_open_record_of_a_target_is_refused_whatever_its_kind(store, state):
     def run(tx):
@@ -92,14 +87,12 @@ def test_a_second_open_record_of_a_target_is_refused_whatever_its_kind(store, st
     assert store.read(lambda tx: tx.outbox.open_of("web")) == record
 
 
-@pytest.mark.req("PRO-3")
 def test_after_the_end_of_a_record_its_target_is_free(store):
     store.transact("first", carried_out)
     assert store.read(lambda tx: tx.outbox.open_of("web")) is None
     store.transact("second", prepare)
 
 
-@pytest.mark.req("PRO-3")
 def test_a_busy_target_does_not_spoil_the_rest_of_its_transaction(store):
     store.transact("first", prepare)
 
@@ -129,7 +122,6 @@ def test_a_record_needs_a_decision_that_exists(store):
     assert store.read(lambda tx: tx.outbox.list(Page())) == []
 
 
-@pytest.mark.req("AUT-7")
 def test_commit_1_writes_fence_time_and_horizon(store, database):
     record = store.transact("prepare", prepare)
     database.lapse()
@@ -146,7 +138,6 @@ def test_commit_1_writes_fence_time_and_horizon(store, database):
     assert (running.final_if_acknowledged, running.negatives_by_person) == (False, True)
 
 
-@pytest.mark.req("AUT-20")
 @pytest.mark.parametrize("state", ["running", "succeeded", "abandoned"])
 def test_a_record_is_fenced_once(store, state):
     def run(tx):
@@ -161,7 +152,6 @@ def test_a_record_is_fenced_once(store, state):
     assert store.read(lambda tx: tx.outbox.get(record.seq)) == record
 
 
-@pytest.mark.req("AUT-7")
 @pytest.mark.parametrize(
     "changed", [{"params": {"replicas": 9}}, {"target": "db"}, {"identity": {"uid": "b"}}, {"key": "k"}]
 )
@@ -180,7 +170,6 @@ def test_fresher_evidence_is_still_the_same_request(store):
     assert store.transact("start", lambda tx: start(tx, record, request=fresh)).request == fresh
 
 
-@pytest.mark.req("PRO-1")
 @pytest.mark.parametrize("end", [ApprovalState.REJECTED, ApprovalState.EXPIRED, ApprovalState.VOIDED])
 def test_a_record_is_not_fenced_on_an_approval_that_has_ended(store, end):
     approval = store.transact("file", file_approval)
@@ -196,7 +185,6 @@ def test_a_record_is_not_fenced_on_an_approval_that_has_ended(store, end):
     assert store.transact("start", run).state is OutboxState.PREPARED
 
 
-@pytest.mark.req("AUT-10", "AUT-14")
 def test_an_unknown_outcome_is_kept_open_until_it_is_settled(store, database):
     record = store.transact("start", lambda tx: start(tx, prepare(tx)))
     pending = store.transact("lost", lambda tx: finish(tx, record, OutboxState.RECOVERY_PENDING, outcome=UNKNOWN))
@@ -210,7 +198,6 @@ def test_an_unknown_outcome_is_kept_open_until_it_is_settled(store, database):
     assert (settled.note, settled.outcome) == ("new pid 12", DONE)
 
 
-@pytest.mark.req("AUT-20")
 def test_an_outcome_is_written_once(store):
     record = store.transact("start", lambda tx: start(tx, prepare(tx)))
     ended = store.transact("first", lambda tx: finish(tx, record, OutboxState.FAILED, outcome=Outcome(ok=False)))
@@ -270,7 +257,6 @@ def test_a_record_that_does_not_exist_is_not_found(store):
     assert store.read(lambda tx: tx.outbox.by_key("nowhere")) is None
 
 
-@pytest.mark.req("PRO-14", "PRO-15")
 def test_open_records_are_found_by_state_oldest_first_with_the_fence_that_began_them(store):
     def run(tx):
         waiting = prepare(tx, request("a"))

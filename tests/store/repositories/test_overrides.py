@@ -21,7 +21,6 @@ def change(service="web", **fields):
     )
 
 
-@pytest.mark.req("AUT-12")
 def test_an_override_is_active_until_cleared_and_survives_a_restart(store, database):
     made = store.transact("put", lambda tx: tx.service_overrides.put(wish(state=DesiredState.RUNNING)))
     assert (made.id, made.words, made.by, made.until) == (f"O-{made.seq}", "running with 3 replicas", "ada", None)
@@ -37,7 +36,6 @@ def test_an_override_is_active_until_cleared_and_survives_a_restart(store, datab
         again.transact("end", lambda tx: tx.service_overrides.end(made.seq + 98, how="cleared", by="eve"))
 
 
-@pytest.mark.req("AUT-12")
 def test_the_newest_override_of_a_service_is_the_only_one(store):
     store.transact("put", lambda tx: tx.service_overrides.put(wish("web")))
     store.transact("put", lambda tx: tx.service_overrides.put(wish("api")))
@@ -48,7 +46,6 @@ def test_the_newest_override_of_a_service_is_the_only_one(store):
     assert (old.ended_how, old.ended_by) == ("replaced", "bob")
 
 
-@pytest.mark.req("AUT-12")
 def test_an_expired_override_is_inactive_even_before_its_end_is_recorded(store, database):
     def run(tx):
         tx.service_overrides.put(wish("api", until=tx.now() + 1_000))
@@ -60,7 +57,6 @@ def test_an_expired_override_is_inactive_even_before_its_end_is_recorded(store, 
     assert [override.service for override in store.read(lambda tx: tx.service_overrides.due())] == ["api"]
 
 
-@pytest.mark.req("REC-9")
 def test_drift_is_active_until_its_hold_ends_and_permanently_once_adopted(store, database):
     def run(tx):
         short = tx.foreign.add(change("api", hold_until=tx.now() + 1_000))
@@ -88,7 +84,6 @@ def test_drift_is_active_until_its_hold_ends_and_permanently_once_adopted(store,
     assert listed == [stop]
 
 
-@pytest.mark.req("REC-9")
 def test_the_drift_baseline_is_stored_per_service(store, database):
     first = Baseline(service="web", replicas=2, version="1", stopped=False, at=7)
     store.transact("put", lambda tx: tx.baselines.put(first))

@@ -87,7 +87,6 @@ def bench(store: Store, tmp_path: Path) -> Bench:
     return Bench(store, tmp_path)
 
 
-@pytest.mark.req("SIG-5", "SIG-8")
 def test_pushed_samples_are_read_back_and_others_are_missing(bench: Bench) -> None:
     nothing = bench.read()
     assert isinstance(nothing, NoSample)
@@ -100,7 +99,6 @@ def test_pushed_samples_are_read_back_and_others_are_missing(bench: Bench) -> No
     assert isinstance(bench.read("api"), NoSample)
 
 
-@pytest.mark.req("SIG-4", "SIG-8")
 def test_one_invalid_sample_rejects_its_batch_and_each_is_reported(bench: Bench) -> None:
     refused = bench.take(
         bench.sent(sequence=5),
@@ -119,7 +117,6 @@ def test_one_invalid_sample_rejects_its_batch_and_each_is_reported(bench: Bench)
     assert bench.take(bench.sent(sequence=5)) == []  # the refused batch had not used it up
 
 
-@pytest.mark.req("SIG-4", "SIG-9")
 def test_a_sequence_that_is_not_above_the_last_is_refused_also_after_a_restart(bench: Bench, tmp_path: Path) -> None:
     assert bench.take(bench.sent(sequence=5), bench.sent(sequence=6, value=8.0)) == []
     assert bench.take(bench.sent(sequence=6)) == [(0, "replayed")]
@@ -129,7 +126,6 @@ def test_a_sequence_that_is_not_above_the_last_is_refused_also_after_a_restart(b
     assert again.take(again.sent(sequence=7, value=9.0)) == []
 
 
-@pytest.mark.req("SIG-8")
 def test_the_newest_measurement_of_each_source_counts(bench: Bench) -> None:
     assert bench.take(bench.sent(value=1.0), bench.sent(value=2.0, sampled_at=bench.now - 10 * SECOND)) == []
     assert bench.value() == 1.0
@@ -139,7 +135,6 @@ def test_the_newest_measurement_of_each_source_counts(bench: Bench) -> None:
     assert bench.value() == 4.0 + 3.0
 
 
-@pytest.mark.req("SIG-9")
 def test_at_the_source_limit_new_sources_are_refused_and_known_ones_accepted(bench: Bench) -> None:
     bench.document = SignalsDocument(definitions={"waiting": WAITING}, caps=SignalCaps(guard_sources=1))
     assert GLOBAL_CAPS.guard_sources == 65_536
@@ -151,7 +146,6 @@ def test_at_the_source_limit_new_sources_are_refused_and_known_ones_accepted(ben
     assert bench.take(bench.sent(source="shop-2")) == []  # without a sequence nothing is remembered
 
 
-@pytest.mark.req("SIG-9")
 def test_a_batch_over_the_cap_of_a_page_is_refused_whole(bench: Bench) -> None:
     bench.document = SignalsDocument(definitions={"waiting": WAITING}, caps=SignalCaps(page_size=2))
     with pytest.raises(Refused) as refused:
@@ -161,7 +155,6 @@ def test_a_batch_over_the_cap_of_a_page_is_refused_whole(bench: Bench) -> None:
     assert bench.take(bench.sent(), bench.sent()) == []
 
 
-@pytest.mark.req("SIG-4", "SIG-6")
 def test_with_keys_configured_every_sample_must_be_signed(bench: Bench) -> None:
     keys = {"shop-1": (AttestationKey(id="k1", hmac_file="k1.key"),)}
     bench.document = SignalsDocument(definitions={"waiting": WAITING}, keys=keys)
@@ -169,13 +162,11 @@ def test_with_keys_configured_every_sample_must_be_signed(bench: Bench) -> None:
     assert bench.take(bench.sent(source="free")) == [(0, "unattested")]
 
 
-@pytest.mark.req("SIG-10")
 def test_the_fixture_authenticator_is_refused_for_pushed_samples(store: Store) -> None:
     with pytest.raises(Misconfigured, match="fixture"):
         SignalIntake(store, FakeConfiguration(), SignalsDocument, OpaqueReferenceAuthenticator(), taken=lambda: None)
 
 
-@pytest.mark.req("SIG-1", "SIG-4")
 def test_a_sample_is_used_while_fresh_and_then_a_fresher_source_takes_over(sqlite: Database, tmp_path: Path) -> None:
     bench = Bench(sqlite.open(), tmp_path)
     long_lived = bench.sent(source="shop-2", value=2.0, sampled_at=bench.now - SECOND)
@@ -189,7 +180,6 @@ def test_a_sample_is_used_while_fresh_and_then_a_fresher_source_takes_over(sqlit
     assert ended.fault is SampleFault.STALE
 
 
-@pytest.mark.req("SIG-4", "SIG-6")
 def test_an_unrepresentable_time_is_rejected_even_in_a_signed_sample(bench: Bench, tmp_path: Path) -> None:
     (tmp_path / "k").write_text("a secret of a test", encoding="utf-8")
     keys = {"shop-1": (AttestationKey(id="k1", hmac_file="k"),)}
@@ -199,7 +189,6 @@ def test_an_unrepresentable_time_is_rejected_even_in_a_signed_sample(bench: Benc
     assert bench.take(bench.sent(event_at=early, attestation=signed)) == [(0, "malformed")]
 
 
-@pytest.mark.req("SIG-3", "SIG-9")
 def test_kept_samples_are_read_in_pages_and_each_service_gets_its_sum(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -227,7 +216,6 @@ def test_kept_samples_are_read_in_pages_and_each_service_gets_its_sum(
     assert walked == [(service, f"shop-{number}") for service in ("web", "api") for number in range(1, 6)]
 
 
-@pytest.mark.req("SIG-2", "SIG-9")
 def test_a_read_that_hits_its_sample_limit_resumes_without_skipping_services(bench: Bench) -> None:
     for service in ("api", "web"):
         assert bench.take(bench.sent(service=service), bench.sent(service=service, source="shop-2")) == []
@@ -242,7 +230,6 @@ def test_a_read_that_hits_its_sample_limit_resumes_without_skipping_services(ben
     assert set().union(*seen) == {"api", "web"}
 
 
-@pytest.mark.req("SIG-2", "SIG-9")
 def test_a_read_that_times_out_returns_its_samples_and_resumes(bench: Bench) -> None:
     for service in ("api", "web"):
         for number in range(3):
@@ -263,7 +250,6 @@ def test_a_read_that_times_out_returns_its_samples_and_resumes(bench: Bench) -> 
     assert late.value.code == SignalFault.TIMED_OUT
 
 
-@pytest.mark.req("SIG-4")
 def test_an_invalid_cursor_is_refused_with_a_message(bench: Bench) -> None:
     asked = query_for(PUSHED, [WAITING], bench.now, GLOBAL_CAPS)
     with pytest.raises(Refused) as refused:
@@ -271,7 +257,6 @@ def test_an_invalid_cursor_is_refused_with_a_message(bench: Bench) -> None:
     assert refused.value.code == "malformed_cursor"
 
 
-@pytest.mark.req("SIG-8", "SIG-4")
 def test_sequenced_samples_of_one_source_about_several_services_are_all_read(store, tmp_path):
     """Sequence order is checked at ingest; reads are ordered by service instead."""
     bench = Bench(store, tmp_path)
@@ -284,7 +269,6 @@ def test_sequenced_samples_of_one_source_about_several_services_are_all_read(sto
     assert values == {"api": 4.0, "web": 3.0}
 
 
-@pytest.mark.req("SGP-11")
 @pytest.mark.parametrize(("aggregation", "value"), [(Aggregation.FLEET_TOTAL, 420), (Aggregation.PER_REPLICA, 140)])
 def test_every_sender_with_a_fresh_sample_counts(store, tmp_path, aggregation, value):
     bench, pair = Bench(store, tmp_path), Pair(service="web", signal="waiting")

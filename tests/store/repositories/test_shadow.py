@@ -28,7 +28,6 @@ def begin(store: Store, run: ShadowRun, *, ending: bool = False) -> ShadowRun:
     return store.transact("begin", act)
 
 
-@pytest.mark.req("ASC-19")
 def test_a_service_has_at_most_one_open_run(store: Store) -> None:
     first, other = begin(store, a_run(10)), begin(store, a_run(11, "api"))
     assert (first.number, other.number) == (1, 1)
@@ -44,7 +43,6 @@ def test_a_service_has_at_most_one_open_run(store: Store) -> None:
     assert store.read(lambda tx: tx.shadows.of("none")) == []
 
 
-@pytest.mark.req("ASC-19")
 def test_a_run_never_ends_before_it_began(store: Store) -> None:
     begin(store, a_run(10))
     store.transact("end", lambda tx: tx.shadows.end("web", 3))
@@ -52,7 +50,6 @@ def test_a_run_never_ends_before_it_began(store: Store) -> None:
     assert store.read(lambda tx: tx.shadows.open()) == {}
 
 
-@pytest.mark.req("ASC-19")
 def test_only_old_closed_runs_are_pruned_in_bounded_batches(store: Store) -> None:
     for at in (10, 20, 30, 40):
         begin(store, a_run(at), ending=True)
@@ -70,7 +67,6 @@ def test_only_old_closed_runs_are_pruned_in_bounded_batches(store: Store) -> Non
     assert begin(store, a_run(50), ending=True).number == 5
 
 
-@pytest.mark.req("ASC-19")
 def test_a_service_keeps_a_bounded_number_of_runs(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stored, "RUNS_MAX", 10)
     monkeypatch.setattr(stored, "_TRIM_EVERY", 4)

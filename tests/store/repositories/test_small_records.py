@@ -8,7 +8,6 @@ from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused
 from fleetwarden.ports.stores import FeedMark, Page
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_is_active_until_lifted(store):
     first, second = store.transact(
         "freeze", lambda tx: (tx.freezes.add(owner="ann", reason="lunch"), tx.freezes.add(owner="bob", reason="audit"))
@@ -21,7 +20,6 @@ def test_a_freeze_is_active_until_lifted(store):
     assert store.read(lambda tx: tx.freezes.list(Page())) == [second, lifted]
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_is_lifted_once(store):
     freeze = store.transact("freeze", lambda tx: tx.freezes.add(owner="ann", reason=""))
     store.transact("lift", lambda tx: tx.freezes.lift(freeze.seq, "bob"))
@@ -31,7 +29,6 @@ def test_a_freeze_is_lifted_once(store):
         store.transact("nowhere", lambda tx: tx.freezes.lift(99, "eve"))
 
 
-@pytest.mark.req("POL-12")
 def test_a_timed_freeze_expires(store, database):
     def run(tx):
         tx.freezes.add(owner="ann", reason="", until=tx.now() + 1_000)
@@ -42,7 +39,6 @@ def test_a_timed_freeze_expires(store, database):
     assert store.read(lambda tx: tx.freezes.active()) == [longer]
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_expiry_is_reported_once_and_not_for_active_or_lifted_ones(store, database):
     def run(tx):
         ends = tx.freezes.add(owner="ann", reason="", until=tx.now() + 1_000, scope="group", value="web")
@@ -62,7 +58,6 @@ def test_a_freeze_expiry_is_reported_once_and_not_for_active_or_lifted_ones(stor
             store.transact("again", lambda tx, item=item: tx.freezes.told(item.seq))
 
 
-@pytest.mark.req("POL-12")
 def test_a_freeze_survives_a_restart(store, database):
     freeze = store.transact("freeze", lambda tx: tx.freezes.add(owner="ann", reason="lunch"))
     store.close()
@@ -79,7 +74,6 @@ def test_an_unsupported_list_filter_is_refused(store):
             store.read(ask)
 
 
-@pytest.mark.req("POL-4")
 def test_an_override_is_written_replaced_and_deleted(store):
     rule = {"kind": "restart_service", "target": "web-*", "tier": "auto"}
     store.transact("put", lambda tx: tx.overrides.put("b", rule, active=True, by="ann"))
@@ -98,7 +92,6 @@ def token(tx, name="admin", digest="d1", **changed):
     return tx.tokens.add(**{**values, **changed})
 
 
-@pytest.mark.req("RUN-3")
 def test_a_token_is_found_by_the_digest_of_its_secret(store):
     added = store.transact("add", token)
     assert store.read(lambda tx: tx.tokens.by_digest("d1")) == added
@@ -106,7 +99,6 @@ def test_a_token_is_found_by_the_digest_of_its_secret(store):
     assert store.read(lambda tx: tx.tokens.by_digest("d2")) is None
 
 
-@pytest.mark.req("RUN-3")
 def test_a_revoked_token_is_not_found_and_frees_its_name(store):
     store.transact("add", token)
     revoked = store.transact("revoke", lambda tx: tx.tokens.revoke("admin"))
@@ -119,7 +111,6 @@ def test_a_revoked_token_is_not_found_and_frees_its_name(store):
         store.transact("revoke", lambda tx: tx.tokens.revoke("admin"))
 
 
-@pytest.mark.req("RUN-3")
 def test_two_live_tokens_never_share_a_name_or_a_secret(store):
     store.transact("add", token)
 
@@ -133,7 +124,6 @@ def test_two_live_tokens_never_share_a_name_or_a_secret(store):
     assert store.transact("add", run).name == "other"
 
 
-@pytest.mark.req("RUN-3")
 def test_an_expired_token_is_not_found_and_frees_its_name(store, database):
     old = store.transact("add", lambda tx: token(tx, expires_at=tx.now() + 1_000))
     database.lapse()

@@ -63,7 +63,6 @@ def say(store, seq, person, teams, said):
     return True
 
 
-@pytest.mark.req("POL-18", "POL-7")
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
 @given(count=st.integers(1, 3), teams=st.sets(st.sampled_from(TEAMS), max_size=2), nobody=st.booleans(), said=voices)
 def test_the_store_matches_the_model_for_any_sequence_of_votes(store, count, teams, nobody, said):
@@ -79,7 +78,6 @@ def test_the_store_matches_the_model_for_any_sequence_of_votes(store, count, tea
     assert (now.status.value, {vote.by for vote in now.votes}) == (model.state, model.spoke)
 
 
-@pytest.mark.req("POL-18", "POL-7")
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None, max_examples=30)
 @given(count=st.integers(1, 3), teams=st.sets(st.sampled_from(TEAMS), max_size=2), said=voices)
 def test_a_direct_transition_cannot_bypass_the_quorum(store, count, teams, said):

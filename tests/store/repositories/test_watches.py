@@ -10,7 +10,6 @@ from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.watches import WatchDraft
 
 
-@pytest.mark.req("DWH-2", "DWH-5")
 def test_a_follow_up_is_recorded_once_and_reopened_only_for_a_failed_watch(store):
     draft = WatchDraft(service="web", action_seq=None, kind="watch_deploy", source="api", grace_until=0, deadline=9)
     watch = store.transact("begin", lambda tx: tx.watches.begin(draft))

@@ -27,7 +27,6 @@ def act(store, call, *args, **options):
     return store.transact(call, lambda tx: getattr(tx.work, call)(*args, **options))
 
 
-@pytest.mark.req("RUN-2")
 def test_an_item_is_read_back_as_it_was_enqueued(store):
     [item] = enqueue(store, draft(target="web", host="h1", not_before=5, deadline=9, max_attempts=3))
     assert store.read(lambda tx: tx.work.get(item.seq)) == item
@@ -37,7 +36,6 @@ def test_an_item_is_read_back_as_it_was_enqueued(store):
     assert item.created_at == item.updated_at
 
 
-@pytest.mark.req("RUN-2")
 def test_a_key_is_open_once_while_ready_or_leased(store):
     [first] = enqueue(store, draft(not_before=500))
     [again] = enqueue(store, draft(not_before=900, payload={"other": 1}))
@@ -53,7 +51,6 @@ def test_a_key_is_open_once_while_ready_or_leased(store):
     assert fresh.seq != first.seq
 
 
-@pytest.mark.req("RUN-2")
 def test_due_items_are_claimed_once_oldest_first(store):
     late = store.read(lambda tx: tx.now()) + LONG
     third, first, second, _, _ = enqueue(
@@ -75,7 +72,6 @@ def test_due_items_are_claimed_once_oldest_first(store):
     assert len(claim(store, kinds=("watch", "drain"))) == 1
 
 
-@pytest.mark.req("RUN-2")
 def test_an_expired_lease_is_taken_over_under_a_new_token(store, database):
     enqueue(store, draft())
     [old] = claim(store, lease=SHORT)
@@ -94,7 +90,6 @@ def test_an_expired_lease_is_taken_over_under_a_new_token(store, database):
     assert store.read(lambda tx: tx.work.get(old.seq)) == new
 
 
-@pytest.mark.req("RUN-2")
 def test_an_extended_lease_is_not_taken_over(store, database):
     enqueue(store, draft())
     [item] = claim(store, lease=SHORT)
@@ -104,7 +99,6 @@ def test_an_extended_lease_is_not_taken_over(store, database):
     assert claim(store, holder="plane-2") == []
 
 
-@pytest.mark.req("RUN-2")
 def test_an_expired_lease_that_nobody_took_can_still_be_completed(store, database):
     enqueue(store, draft())
     [item] = claim(store, lease=SHORT)
@@ -113,7 +107,6 @@ def test_an_expired_lease_that_nobody_took_can_still_be_completed(store, databas
     assert (done.state, done.result, done.lease_until) == (WorkState.DONE, {"did": 1}, None)
 
 
-@pytest.mark.req("RUN-2")
 def test_a_failure_keeps_its_attempts_and_waits(store, database):
     [due] = enqueue(store, draft())
     [item] = claim(store)
@@ -126,7 +119,6 @@ def test_a_failure_keeps_its_attempts_and_waits(store, database):
     assert (retried.seq, retried.attempts, retried.token) == (due.seq, 2, 2)
 
 
-@pytest.mark.req("RUN-2")
 def test_a_rescheduled_step_does_not_count_as_a_failure(store):
     enqueue(store, draft())
     [item] = claim(store)
@@ -135,7 +127,6 @@ def test_a_rescheduled_step_does_not_count_as_a_failure(store):
     assert claim(store)[0].attempts == 1
 
 
-@pytest.mark.req("RUN-2")
 def test_a_dead_lettered_item_stays_visible_and_is_never_claimed(store):
     enqueue(store, draft())
     [item] = claim(store)
@@ -145,7 +136,6 @@ def test_a_dead_lettered_item_stays_visible_and_is_never_claimed(store):
     assert store.read(lambda tx: tx.work.list(Page(state="dead"))) == [dead]
 
 
-@pytest.mark.req("RUN-2")
 def test_an_ended_item_does_not_move_again(store):
     enqueue(store, draft())
     [item] = claim(store)
@@ -163,7 +153,6 @@ def test_an_item_that_does_not_exist_is_not_found(store):
         store.read(lambda tx: tx.work.get(99))
 
 
-@pytest.mark.req("RUN-2")
 def test_the_next_due_moment_is_the_earliest_at_which_something_can_be_claimed(store):
     def next_due():
         return store.read(lambda tx: tx.work.next_due())
@@ -179,7 +168,6 @@ def test_the_next_due_moment_is_the_earliest_at_which_something_can_be_claimed(s
     assert next_due() == soon
 
 
-@pytest.mark.req("SGP-5")
 def test_the_depth_counts_due_and_unfinished_items(store):
     def depth():
         return store.read(lambda tx: tx.work.depth())

@@ -434,7 +434,6 @@ def now(store):
     return store.read(lambda tx: tx.now())
 
 
-@pytest.mark.req("POL-6")
 def test_a_clock_that_steps_back_an_hour_does_not_open_a_budget(sqlite, store):
     first = store.transact("decide", decide)
     sqlite.clock.step(-3600)
@@ -448,7 +447,6 @@ def test_a_clock_that_steps_back_an_hour_does_not_open_a_budget(sqlite, store):
     assert store.health().detail == ""
 
 
-@pytest.mark.req("POL-6", "AUT-20")
 @pytest.mark.parametrize("act", [decide, write, lambda tx: tx.leases.acquire("tick", "0", "p", 1)])
 def test_the_newest_time_survives_a_restart_whatever_used_it(sqlite, store, act):
     def run(tx):
@@ -463,7 +461,6 @@ def test_the_newest_time_survives_a_restart_whatever_used_it(sqlite, store, act)
     assert newest < again.transact("act", run) <= newest + 10
 
 
-@pytest.mark.req("POL-6")
 def test_ledger_rows_also_restore_the_newest_time(sqlite, store):
     decision = store.transact("decide", decide)
     store._connection.execute("DELETE FROM facts")

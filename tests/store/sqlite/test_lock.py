@@ -50,7 +50,6 @@ def path(tmp_path):
     return tmp_path / "fleet.db"
 
 
-@pytest.mark.req("RUN-1")
 def test_a_second_process_is_refused_with_the_holder_and_a_hint(path):
     with other_process(path) as owner:
         holder = lock_holder(path)
@@ -67,7 +66,6 @@ def test_a_second_process_is_refused_with_the_holder_and_a_hint(path):
             assert word in str(refused.value)
 
 
-@pytest.mark.req("RUN-1", "AUT-20")
 def test_sigkill_releases_the_lock_and_its_stale_content_blocks_nobody(path):
     with other_process(path) as owner:
         owner.send_signal(signal.SIGKILL)

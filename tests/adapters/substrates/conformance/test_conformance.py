@@ -15,8 +15,6 @@ from fleetwarden.domain.policy.validation import replica_param
 from tests.adapters.substrates.conformance.benches import Bench
 from tests.adapters.substrates.conformance.conftest import KINDS
 
-pytestmark = pytest.mark.req("ACT-4")
-
 
 def well_formed(outcome: Outcome, bench: Bench) -> Outcome:
     """The shape of a result, whatever it says."""
@@ -34,7 +32,6 @@ def traces(seen: ObservedService) -> list[tuple[str, str, str]]:
     return [(one.id, one.identity, one.key) for one in seen.instances]
 
 
-@pytest.mark.req("ACT-1")
 def test_it_says_what_it_is(bench: Bench) -> None:
     actuator = bench.actuator
     assert actuator.substrate
@@ -68,7 +65,6 @@ def test_what_it_does_not_serve_is_refused_beforehand_and_changes_nothing(bench:
         assert traces(bench.see(service)) == before
 
 
-@pytest.mark.req("ACT-1", "ACT-2", "AUT-8")
 def test_an_outcome_is_ok_and_true(bench: Bench, kind: str) -> None:
     service = bench.running() if kind != Kind.START else bench.stopped()
     before = bench.see(service)
@@ -177,7 +173,6 @@ def test_a_healthy_service_is_observed_as_up_and_observing_changes_nothing(bench
     assert bench.substrate.unmanaged(["web"]) == {}
 
 
-@pytest.mark.req("REC-10")
 def test_one_replica_is_restarted_alone_and_keeps_its_id(bench):
     service = bench.running()
     first, second = bench.see(service).instances

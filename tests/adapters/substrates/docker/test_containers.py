@@ -13,7 +13,7 @@ from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import container
 from tests.docker_rig import IMAGE, NEXT_IMAGE
 
-pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("ACT-3")]
+pytestmark = pytest.mark.needs("docker")
 HEALTHY = {"test": "true", "interval": "300ms"}
 FIRST_REPLICA = [
     f"--label=com.docker.compose.{label}"

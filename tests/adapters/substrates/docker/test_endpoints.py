@@ -15,7 +15,7 @@ from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, container
 from tests.docker_proxy import proxy_to
 
-pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("OBS-2")]
+pytestmark = pytest.mark.needs("docker")
 
 
 def heals(bench, **connection):

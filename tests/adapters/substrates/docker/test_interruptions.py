@@ -12,7 +12,7 @@ from tests.adapters.substrates.docker.benches import DockerBench, container
 from tests.adapters.substrates.docker.test_containers import compose
 from tests.docker_rig import IMAGE, NEXT_IMAGE
 
-pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("ACT-3")]
+pytestmark = pytest.mark.needs("docker")
 
 
 def interrupt(bench, proxy, step, kind, service, **params):

@@ -13,7 +13,7 @@ from fleetwarden.domain.reconciliation.planner import converge, still_needed
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, container
 
-pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("ACT-3")]
+pytestmark = pytest.mark.needs("docker")
 
 
 @pytest.mark.parametrize("verb", ["stop", "kill", "pause"])
@@ -44,7 +44,6 @@ def test_a_crash_after_a_reload_signal_is_still_a_crash(bench, rig):
     assert converge(service, bench.see(service)).params == {"replica": "app"}
 
 
-@pytest.mark.req("REC-11")
 def test_the_restart_policy_goes_first_until_it_crash_loops(bench, rig):
     service = container(bench, "--restart=always", script="exit 3")
     eventually(lambda: bench.see(service).status is ServiceStatus.DOWN)
@@ -71,7 +70,6 @@ def test_a_recreated_container_voids_the_request(bench, rig):
     assert rig.started("app") == before
 
 
-@pytest.mark.req("REC-10")
 def test_a_rolling_restart_stops_at_a_replica_that_does_not_recover(bench, rig):
     _, names = rig.compose("web")
     service, before = bench.service(), rig.started(*names)
@@ -98,7 +96,6 @@ def test_an_engine_that_is_unreachable_before_the_call_is_not_an_unknown_outcome
         cut_off.actuator.actuate(call)
 
 
-@pytest.mark.req("ACT-7")
 def test_the_plane_does_not_restart_its_own_container(bench, rig, tmp_path, monkeypatch):
     service = container(bench)
     (tmp_path / "mountinfo").write_text(rig.docker("exec", "app", "cat", "/proc/self/mountinfo"))
@@ -116,7 +113,6 @@ def test_one_off_containers_and_other_hosts_are_not_observed(bench):
     assert bench.act(Kind.RESTART, elsewhere).code == "wrong_host"
 
 
-@pytest.mark.req("ACT-6")
 def test_secrets_of_the_container_are_masked_in_logs_and_probe_output(bench):
     probe = ["--health-cmd=echo denied $DB_PASSWORD; false", "--health-interval=200ms", "--health-retries=1"]
     service = container(
@@ -128,7 +124,6 @@ def test_secrets_of_the_container_are_masked_in_logs_and_probe_output(bench):
     assert "plum-orchard" not in repr((captured, bench.see(service)))
 
 
-@pytest.mark.req("ACT-7")
 def test_the_store_and_the_socket_proxy_are_protected(bench, rig, proxy):
     store = container(bench, "--network=bridge", "--publish=5544:5432")
     [address] = rig.inspect(".NetworkSettings.Networks.bridge.IPAddress", "app")
@@ -154,7 +149,6 @@ def test_a_container_that_turns_unhealthy_while_it_shuts_down_is_left_alone(benc
     eventually(lambda: "stopping" in converge(service, bench.see(service)).reason)
 
 
-@pytest.mark.req("SGP-12")
 def test_usage_tells_a_busy_container_from_an_idle_one(bench):
     container(bench, name="idle")
     services = [

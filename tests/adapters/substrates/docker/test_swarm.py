@@ -7,7 +7,7 @@ from fleetwarden.domain.reconciliation.planner import converge
 from tests.acceptance.cli.world import eventually
 from tests.docker_rig import IMAGE, NEXT_IMAGE
 
-pytestmark = [pytest.mark.needs("docker"), pytest.mark.req("ACT-3")]
+pytestmark = pytest.mark.needs("docker")
 
 
 def swarm(bench, *options, **fields):
@@ -52,7 +52,6 @@ def test_a_rollback_after_a_scale_restores_the_recorded_image_and_keeps_the_coun
     assert [rig.version(task) for task in rig.tasks("web")] == ["1", "1"]
 
 
-@pytest.mark.req("REC-11", "ACT-6")
 def test_a_paused_update_is_not_resumed_and_swarm_heals_first(bench, rig):
     service = swarm(bench, "--health-cmd=true", "--health-interval=1s", "--restart-delay=2s", replicas=3)
     assert bench.act(Kind.DEPLOY, service, version=rig.broken_image()).ok
@@ -65,7 +64,6 @@ def test_a_paused_update_is_not_resumed_and_swarm_heals_first(bench, rig):
     )
 
 
-@pytest.mark.req("REC-11")
 def test_a_task_that_swarm_has_given_up_on_is_repaired(bench, rig):
     swarm(bench, "--restart-condition=none", replicas=1)
     service = bench.service(docker={"swarm": "web", "self_healing_s": 3})
@@ -98,7 +96,6 @@ def test_an_action_that_cannot_work_writes_nothing(bench, proxy, option, replica
     assert (bench.act(kind, swarm(bench, option, replicas=replicas), **params).code, proxy.writes) == (code, [])
 
 
-@pytest.mark.req("SGP-12")
 def test_usage_is_not_reported_if_some_tasks_are_on_other_nodes(bench, rig, proxy):
     service = swarm(bench, "--reserve-cpu=0.1")
     assert [replica.cpu_request_percent for replica in bench.substrate.usage([service])["web"].replicas] == [10, 10]

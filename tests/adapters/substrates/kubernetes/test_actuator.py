@@ -34,7 +34,6 @@ def refused(bench, call, code, *words):
     assert bench.kube.generation(*target) == before
 
 
-@pytest.mark.req("K8S-2", "K8S-9")
 @pytest.mark.parametrize("moment", ["before the read", "before the write"])
 def test_a_recreated_object_is_refused(proxy, bench, kube, moment):
     uid = kube.create(replicas=0)["metadata"]["uid"]
@@ -52,7 +51,6 @@ def test_a_recreated_object_is_refused(proxy, bench, kube, moment):
     refused(bench, bench.call(Kind.RESTART, bench.declare(uid=uid)), "recreated", "remove kubernetes.uid")
 
 
-@pytest.mark.req("K8S-2")
 def test_a_context_that_now_points_at_another_cluster_is_refused(bench, kube):
     kube.create(replicas=0)
     call = bench.call(Kind.SCALE, bench.declare(), replicas=1)
@@ -60,7 +58,6 @@ def test_a_context_that_now_points_at_another_cluster_is_refused(bench, kube):
     refused(bench, call, "wrong_cluster", "'staging', not 'test'", "correct the kubeconfig")
 
 
-@pytest.mark.req("K8S-2")
 def test_a_change_that_races_with_the_write_is_never_overwritten(proxy, bench, kube):
     kube.create(replicas=0)
     call = bench.call(Kind.SCALE, bench.declare(), replicas=3)
@@ -70,7 +67,6 @@ def test_a_change_that_races_with_the_write_is_never_overwritten(proxy, bench, k
     assert ([status for status, _ in proxy.writes], kube.replicas()) == ([409], 1)
 
 
-@pytest.mark.req("K8S-10")
 def test_a_conflict_without_a_spec_change_is_planned_again_a_bounded_number_of_times(proxy, bench, kube):
     kube.create(replicas=0)
     serial = count()
@@ -97,7 +93,6 @@ def test_an_annotation_raises_the_generation_so_the_write_is_refused_and_can_be_
     assert bench.actuator.actuate(again).ok
 
 
-@pytest.mark.req("K8S-9")
 def test_a_declared_resource_version_binds_only_the_next_write(bench, kube):
     kube.create(replicas=0)
     refused(bench, bench.call(Kind.RESTART, bench.declare(resource_version=1)), "stale_version", "update or remove")
@@ -106,7 +101,6 @@ def test_a_declared_resource_version_binds_only_the_next_write(bench, kube):
     assert bench.act(Kind.DEPLOY, service, version=V2).ok
 
 
-@pytest.mark.req("K8S-1", "K8S-10")
 def test_an_approval_is_bound_to_the_template_but_survives_our_restart(bench, kube):
     kube.create(replicas=0)
     service = bench.declare()
@@ -117,7 +111,6 @@ def test_an_approval_is_bound_to_the_template_but_survives_our_restart(bench, ku
     assert bench.call(Kind.ROLLBACK, service, version=V2).request.digest() != approved
 
 
-@pytest.mark.req("K8S-3", "K8S-4")
 @pytest.mark.parametrize(("mode", "kind"), [("hpa", "HorizontalPodAutoscaler"), ("keda", "ScaledObject")])
 def test_another_autoscaler_blocks_counts_and_is_named(bench, kube, mode, kind):
     kube.create(replicas=0)
@@ -134,7 +127,6 @@ def test_another_autoscaler_blocks_counts_and_is_named(bench, kube, mode, kind):
     assert bench.see(external).presence is (Presence.STOPPED_BY_OTHER if mode == "hpa" else Presence.STARTED)
 
 
-@pytest.mark.req("K8S-5")
 def test_missing_stale_or_negative_drain_evidence_is_refused(bench, kube):
     kube.create()
     call, provider = bench.call(Kind.SCALE, bench.declare(), replicas=1), SimpleNamespace()
@@ -158,7 +150,6 @@ def test_missing_stale_or_negative_drain_evidence_is_refused(bench, kube):
         assert bench.actuator.actuate(call).evidence["drain"]["remaining_replicas"] == kube.replicas() == 1
 
 
-@pytest.mark.req("K8S-5")
 def test_a_reduction_respects_disruption_budgets_and_the_stable_window(bench, kube):
     kube.create(replicas=3)
     service = bench.declare()
@@ -174,7 +165,6 @@ def test_a_reduction_respects_disruption_budgets_and_the_stable_window(bench, ku
     assert bench.act(Kind.SCALE, service, replicas=1).ok, "the budget also covers the canary"
 
 
-@pytest.mark.req("K8S-5", "K8S-8")
 def test_a_stateful_set_shrinks_only_with_quorum_evidence(bench, kube):
     kube.create(replicas=3, kind=STATEFUL, podManagementPolicy="Parallel")
     refused(
@@ -195,7 +185,6 @@ def test_a_stateful_set_that_would_lose_its_volumes_is_not_stopped(bench, kube):
     assert bench.act(Kind.STOP, service).ok
 
 
-@pytest.mark.req("ACT-7")
 def test_the_plane_takes_down_neither_itself_nor_its_store(bench, kube, tmp_path, monkeypatch):
     kube.create(replicas=1, kind=STATEFUL)
     service = bench.declare(kind=STATEFUL, quorum=0)
@@ -235,7 +224,6 @@ def test_no_permission_is_needed_for_an_autoscaler_that_is_not_installed(bench, 
     refused(bench, bench.call(Kind.SCALE, bench.declare(), replicas=2), "missing_permission", "jobs")
 
 
-@pytest.mark.req("K8S-8")
 def test_the_rollback_of_a_stateful_set_replaces_only_its_broken_pod(bench, kube):
     kube.create(kind=STATEFUL)
     service, healthy = bench.declare(kind=STATEFUL), kube.pods()[0]["metadata"]["uid"]
@@ -247,7 +235,6 @@ def test_the_rollback_of_a_stateful_set_replaces_only_its_broken_pod(bench, kube
     assert kube.pods()[0]["metadata"]["uid"] == healthy
 
 
-@pytest.mark.req("K8S-8")
 def test_an_image_goes_to_the_named_container_only(bench, kube):
     kube.create(replicas=0, sidecar=True)
     for service in (bench.declare(), bench.declare(container="typo")):
@@ -258,7 +245,6 @@ def test_an_image_goes_to_the_named_container_only(bench, kube):
     refused(bench, bench.call(Kind.RESTART, bench.declare()), "rollout_blocked", "spec.paused")
 
 
-@pytest.mark.req("K8S-8", "K8S-9")
 def test_missing_permissions_are_named(bench, kube):
     kube.create(replicas=0)
     kube.grant("rbac.mode=observe")
@@ -276,7 +262,6 @@ def test_missing_permissions_are_named(bench, kube):
     refused(bench, call, "missing_permission", 'cannot get resource "deployments"')
 
 
-@pytest.mark.req("K8S-6")
 @pytest.mark.parametrize("fault", [DROP, (504, {})], ids=["dropped", "504"])
 @pytest.mark.parametrize("applied", [True, False])
 def test_a_lost_response_is_unknown_and_settled_by_observation(proxy, bench, kube, fault, applied):
@@ -298,7 +283,6 @@ def test_a_throttled_write_is_known_not_to_have_happened(proxy, bench, kube):
         bench.act(Kind.RESTART, bench.declare())
 
 
-@pytest.mark.req("K8S-9")
 def test_helm_conflicts_with_a_count_that_it_sets_but_keeps_one_that_it_omits(bench, kube, tmp_path):
     chart = tmp_path / "chart"
     (chart / "templates").mkdir(parents=True)

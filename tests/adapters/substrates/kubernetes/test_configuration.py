@@ -15,7 +15,6 @@ from fleetwarden.domain.registry.parser import read_fleet
 
 BLOCK = {"cluster": "prod", "context": "prod", "namespace": "shop", "workload_kind": "Deployment", "name": "web"}
 SCALING = {"min": 1, "max": 5, "signal": "cpu", "target": 50}
-pytestmark = pytest.mark.req("K8S-1")
 
 
 def read(*entries):
@@ -23,7 +22,6 @@ def read(*entries):
     return read_fleet(registry, None, "/", "", parsers={"kubernetes": KubernetesProvider()})
 
 
-@pytest.mark.req("K8S-3", "K8S-5", "K8S-8")
 @pytest.mark.parametrize(
     ("block", "entry", "message"),
     [
@@ -49,7 +47,6 @@ def test_a_workload_belongs_to_one_service():
     assert read({"name": "a", "kubernetes": BLOCK}, {"name": "b", "kubernetes": BLOCK}).rejected == ("b",)
 
 
-@pytest.mark.req("K8S-3")
 def test_the_scaling_block_inherits_the_controller_mode():
     fleet = read({"name": "web", "kubernetes": BLOCK | {"controller_mode": "hpa"}, "scaling": SCALING})
     assert (

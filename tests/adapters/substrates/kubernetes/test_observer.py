@@ -14,7 +14,7 @@ from fleetwarden.ports.substrates import ReplicaUsage
 from tests.kubernetes_rig.cluster import MISSING, V1, V2, until
 from tests.kubernetes_rig.proxy import DROP
 
-pytestmark = [pytest.mark.needs("kubernetes"), pytest.mark.req("OBS-2")]
+pytestmark = pytest.mark.needs("kubernetes")
 GONE = 200, {"type": "ERROR", "object": {"kind": "Status", "code": 410, "message": "too old resource version"}}
 
 
@@ -35,7 +35,6 @@ def pair(bench, kube):
     return [bench.service(name, replicas=0) for name in ("web", "db")]
 
 
-@pytest.mark.req("K8S-7")
 def test_lists_are_paged_and_later_passes_follow_the_watch(proxy, bench, kube, pair, monkeypatch):
     monkeypatch.setattr(api, "PAGE_SIZE", 1)
     assert until(lambda: observed(bench, pair))["web"].uid == kube.get()["metadata"]["uid"]
@@ -111,7 +110,6 @@ def test_many_namespaces_share_one_watch_where_rbac_allows_it(proxy, bench, kube
     assert any("/namespaces/" in path for path in proxy.requests) is not wide
 
 
-@pytest.mark.req("ASC-10")
 def test_a_broken_rollout_is_never_up_and_its_surge_pod_is_not_counted(bench, kube):
     kube.create(replicas=1)
     kube.patch({"spec": {"progressDeadlineSeconds": 1}})
@@ -165,7 +163,6 @@ def test_an_unschedulable_pod_is_starting_because_no_restart_would_help(bench, k
     assert (seen.status, seen.instances[0].status) == (ServiceStatus.DEGRADED, InstanceStatus.STARTING)
 
 
-@pytest.mark.req("K8S-9")
 def test_zero_replicas_are_ours_only_until_another_client_writes_the_count(bench, kube):
     kube.create(replicas=1)
     service = bench.declare()
@@ -178,7 +175,6 @@ def test_zero_replicas_are_ours_only_until_another_client_writes_the_count(bench
     assert (bench.see(service).presence, bench.see(service).writer) == (Presence.STOPPED_BY_OTHER, "")
 
 
-@pytest.mark.req("SGP-12")
 def test_usage_comes_from_the_metrics_api_and_a_missing_sample_is_not_zero(proxy, bench, kube):
     kube.create(container={"resources": {"requests": {"cpu": "20m", "memory": "16Mi"}}})
     service, pod = bench.declare(), kube.pods()[0]["metadata"]["name"]
@@ -199,7 +195,6 @@ def test_usage_comes_from_the_metrics_api_and_a_missing_sample_is_not_zero(proxy
     assert usage.at == at.timestamp() * 1e6
 
 
-@pytest.mark.req("ASC-10")
 @pytest.mark.parametrize(("kind", "spec"), [("Deployment", {"strategy": {"type": "Recreate"}}), ("StatefulSet", {})])
 def test_a_rollout_lasts_until_its_last_pod_is_ready(bench, kube, kind, spec):
     kube.create(replicas=1, kind=kind, **spec)

@@ -157,7 +157,6 @@ def test_a_start_after_a_stop_forgets_the_stop(yard: Yard) -> None:
     assert (seen.presence, seen.stop_key, seen.total) == (Presence.STARTED, "", 1)
 
 
-@pytest.mark.req("REC-10")
 def test_one_instance_of_two_is_restarted_alone(yard: Yard) -> None:
     service = yard.service(replicas=2)
     before = yard.start(service)
@@ -228,7 +227,6 @@ def test_scaling_counts_dead_slots_and_does_not_revive_them(yard: Yard) -> None:
     assert (seen.total, seen.existing, seen.instances[0].status) == (3, 2, InstanceStatus.DOWN)
 
 
-@pytest.mark.req("OBS-3", "AUT-26")
 def test_scaled_to_zero_is_not_down_and_not_stopped(yard: Yard) -> None:
     service = yard.service(replicas=1)
     yard.start(service)

@@ -52,7 +52,6 @@ def test_a_fresh_plane_over_the_same_folder_sees_the_same_instances(yard: Yard) 
     assert (after.status, after.version) == (ServiceStatus.UP, "1.0")
 
 
-@pytest.mark.req("ACT-3")
 def test_the_service_goes_on_and_writes_on_when_its_plane_is_killed(yard: Yard) -> None:
     service = yard.service(command=CHATTERBOX)
     with plane(yard, "never", Kind.START, service) as process:
@@ -69,7 +68,6 @@ def test_the_service_goes_on_and_writes_on_when_its_plane_is_killed(yard: Yard) 
     assert seen.instances[0].key == "k1"
 
 
-@pytest.mark.req("ACT-3", "AUT-10")
 def test_a_process_that_was_made_and_never_written_down_is_found_by_its_marker(yard: Yard) -> None:
     service = yard.service(version="1.0")
     dies(yard, "after spawn", Kind.START, service, key="lost")

@@ -17,7 +17,6 @@ from tests.adapters.substrates.process.yard import Yard, eventually, pid_of
 SHOUTING = ("sh", "-c", 'i=0; while [ $i -lt 300 ]; do echo "line $i of {index}"; i=$((i+1)); done; exec sleep 600')
 
 
-@pytest.mark.req("ACT-6")
 def test_each_replica_with_its_last_lines_and_how_it_stood(yard: Yard) -> None:
     service = yard.service(command=SHOUTING, replicas=2, version="1.0")
     seen = yard.start(service)
@@ -37,7 +36,6 @@ def test_each_replica_with_its_last_lines_and_how_it_stood(yard: Yard) -> None:
     assert one.lines == tuple(f"line {number} of 1" for number in range(297, 300))
 
 
-@pytest.mark.req("ACT-6")
 def test_what_was_rotated_a_moment_ago_is_still_read(yard: Yard) -> None:
     service = yard.service(command=("sh", "-c", "echo before; exec sleep 600"))
     yard.start(service)
@@ -49,7 +47,6 @@ def test_what_was_rotated_a_moment_ago_is_still_read(yard: Yard) -> None:
     assert (one.lines, one.cut) == (("before", "after"), False)
 
 
-@pytest.mark.req("ACT-6")
 def test_a_service_that_never_ran_leaves_nothing(yard: Yard) -> None:
     assert list(yard.substrate.evidence.capture(yard.service(), None, lines_max=9, bytes_max=999)) == []
 
@@ -80,7 +77,6 @@ def test_a_file_that_cannot_be_read_has_no_lines(tmp_path: Path) -> None:
     assert tail(tmp_path, 9, 99) == ((), False)
 
 
-@pytest.mark.req("ACT-6")
 def test_a_capture_that_hangs_is_given_up(yard: Yard) -> None:
     from threading import Event
 

@@ -81,7 +81,6 @@ def test_a_child_that_ended_before_it_was_watched_is_told_of_as_well(exits: Exit
     assert heard.ended[0].how == "exited with code 4"
 
 
-@pytest.mark.req("ACT-3")
 def test_of_somebody_elses_child_only_the_end_is_known(exits: ExitWatcher, heard: Heard) -> None:
     parent = subprocess.Popen(["sh", "-c", "sleep 600 & echo $!; wait"], stdout=subprocess.PIPE, text=True)
     assert parent.stdout is not None

@@ -315,7 +315,6 @@ def test_a_service_of_this_host_or_of_none_is_not_refused(yard: Yard) -> None:
         assert yard.substrate.actuator.refusal(yard.call(RESTART, service).request, service) is None
 
 
-@pytest.mark.req("ACT-7")
 @pytest.mark.parametrize(
     ("kind", "params"), [(STOP, {}), (RESTART, {}), (SCALE, {"replicas": 0}), (RESTART, {"replica": 0})]
 )
@@ -337,7 +336,6 @@ def _changed(record, **fields):
     return {name: getattr(record, name) for name in record.__struct_fields__} | fields
 
 
-@pytest.mark.req("ACT-7")
 def test_a_plane_that_was_started_from_inside_an_instance_knows_it(yard: Yard) -> None:
     code = """
 import os, sys

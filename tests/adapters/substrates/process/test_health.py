@@ -44,7 +44,6 @@ def after(*answers: bool | None) -> ProbeHistory:
         ((True, False, None, False), 500, DOWN),
     ],
 )
-@pytest.mark.req("OBS-1", "REC-10")
 def test_the_status_of_an_instance(answers: tuple[bool | None, ...], age_s: float, status: InstanceStatus) -> None:
     assert judge(CHECK, after(*answers), age_s)[0] is status
 
@@ -99,7 +98,6 @@ def instances(*states: InstanceStatus) -> list[ObservedInstance]:
         ((UNKNOWN, UP), ServiceStatus.DEGRADED),
     ],
 )
-@pytest.mark.req("OBS-3")
 def test_the_status_of_a_service_with_slots(states: tuple[InstanceStatus, ...], status: ServiceStatus) -> None:
     found, _ = roll_up(instances(*states), total=len(states), wanted=len(states), presence=Presence.STARTED)
     assert found is status
@@ -116,7 +114,6 @@ def test_the_status_of_a_service_with_slots(states: tuple[InstanceStatus, ...], 
         (0, Presence.NEVER_STARTED, ServiceStatus.UP),
     ],
 )
-@pytest.mark.req("OBS-3", "AUT-26")
 def test_the_status_of_a_service_without_slots(wanted: int, presence: Presence, status: ServiceStatus) -> None:
     assert roll_up([], total=0, wanted=wanted, presence=presence)[0] is status
 

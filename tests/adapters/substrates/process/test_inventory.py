@@ -97,7 +97,6 @@ def test_one_slot_of_this_boot_makes_the_service_started() -> None:
     assert (taken.presence, len(taken.counted)) == (Presence.STARTED, 2)
 
 
-@pytest.mark.req("ACT-3")
 def test_a_plan_is_completed_by_the_process_that_carries_its_key() -> None:
     first, child_of_it = stat(50), stat(60)
     plan = record(state=SlotState.SPAWNING, fresh=True)

@@ -61,7 +61,6 @@ def status_becomes(yard: Yard, service: Service, status: ServiceStatus):
     return eventually(lambda: (seen := yard.see(service)).status is status and seen, status.value)
 
 
-@pytest.mark.req("OBS-2", "REC-10")
 def test_what_starts_is_not_down_and_becomes_up_when_it_answers_well(yard: Yard) -> None:
     service = web(yard, start_grace_s=3600)
     seen = yard.start(service)
@@ -91,7 +90,6 @@ def test_down_needs_as_many_failed_probes_as_declared_and_the_process_lives_on(y
     assert yard.see(service).status is ServiceStatus.UP
 
 
-@pytest.mark.req("OBS-3")
 def test_fewer_ready_than_wanted_is_degraded(yard: Yard) -> None:
     service = web(yard, replicas=2, failures=1)
     for index in (0, 1):
@@ -163,7 +161,6 @@ def test_a_crash_says_how_it_ended(yard: Yard, code: int, how: str) -> None:
     assert (seen.instances[0].detail, seen.existing, seen.total) == (how, 0, 1)
 
 
-@pytest.mark.req("OBS-1", "PRO-9")
 def test_an_answer_is_as_old_as_the_look_that_it_comes_from(yard: Yard) -> None:
     service = yard.service()
     yard.start(service)
@@ -265,7 +262,6 @@ def test_since_when_is_the_time_of_the_look_that_saw_the_change(yard: Yard) -> N
     assert up_since < (seen.since or 0) <= yard.at
 
 
-@pytest.mark.req("OBS-1")
 def test_looking_changes_nothing(yard: Yard) -> None:
     service = yard.service(replicas=2)
     pid = pid_of(yard.start(service))
@@ -357,7 +353,6 @@ def no_descriptors_left() -> Iterator[None]:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-@pytest.mark.req("OBS-1")
 def test_a_plane_that_has_run_out_of_descriptors_calls_nobody_dead(yard: Yard, monkeypatch) -> None:
     package = "fleetwarden.adapters.substrates.process"
     monkeypatch.setattr(f"{package}.supervisor._LISTING_AGE_S", 3600)  # a recent listing must not hide the failure

@@ -38,7 +38,6 @@ def ran(yard: Yard, service: Service) -> list[str]:
     return [one.version for one in yard.see(service).instances]
 
 
-@pytest.mark.req("ACT-1", "ACT-3")
 def test_a_deploy_replaces_every_replica_in_its_slot(yard: Yard) -> None:
     own = VersionSpec(command=("sh", "-c", 'echo "own of {version}"; exec sleep 601'))
     service = yard.service(command=TELLING, replicas=2, version="1.0", versions={"1.0": VersionSpec(), "1.1": own})
@@ -58,7 +57,6 @@ def test_a_deploy_replaces_every_replica_in_its_slot(yard: Yard) -> None:
     assert yard.see(new).version == "1.0"
 
 
-@pytest.mark.req("DWH-7")
 @pytest.mark.parametrize("emptying", [(STOP, {}), (SCALE, {"replicas": 0})], ids=["stopped", "scaled to zero"])
 def test_a_look_at_a_service_without_replicas_tells_which_version_a_start_brings_back(
     yard: Yard, emptying: tuple[Kind, dict[str, int]]
@@ -78,7 +76,6 @@ def test_a_look_at_a_service_without_replicas_tells_which_version_a_start_brings
     assert ran(yard, new) == ["1.0"]
 
 
-@pytest.mark.req("ACT-1")
 def test_a_rollout_waits_until_a_replica_is_well_before_it_ends_the_next(yard: Yard) -> None:
     """The second replica lives for as long as the first, new one is not well."""
     port = free_ports(2)
@@ -111,7 +108,6 @@ http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
     assert yard.log(service, 0).splitlines()[-1] == "up while the other lives"
 
 
-@pytest.mark.req("ACT-1")
 @pytest.mark.parametrize(
     ("command", "health", "said"),
     [
@@ -217,7 +213,6 @@ def test_how_it_is_probed_stopped_or_counted_is_no_part_of_the_definition(yard: 
     assert versions.older_definition(msgspec.structs.replace(service, process=other), yard.see(service)) is None
 
 
-@pytest.mark.req("ACT-3", "PRO-5")
 @pytest.mark.parametrize("when", ["after SIGTERM", "before spawn", "after spawn"])
 def test_a_plane_that_dies_during_a_rollout_leaves_what_the_next_one_completes(yard: Yard, when: str) -> None:
     service = yard.service(replicas=2, version="1.0", versions=TWO)

@@ -86,7 +86,6 @@ def stat(pid: int, *, group: int = 4_000_000, session: int = 4_000_000) -> Stat:
     return Stat(pid, 1, 1, group, session, "S", 1)
 
 
-@pytest.mark.req("ACT-7")
 @pytest.mark.parametrize(
     "process",
     [

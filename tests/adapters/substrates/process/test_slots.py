@@ -121,7 +121,6 @@ def test_an_update_sees_the_latest_record_and_may_leave_it(files: SlotFiles) -> 
     assert files.read("web").slots == {0: record(note="ended")}
 
 
-@pytest.mark.req("ACT-3")
 @pytest.mark.parametrize("does", ["writes", "removes"])
 def test_what_another_plane_of_the_host_does_to_a_slot_is_not_undone_by_a_note(files: SlotFiles, does: str) -> None:
     """A plane notes the end of its child while the next one already plans the slot's new process, or took it away."""

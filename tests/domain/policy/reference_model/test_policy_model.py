@@ -22,7 +22,6 @@ VERDICTS = {"allow ok", "allow_notify ok", "queue_approval tier", "queue_approva
 VERDICTS |= {"queue_approval min_healthy", "deny structure", "deny freeze", "deny tier", "deny rate", "deny storm"}
 
 
-@pytest.mark.req("POL-2", "POL-3", "POL-4", "POL-5", "POL-14", "POL-19", "POL-21")
 @pytest.mark.parametrize("block", range(BLOCKS))
 def test_random_cases_are_decided_as_the_model_says(block: int) -> None:
     worlds = CASES // BLOCKS // CASES_A_WORLD
@@ -58,7 +57,6 @@ def _the_rules_that_ship_never_decide(patch: pytest.MonkeyPatch) -> None:
         rules=(), defaults=policy.SHIPPED.defaults, options=policy.SHIPPED.options, digest="", source=""))  # fmt: skip
 
 
-@pytest.mark.req("POL-5")
 @pytest.mark.parametrize(
     "plant",
     [
