@@ -127,7 +127,7 @@ class Bench:
 
     def backoff(self, first_s: float) -> None:
         """Set the first backoff delay; with 0, a repeated repair reaches the gate at once."""
-        self.reconciler._restraint._interval_s = first_s
+        self.reconciler._deferrals._interval_s = first_s
 
     def fence(self, cadence: str) -> LeaseFence:
         held = self.store.transact(

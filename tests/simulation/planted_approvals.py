@@ -109,9 +109,9 @@ class ExpiresEarly(OnVotes):
     name = "what nobody has answered expires before its time"
 
     def into(self, history: History) -> None:
-        def soon(desk: ApprovalService, fence: LeaseFence | None = None) -> int:
-            waiting = desk._store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
-            return sum(desk._expire(approval.seq, fence) for approval in waiting)
+        def soon(approvals: ApprovalService, fence: LeaseFence | None = None) -> int:
+            waiting = approvals._store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
+            return sum(approvals._expire(approval.seq, fence) for approval in waiting)
 
         self.replace(ApprovalService, "expire_due", soon)
 

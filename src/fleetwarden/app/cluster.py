@@ -92,13 +92,13 @@ class ClusterPeers:
             )
 
     def publisher(
-        self, sightings: ObservationCollector, looked: Callable[[Sequence[Service], Observation], None]
+        self, observations: ObservationCollector, looked: Callable[[Sequence[Service], Observation], None]
     ) -> Publisher:
         """Build the publisher of this host's observations."""
         return Publisher(
             self._store,
             self.configuration,
-            sightings,
+            observations,
             self._wakes,
             looked,
             host=self.host,

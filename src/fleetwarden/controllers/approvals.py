@@ -88,11 +88,11 @@ class ApprovalService:
         self._ids = ids
         self._store = store
         self._configuration = configuration
-        self._sightings = sightings
+        self._observations = sightings
         self._gate = gate
         self._wakes = wakes
         self._read_placements = read_placements
-        self._patience = patience or ApprovalValidity()
+        self._validity = patience or ApprovalValidity()
 
     def grant(
         self, seq: int, *, by: str, reason: str, teams: tuple[str, ...] = ()
@@ -146,7 +146,7 @@ class ApprovalService:
         """Raise Conflict if a scale approval's load evidence is contradicted or stale."""
         if not belongs_to_intent(approval):
             return
-        if (reason := evidence_gone(tx, tx.intents.by_approval(approval.seq), self._patience)) is not None:
+        if (reason := evidence_gone(tx, tx.intents.by_approval(approval.seq), self._validity)) is not None:
             raise Conflict(
                 f"{approval.id} is not granted: {reason}",
                 code="evidence_gone",
@@ -414,7 +414,7 @@ class ApprovalService:
             lambda tx: effective_configuration(tx, self._configuration.current(), [request.target])
         )
         service = effective.fleet.services.get(request.target)
-        return service, None if service is None else self._sightings.look_at(service)
+        return service, None if service is None else self._observations.look_at(service)
 
 
 def _void_reason(approval: ActionApproval, ruling: Ruling, seen: _Seen, configuration: Configuration) -> str | None:

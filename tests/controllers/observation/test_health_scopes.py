@@ -28,10 +28,10 @@ def two(bench: Bench) -> Bench:
     processes.boot("proc")
     bench.processes = processes  # type: ignore[attr-defined]
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2), a_service("proc", process=True)))
-    bench.sightings = bench.reconciler._sightings = ObservationCollector(
+    bench.sightings = bench.reconciler._observations = ObservationCollector(
         bench.store, [bench.substrate, processes], max_age_s=60
     )
-    bench.executor._sightings = bench.desk._sightings = bench.sightings
+    bench.executor._observations = bench.desk._observations = bench.sightings
     bench.executor._actuators["process"] = processes
     bench.reconciler._acting = frozenset({"", "process"})
     return bench
@@ -156,10 +156,10 @@ def test_an_injected_envelope_that_is_old_or_fails_counts_as_unavailable(bench: 
 def timed(two: Bench) -> Bench:
     """`two`, with observers that are timed."""
     processes: FakeSubstrate = two.processes  # type: ignore[attr-defined]
-    two.sightings = two.reconciler._sightings = ObservationCollector(
+    two.sightings = two.reconciler._observations = ObservationCollector(
         two.store, [two.substrate, processes], max_age_s=60, clock=two.clock, slow_s=5
     )
-    two.executor._sightings = two.desk._sightings = two.sightings
+    two.executor._observations = two.desk._observations = two.sightings
     return two
 
 
@@ -202,7 +202,7 @@ class Raising:
 
 
 def test_the_envelope_names_the_class_of_each_trouble(bench: Bench) -> None:
-    bench.reconciler._sightings = ObservationCollector(bench.store, [Raising()], max_age_s=60)
+    bench.reconciler._observations = ObservationCollector(bench.store, [Raising()], max_age_s=60)
     bench.look()
     bench.supervision.overdue("worker", "no pass for 99 s")
     known = bench.supervision.evidence().dependencies

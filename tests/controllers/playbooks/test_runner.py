@@ -39,7 +39,7 @@ class Ward:
         self.entries, self.written = entries, written or {}
         self.watched = WatchStatus.SUCCESS  # what the watch over an action comes to
         steps = PlaybookSteps(
-            bench.store, bench.files, bench.sightings, bench.gate, bench.reconciler._restraint,
+            bench.store, bench.files, bench.sightings, bench.gate, bench.reconciler._deferrals,
             lambda request, service: None, acting=frozenset({""}),
         )  # fmt: skip
         self.triage = PlaybookRunner(

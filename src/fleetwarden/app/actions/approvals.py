@@ -26,8 +26,8 @@ class NotExecuted(Conflict):
 
 
 class ApprovalOperations:
-    def __init__(self, desk: ApprovalService) -> None:
-        self._desk = desk
+    def __init__(self, approvals: ApprovalService) -> None:
+        self._approvals = approvals
 
     def answer(self, caller: Caller, job_id: str, *, decision: object, reason: object) -> core.Answered:
         """Grant (`approved`) or reject (`denied`).
@@ -41,15 +41,15 @@ class ApprovalOperations:
         if reason is not None and (not isinstance(reason, str) or len(reason) > REASON_MAX):
             raise Misconfigured(f"a reason must be text of at most {REASON_MAX} characters")
         seq, reason_text = parse_id("A", job_id), str(reason or "")
-        require(caller, Role.APPROVER, self._desk.show(seq).request.group)
+        require(caller, Role.APPROVER, self._approvals.show(seq).request.group)
         if decision == "denied":
-            rejected = self._desk.reject(seq, by=caller.person, reason=reason_text, teams=caller.teams)
+            rejected = self._approvals.reject(seq, by=caller.person, reason=reason_text, teams=caller.teams)
             return {
                 "outcome": "rejected",
                 "message": f"{rejected.id} is rejected",
                 **serializers.approval(rejected),
             }
-        result, approval, message = self._desk.grant(seq, by=caller.person, reason=reason_text, teams=caller.teams)
+        result, approval, message = self._approvals.grant(seq, by=caller.person, reason=reason_text, teams=caller.teams)
         if result is VoteResult.VOIDED:
             raise NotExecuted(f"{approval.id} is not executed: {message}")
         return {"outcome": cast("core.VoteOutcome", result.value), "message": message, **serializers.approval(approval)}

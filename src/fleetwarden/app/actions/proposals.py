@@ -60,7 +60,7 @@ class ProposalOperations:
         ids: IdSource,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
+        observations: ObservationCollector,
         gate: Gate,
         refusal: Callable[[ActionRequest, Service], str | None],
         *,
@@ -69,7 +69,7 @@ class ProposalOperations:
         self._ids = ids
         self._store = store
         self._configuration = configuration
-        self._sightings = sightings
+        self._observations = observations
         self._gate = gate
         self._refusal = refusal
         self._acting = acting
@@ -177,7 +177,7 @@ class ProposalOperations:
         return target.version
 
     def _seen(self, service: Service) -> ObservedService:
-        seen = self._sightings.look_at(service)
+        seen = self._observations.look_at(service)
         if seen is None:
             raise Retryable(
                 f"{service.name} cannot be observed now", hint="check fleetwarden status for the cause, then try again"

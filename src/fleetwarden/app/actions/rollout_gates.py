@@ -43,14 +43,14 @@ def token_of(metadata: Mapping[str, str]) -> str:
 class RolloutGates:
     """The gates of one plane."""
 
-    def __init__(self, parts: ComponentContext, desk: ClaimService) -> None:
+    def __init__(self, parts: ComponentContext, claims: ClaimService) -> None:
         self._parts = parts
         settings = parts.settings
         self._gate = RolloutGate(
             parts.store,
             parts.configuration,
             parts.gate,
-            desk,
+            claims,
             pass_us=int(settings.fleet_gate_pass_s * SECOND),
             rejected_us=int(settings.fleet_rejected_hold_s * SECOND),
         )

@@ -28,14 +28,14 @@ class ObserveOnlyMode:
     def __init__(
         self,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
+        observations: ObservationCollector,
         reconciler: Reconciler,
         *,
         looked: Callable[[Sequence[Service], Observation], None],
         pausing: Callable[[], bool],
     ) -> None:
         self._configuration = configuration
-        self._sightings = sightings
+        self._observations = observations
         self._reconciler = reconciler
         self._looked = looked
         self._pausing = pausing
@@ -49,7 +49,7 @@ class ObserveOnlyMode:
 
     def _observe(self, _: LeaseFence | None) -> int:
         services = list(self._configuration.current().last_good_fleet.services.values())
-        observation = self._sightings.look(services)
+        observation = self._observations.look(services)
         self._looked(services, observation)
         return len(observation.seen)
 

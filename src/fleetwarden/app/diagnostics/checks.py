@@ -204,7 +204,7 @@ class Diagnosis:
         self,
         store: Store,
         clock: Clock,
-        supervision: DependencyHealthMonitor,
+        health: DependencyHealthMonitor,
         ticks: Mapping[str, TickState],
         leased: Sequence[str],
         warnings: Sequence[str],
@@ -213,7 +213,7 @@ class Diagnosis:
     ) -> None:
         self._store = store
         self._clock = clock
-        self._supervision = supervision
+        self._health = health
         self._ticks = ticks
         self._leased = leased
         self._warnings = warnings
@@ -301,7 +301,7 @@ class Diagnosis:
 
     def _dependencies(self) -> list[Finding]:
         found = []
-        for name, dependency in sorted(self._supervision.evidence().dependencies.items()):
+        for name, dependency in sorted(self._health.evidence().dependencies.items()):
             if dependency.status is not HealthStatus.HEALTHY and name != "store" and not name.startswith("controller:"):
                 message = f"{name} is {dependency.status.value}: {'; '.join(dependency.diagnostics) or 'no evidence'}"
                 hint = "no action is proposed for the affected services; see 'fleetwarden status'"

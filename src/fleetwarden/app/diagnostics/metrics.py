@@ -74,8 +74,8 @@ class Metrics:
         clock: Clock,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
-        supervision: DependencyHealthMonitor,
+        observations: ObservationCollector,
+        health: DependencyHealthMonitor,
         ticks: Mapping[str, TickState],
         autoscaling: Autoscaling,
         messages: NotificationOperations,
@@ -86,8 +86,8 @@ class Metrics:
         self._clock = clock
         self._store = store
         self._configuration = configuration
-        self._sightings = sightings
-        self._supervision = supervision
+        self._observations = observations
+        self._health = health
         self._ticks = ticks
         self._autoscaling = autoscaling
         self._messages = messages
@@ -106,7 +106,7 @@ class Metrics:
         build = GaugeMetricFamily("fleetwarden_build", "The running version.", labels=["version"])
         build.add_metric([fleetwarden.__version__], 1)
         yield build
-        evidence = self._supervision.evidence()
+        evidence = self._health.evidence()
         yield GaugeMetricFamily("fleetwarden_up", "Whether the plane is ready.", value=float(evidence.ready))
         healthy = GaugeMetricFamily(
             "fleetwarden_dependency_healthy", "Whether a dependency is healthy.", labels=["dependency"]
@@ -145,7 +145,7 @@ class Metrics:
 
     def _of_services(self) -> Iterable[Metric]:
         services = self._configuration.current().last_good_fleet.services
-        seen = self._sightings.last()
+        seen = self._observations.last()
         states = Counter("unobserved" if name not in seen else seen[name].status.value for name in services)
         by_state = GaugeMetricFamily("fleetwarden_services", "Services by state, as last seen.", labels=["state"])
         for state, number in sorted(states.items()):

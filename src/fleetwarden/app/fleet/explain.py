@@ -45,9 +45,9 @@ def unblocked_by(held: Deferral, service: Service) -> list[str]:
 
 class Explainer:
     def __init__(
-        self, store: Store, configuration: ConfigurationSource, fleet: FleetViews, restraint: ProposalFilter
+        self, store: Store, configuration: ConfigurationSource, fleet: FleetViews, deferrals: ProposalFilter
     ) -> None:
-        self._restraint = restraint
+        self._deferrals = deferrals
         self._store = store
         self._configuration = configuration
         self._fleet = fleet
@@ -133,7 +133,7 @@ class Explainer:
         around = {name: self._fleet.seen(name, tx.now()) for name in service.depends_on}
         known = {name: observed for name, observed in around.items() if observed is not None}
         request = self._request(need, service, seen)
-        return self._restraint.one(tx, request, fleet, known)
+        return self._deferrals.one(tx, request, fleet, known)
 
     def _decision_with_rule(self, decision: ActionDecision | None) -> JsonValue:
         """A decision, with the text of its rule as it was then."""

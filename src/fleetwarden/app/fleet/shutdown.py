@@ -36,7 +36,7 @@ class FleetShutdown:
         ids: IdSource,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
+        observations: ObservationCollector,
         gate: Gate,
         reconciler: Reconciler,
         here: Callable[[Service], bool] = lambda _: True,
@@ -53,7 +53,7 @@ class FleetShutdown:
         self._ids = ids
         self._store = store
         self._configuration = configuration
-        self._sightings = sightings
+        self._observations = observations
         self._gate = gate
         self._reconciler = reconciler
 
@@ -89,7 +89,7 @@ class FleetShutdown:
             for candidate in effective.last_good_fleet.services.values()
             if candidate.spec is not None and self._here(candidate)
         ]
-        observation = self._sightings.look(services)
+        observation = self._observations.look(services)
         requests = []
         running = []
         unsupported = []

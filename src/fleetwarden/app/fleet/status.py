@@ -113,8 +113,8 @@ class FleetViews:
         clock: Clock,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
-        supervision: DependencyHealthMonitor,
+        observations: ObservationCollector,
+        health: DependencyHealthMonitor,
         reconciler: Reconciler,
         ticks: Mapping[str, TickState],
         facts: PlaneFacts,
@@ -131,8 +131,8 @@ class FleetViews:
         self._clock = clock
         self._store = store
         self._configuration = configuration
-        self._sightings = sightings
-        self._supervision = supervision
+        self._observations = observations
+        self._dependencies = health
         self._reconciler = reconciler
         self._ticks = ticks
         self._searchable: tuple[object, Mapping[str, str]] = None, {}
@@ -251,7 +251,7 @@ class FleetViews:
 
     def seen(self, name: str, now: Micros) -> ObservedService | None:
         """Return the service's last observation, unless it is stale."""
-        last = self._sightings.last_of(name)
+        last = self._observations.last_of(name)
         bound = int(self.facts.evidence_age_s * SECOND)
         return None if last is None or now - last.observed_at > bound else last
 
@@ -268,7 +268,7 @@ class FleetViews:
         services = self._configuration.current().last_good_fleet.services
         now, overrides = self._store.read(lambda tx: (tx.now(), tx.service_overrides.standing()))
         desired = {override.service: override.state for override in overrides}
-        oldest, last = now - int(self.facts.evidence_age_s * SECOND), self._sightings.last()
+        oldest, last = now - int(self.facts.evidence_age_s * SECOND), self._observations.last()
         by_state: dict[str, list[str]] = {name: [] for name in STATES}
         for name, service in services.items():
             seen = last.get(name)
@@ -424,7 +424,7 @@ class FleetViews:
 
     def _health(self) -> FleetHealthEvidence:
         """The reported health. An unwritable log folder degrades it, but blocks nothing: stops still work."""
-        evidence, folder = self._supervision.evidence(), Path(self.facts.data_dir, LOGS)
+        evidence, folder = self._dependencies.evidence(), Path(self.facts.data_dir, LOGS)
         if not os.path.lexists(folder) or (folder.is_dir() and os.access(folder, os.W_OK | os.X_OK)):
             return evidence
         logs = DependencyEvidence(
@@ -440,7 +440,7 @@ class FleetViews:
 
     def ready(self) -> bool:
         """Whether this plane serves (readiness probe)."""
-        return self._supervision.evidence().ready
+        return self._dependencies.evidence().ready
 
 
 def _counts(decision: ActionDecision | None, execution: ActionExecution | None) -> list[JsonValue] | None:

@@ -63,9 +63,9 @@ class Autoscaler:
         self,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
-        supervision: DependencyHealthMonitor,
-        desk: IntentWriter,
+        observations: ObservationCollector,
+        health: DependencyHealthMonitor,
+        writer: IntentWriter,
         provider: ScalingSignalProvider,
         *,
         declared: Declared,
@@ -77,16 +77,16 @@ class Autoscaler:
     ) -> None:
         self._store = store
         self._configuration = configuration
-        self._sightings = sightings
-        self._supervision = supervision
-        self._desk = desk
+        self._observations = observations
+        self._health = health
+        self._writer = writer
         self.provider = provider
         self._declared = declared
         self._actions_max = actions_max
         self._max_age_s = max_age_s
         self._movers = ProposalBuilder(store, acting, declared=declared, skew_s=skew_s, refusal=refusal)
         self._rows = StatusWriter(store)
-        self._questions = PendingScaleApprovals(store, desk.patience)
+        self._questions = PendingScaleApprovals(store, writer.patience)
         self.shadowing, self._missing = ShadowRecorder(store), MissingReplicaDetector(store)
         self._lock = Lock()
         self._fleet: Fleet | None = None
@@ -120,7 +120,7 @@ class Autoscaler:
     def run(self, fence: LeaseFence) -> AutoscaleEvaluation:
         """One tick under the autoscaler's lease.  Raises Fenced, StoreUnavailable."""
         self.ticks += 1
-        envelopes = self._supervision.envelopes()
+        envelopes = self._health.envelopes()
         if self.paused or (blocked := envelopes.autoscaling_blocked()):
             reason = "this plane is stopping" if self.paused else blocked
             return self._not_ready(envelopes.whole.generated_at, reason, plain(envelopes.whole), fence)
@@ -130,13 +130,13 @@ class Autoscaler:
         )
         self._taken_over(fence)
         self._compile(files.fleet, effective.fleet, covered_by(fence))
-        self._desk.expire(fence, max_age_s=self._max_age_s)  # even if no service is autoscaled now
+        self._writer.expire(fence, max_age_s=self._max_age_s)  # even if no service is autoscaled now
         if not len(self._table):
             return self._keep(AutoscaleEvaluation(at=envelopes.whole.generated_at), fence)
         services = {
             name: service for name in self._table.names if (service := effective.fleet.services.get(name)) is not None
         }
-        observation = self._sightings.look(list(services.values()))
+        observation = self._observations.look(list(services.values()))
         seen = {
             name: observed
             for name, observed in observation.seen.items()
@@ -242,13 +242,13 @@ class Autoscaler:
         try:
             readings = self.provider.signal_values(self._pairs, now)
         except FleetError as error:
-            self._supervision.signals(now, str(error), error_class=type(error).__name__)
+            self._health.signals(now, str(error), error_class=type(error).__name__)
             return self._unanswered(str(error))
         except Exception as error:  # a third-party provider must not end the tick
             log.exception("signal provider failed", provider=self.provider.name)
-            self._supervision.signals(now, f"{type(error).__name__}: {error}", error_class=type(error).__name__)
+            self._health.signals(now, f"{type(error).__name__}: {error}", error_class=type(error).__name__)
             return self._unanswered(f"{type(error).__name__}: {error}"[:300])
-        self._supervision.signals(now, _failed_sources(readings.values()))
+        self._health.signals(now, _failed_sources(readings.values()))
         return readings
 
     def _unanswered(self, why: str) -> Mapping[Pair, Reading]:
@@ -288,7 +288,7 @@ class Autoscaler:
             found = self._movers.find(table, services, observation, inputs, verdicts, chunk)
             movers |= found
             proposals = self._movers.proposals(list(found.values()), observation)
-            for put in self._desk.put(proposals, fence=fence, most=left):
+            for put in self._writer.put(proposals, fence=fence, most=left):
                 results[put.service] = put
                 if put.answer is not WriteStatus.DEFERRED:  # any other result counts as its turn
                     self._after = put.service

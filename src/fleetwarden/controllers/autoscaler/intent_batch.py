@@ -117,7 +117,7 @@ class IntentBatch:
         self._standing = PolicyContext(tx, freeze_file, names)
         self._fence = fence
         self._skew_s = skew_s
-        self._patience = patience
+        self._validity = patience
         self._room = CapacityCache(tx, configuration.fleet)
         self._latest = tx.intents.latest_of(names)
         self._last_scales = tx.cooldowns.last_scales(names)
@@ -232,7 +232,7 @@ class IntentBatch:
             return _answer(proposal, WriteStatus.COOLDOWN, reason, row=latest, until=latest.moved_at + wait)
         if latest.state is not IntentState.PROPOSED or latest.approval_seq is None:
             return None
-        wait = max(wait, int(self._patience.floor_s * SECOND))
+        wait = max(wait, int(self._validity.floor_s * SECOND))
         if since >= wait or self._overtaken(proposal, latest):
             return None
         approval = self._tx.approvals.get(latest.approval_seq)
@@ -332,7 +332,7 @@ class IntentBatch:
         open_one = latest is not None and latest.state is IntentState.PROPOSED
         if latest is not None and open_one and not block.min <= latest.intent.desired_replicas <= block.max:
             return None
-        return rate_limited_until(self._tx, proposal.service.name, self._patience)
+        return rate_limited_until(self._tx, proposal.service.name, self._validity)
 
     def _deny(self, proposal: ScaleProposal, request: ActionRequest, ruling: Ruling) -> WriteResult:
         if (last := repeated_denial(self._tx, request, ruling)) is not None:

@@ -47,7 +47,7 @@ class Publisher:
         self,
         store: Store,
         configuration: PlacedConfiguration,
-        sightings: ObservationCollector,
+        observations: ObservationCollector,
         wakes: Wakeups,
         looked: Callable[[Sequence[Service], Observation], None],
         *,
@@ -58,7 +58,7 @@ class Publisher:
     ) -> None:
         self._store = store
         self._configuration = configuration
-        self._sightings = sightings
+        self._observations = observations
         self._wakes = wakes
         self._looked = looked
         self._host = host
@@ -74,11 +74,11 @@ class Publisher:
         services = list(configuration.last_good_fleet.services.values())
         now = self._monotonic()
         if now - self._fleet_at >= self._fleet_every_s:
-            observation = self._sightings.look(services)
+            observation = self._observations.look(services)
             self._looked(services, observation)
             self._fleet_at = now
         elif services := [service for service in services if service.host == self._host]:
-            observation = self._sightings.look(services)
+            observation = self._observations.look(services)
         else:
             return False
         own = {

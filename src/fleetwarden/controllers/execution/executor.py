@@ -84,7 +84,7 @@ class Executor:
         clock: Clock,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
+        observations: ObservationCollector,
         actuators: Mapping[str, FleetActuator],
         dry_run: FleetActuator,
         wakes: Wakeups,
@@ -101,7 +101,7 @@ class Executor:
         self._clock = clock
         self._store = store
         self._configuration = configuration
-        self._sightings = sightings
+        self._observations = observations
         self._actuators = dict(actuators)
         self._dry_run = dry_run
         self._wakes = wakes
@@ -234,7 +234,7 @@ class Executor:
             service=service,
             plan=self._plan(record, service, actuator),
             dependencies={} if service is None else self._observe_dependencies(service, fleet.services),
-            observed=None if service is None else self._sightings.look_at(service),
+            observed=None if service is None else self._observations.look_at(service),
             captured=self._capturing.before(record, service),
             freeze_file=self._configuration.freeze_file(),  # and once more right before the call
             sent=self._clock.monotonic(),
@@ -282,7 +282,7 @@ class Executor:
     def _observe_dependencies(self, service: Service, fleet: Mapping[str, Service]) -> Mapping[str, ObservedService]:
         """Observe the service's dependencies. This runs first so that the target's observation is fresher."""
         needed = dependencies_of(service, fleet)
-        return self._sightings.look(needed).seen if needed else {}
+        return self._observations.look(needed).seen if needed else {}
 
     def _actuator(self, record: OutboxRecord, service: Service | None) -> FleetActuator:
         if record.request.dry_run or service is None:

@@ -71,7 +71,7 @@ class Recovery:
         self,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
+        observations: ObservationCollector,
         wakes: Wakeups,
         executing: Callable[[], frozenset[int]],
         *,
@@ -82,21 +82,21 @@ class Recovery:
     ) -> None:
         self._store = store
         self._configuration = configuration
-        self._sightings = sightings
+        self._observations = observations
         self._wakes = wakes
         self._executing = executing
         self._watch_window_s = watch_window_s
         self._host = host
         self._judges = judges  # by substrate
         self._converge_s = converge_s
-        self._patience = RecoveryBackoff()
+        self._validity = RecoveryBackoff()
 
     def run(self, fence: LeaseFence) -> int:
         """Mark, then settle what can be settled; returns how many records it settled."""
         found, now = self._store.read(lambda tx: (self._open(tx), tx.now()))
         # claimants report external results
         pending = [candidate for candidate in found if not executed_externally(candidate.request)]
-        self._patience.forget_others([candidate.seq for candidate in pending])
+        self._validity.forget_others([candidate.seq for candidate in pending])
         settled = 0
         for record in pending:
             if record.state is OutboxState.PREPARED:
@@ -105,7 +105,7 @@ class Recovery:
                 continue
             if record.state is OutboxState.RUNNING and not self._mark(record, fence):
                 continue
-            if self._ours(record) and self._patience.is_due(record.seq, now, self._declared()):
+            if self._ours(record) and self._validity.is_due(record.seq, now, self._declared()):
                 settled += self._settle(record.seq, fence)
         return settled
 
@@ -176,7 +176,7 @@ class Recovery:
         judgement = self._judge(record)
         if judgement.done is None:
             if judgement.by_person:
-                self._patience.wait(seq, now, self._declared())
+                self._validity.wait(seq, now, self._declared())
             log.info("outcome still unknown", action=record.id, reason=judgement.reason)
             return 0
 
@@ -198,7 +198,7 @@ class Recovery:
         if service is None and not record.request.dry_run:
             reason = f"{record.request.target} is no longer in the registry: settle it manually"
             return Judgement(done=None, reason=reason, by_person=True)
-        observed = None if service is None else self._sightings.seen(service)
+        observed = None if service is None else self._observations.seen(service)
         if service is None or observed is None:
             return judge(record, None)
         own = self._judges.get(service.substrate)

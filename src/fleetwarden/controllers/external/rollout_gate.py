@@ -55,7 +55,7 @@ class RolloutGate:
         store: Store,
         configuration: ConfigurationSource,
         gate: Gate,
-        desk: ClaimService,
+        claims: ClaimService,
         *,
         pass_us: Micros,
         rejected_us: Micros,
@@ -63,7 +63,7 @@ class RolloutGate:
         self._store = store
         self._configuration = configuration
         self._gate = gate
-        self._desk = desk
+        self._claims = claims
         self._pass = pass_us
         self._rejected = rejected_us
 
@@ -121,7 +121,7 @@ class RolloutGate:
         record = tx.outbox.by_key(last.request.key)
         if record is not None:
             return self._open_still(tx, request, freeze_file, last, record)
-        if tx.now() < last.at + self._desk.limits.start_us:
+        if tx.now() < last.at + self._claims.limits.start_us:
             return self._use(tx, last, request, freeze_file)
         return None
 
@@ -177,14 +177,14 @@ class RolloutGate:
 
     def _use(self, tx: Tx, last: ActionDecision, request: ActionRequest, freeze_file: str) -> GateAnswer:
         """Open the gate, claiming and completing the authorised action."""
-        action = read_external(tx, last.seq, self._desk.limits)
+        action = read_external(tx, last.seq, self._claims.limits)
         by = request.requested_by
-        taken = self._desk.take_up(tx, action, by=by, freeze_file=freeze_file)
+        taken = self._claims.take_up(tx, action, by=by, freeze_file=freeze_file)
         if isinstance(taken, FleetError):
             return GateAnswer(go=False, reason=taken.message, decision=action.decision, approval=action.approval)
         basis = "allowed" if action.approval is None else f"granted with {action.approval.id}"
         message = f"the gate is open for this revision, {basis}"
-        self._desk.end(tx, taken, Outcome(ok=True, detail=message), by=by)
+        self._claims.end(tx, taken, Outcome(ok=True, detail=message), by=by)
         return GateAnswer(
             go=True,
             reason=message,

@@ -27,16 +27,23 @@ SHARE = 4  # warn no earlier than the last quarter of an approval's lifetime
 class Expiry:
     """Records expiries under a lease. Each is notified once, even with several planes."""
 
-    def __init__(self, store: Store, configuration: ConfigurationSource, desk: ApprovalService, wakes: Wakeups) -> None:
+    def __init__(
+        self, store: Store, configuration: ConfigurationSource, approvals: ApprovalService, wakes: Wakeups
+    ) -> None:
         self._store = store
         self._configuration = configuration
-        self._desk = desk
+        self._approvals = approvals
         self._wakes = wakes
 
     def run(self, fence: LeaseFence | None = None) -> int:
         """Prune, expire and notify, and return the number of items handled. Raises Fenced or StoreUnavailable."""
         kept_long_enough = prune(self._store) + prune_shadows(self._store)
-        return self._desk.expire_due(fence) + self._warn(fence) + self._notify_expired_freezes(fence) + kept_long_enough
+        return (
+            self._approvals.expire_due(fence)
+            + self._warn(fence)
+            + self._notify_expired_freezes(fence)
+            + kept_long_enough
+        )
 
     def _warn(self, fence: LeaseFence | None) -> int:
         warns_s = self._configuration.current().policy.options.approval_warns_s

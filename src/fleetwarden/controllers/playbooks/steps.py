@@ -104,9 +104,9 @@ class PlaybookSteps:
         self,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
+        observations: ObservationCollector,
         gate: Gate,
-        restraint: ProposalFilter,
+        deferrals: ProposalFilter,
         refusal: Callable[[ActionRequest, Service], str | None],
         *,
         acting: frozenset[str],
@@ -114,16 +114,16 @@ class PlaybookSteps:
     ) -> None:
         self._store = store
         self._configuration = configuration
-        self._sightings = sightings
+        self._observations = observations
         self._gate = gate
-        self._restraint = restraint
+        self._deferrals = deferrals
         self._refusal = refusal
         self._acting = acting
         self._unready = unready
 
     def seen(self, service: str) -> ObservedService | None:
         """Return the cached observation, for Python playbooks. Steps make their own."""
-        return self._sightings.last().get(service)
+        return self._observations.last().get(service)
 
     def take(self, doing: PlaybookRun, step: PlaybookStep, still: Callable[[Tx], object]) -> StepOutcome | Wait | End:
         """Run one step. `still` raises Fenced if another worker took it over. Raises StoreUnavailable or Fenced."""
@@ -153,7 +153,7 @@ class PlaybookSteps:
         files = self._configuration.current()
         configuration = self._store.read(lambda tx: effective_configuration(tx, files, [name]))
         service = configuration.fleet.services.get(name)
-        return configuration, service, None if service is None else self._sightings.look_at(service)
+        return configuration, service, None if service is None else self._observations.look_at(service)
 
     def _needs(self, doing: PlaybookRun) -> tuple[PlannedAction, Service, ObservedService] | StepOutcome | Wait | End:
         """Observe the service and plan its repair, or return the step's result if there is none."""
@@ -219,12 +219,12 @@ class PlaybookSteps:
         """Apply the reconciler's deferrals: dependencies, backoff, recent rejections and freezes."""
         files, file = self._configuration.current(), self._configuration.freeze_file()
         needed = dependencies_of(service, files.last_good_fleet.services)
-        around = self._sightings.look(needed).seen if needed else {}
+        around = self._observations.look(needed).seen if needed else {}
 
         def read(tx: Tx) -> Wait | End | None:
             configuration = effective_configuration(tx, files)
             fleet = configuration.last_good_fleet.services
-            deferral = self._restraint.one(tx, request, fleet, {**around, request.target: seen})
+            deferral = self._deferrals.one(tx, request, fleet, {**around, request.target: seen})
             if deferral is not None and deferral.code == REJECTED:
                 return End(status="left_alone", reason=deferral.reason)
             if deferral is not None:

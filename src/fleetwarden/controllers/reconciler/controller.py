@@ -145,11 +145,11 @@ class Reconciler:
         self._ids = ids
         self._store = store
         self._configuration = configuration
-        self._sightings = sightings
-        self._supervision = supervision
+        self._observations = sightings
+        self._health = supervision
         self._gate = gate
-        self._desk = desk
-        self._restraint = restraint
+        self._approvals = desk
+        self._deferrals = restraint
         self._refusal = refusal
         self._acting = acting
         self._actions_max = actions_max
@@ -190,16 +190,16 @@ class Reconciler:
     def run(self, fence: LeaseFence) -> ReconcileReport:
         """One pass under the reconciler's lease.  Raises Fenced, StoreUnavailable."""
         self._fence = fence
-        expired = self._desk.expire_due(fence)
+        expired = self._approvals.expire_due(fence)
         self._foreign.expire(fence)
         files = self._configuration.current()
         configuration = self._store.read(lambda tx: effective_configuration(tx, files))
         services = [] if configuration.fleet.error else list(configuration.fleet.services.values())
-        observation = self._sightings.look(services)
+        observation = self._observations.look(services)
         self._condition.run(configuration.fleet, observation, fence)
-        self._supervision.configured(observation.at, configuration)
-        self._supervision.looked(observation, self._sightings.asked(services))
-        envelopes, covered = self._supervision.envelopes(), covered_by(fence)
+        self._health.configured(observation.at, configuration)
+        self._health.looked(observation, self._observations.asked(services))
+        envelopes, covered = self._health.envelopes(), covered_by(fence)
         unready = _unready(services, envelopes)
         if self.paused or _none_ready(services, unready, envelopes):
             return self._not_ready(observation.at, envelopes, expired, configuration)
@@ -209,9 +209,9 @@ class Reconciler:
         services = [service for service in services if covered(service.name)]
         known = {service.name: service.substrate for service in services}
         self._converging.run(observation.seen, fence)
-        drained = self._desk.drain(self._actions_max, fence, lambda target: unready.get(known.get(target, "")))
+        drained = self._approvals.drain(self._actions_max, fence, lambda target: unready.get(known.get(target, "")))
         done = self._propose(services, observation, unready, fence, most=self._actions_max - drained)
-        self._desk.review(configuration, observation, fence)
+        self._approvals.review(configuration, observation, fence)
         with self._lock:
             self._standings = done.standings
         report = self._report(observation.at, services, done, drained, expired, configuration, unready, envelopes)
@@ -223,9 +223,9 @@ class Reconciler:
         Returns how many were new. Raises Fenced or StoreUnavailable.
         """
         services = list(self._configuration.current().last_good_fleet.services.values())
-        unready = _unready(services, self._supervision.envelopes())
+        unready = _unready(services, self._health.envelopes())
         known = {service.name: service.substrate for service in services}
-        return self._desk.drain(self._actions_max, fence, lambda target: unready.get(known.get(target, "")))
+        return self._approvals.drain(self._actions_max, fence, lambda target: unready.get(known.get(target, "")))
 
     def plan(self) -> Plan:
         """Preview a full pass, with every transaction rolled back. Raises StoreUnavailable.
@@ -234,12 +234,12 @@ class Reconciler:
         """
         files = self._configuration.current()
         services = [] if files.fleet.error else list(files.fleet.services.values())
-        observation = self._sightings.look(services)
+        observation = self._observations.look(services)
         configuration = preview_transaction(self._store, lambda tx: self._foreign.foreseen(tx, files, observation.seen))
         services = [] if files.fleet.error else list(configuration.fleet.services.values())
         granted = self._store.read(lambda tx: tx.approvals.in_state(ApprovalState.GRANTED))
         limit = max(0, self._actions_max - len(granted))
-        done = self._propose(services, observation, _unready(services, self._supervision.envelopes()), None, most=limit)
+        done = self._propose(services, observation, _unready(services, self._health.envelopes()), None, most=limit)
         return Plan(
             at=observation.at,
             paused=self.paused,
@@ -264,9 +264,9 @@ class Reconciler:
         needed = {name for service in chosen for name in service.depends_on if name in fleet} - {
             service.name for service in chosen
         }
-        observation = self._sightings.look([*chosen, *(fleet[name] for name in sorted(needed))])
-        self._supervision.looked(observation, self._sightings.asked(chosen), whole=False)
-        envelopes = self._supervision.envelopes()
+        observation = self._observations.look([*chosen, *(fleet[name] for name in sorted(needed))])
+        self._health.looked(observation, self._observations.asked(chosen), whole=False)
+        envelopes = self._health.envelopes()
         unready = _unready(chosen, envelopes)
         self._condition.run(configuration.fleet, observation, fence)
         if self._foreign.run(files, _covered(observation.seen, fence), fence):
@@ -297,7 +297,7 @@ class Reconciler:
         needs, standings = self._needs(services, observation, unready)
         configuration = self._configuration.current()
         fleet = {**configuration.fleet.services, **{service.name: service for service in services}}
-        requests, deferrals = self._restraint.sift(needs, fleet, observation.seen)
+        requests, deferrals = self._deferrals.sift(needs, fleet, observation.seen)
         for name, deferral in deferrals.items():
             standings[name] = ReconcileStatus(
                 code=deferral.code, reason=deferral.reason, kind=deferral.kind, at=observation.at, until=deferral.until
@@ -366,7 +366,7 @@ class Reconciler:
                     needs += self._fallback_request(now, service, observed)
                 continue
             edited = with_edited_definition(now, service, observed)
-            if edited is not None and self._restraint.restart_failed(service.name):
+            if edited is not None and self._deferrals.restart_failed(service.name):
                 needs.append(self._request(edited, service, observed))
             needs.append(request)
             needs += self._fallback_request(now, service, observed)
@@ -391,7 +391,7 @@ class Reconciler:
             for need in other_repairs(blocked, fleet[blocked.target], observation.seen[blocked.target])
         ]
         first: dict[str, ActionRequest] = {}
-        for request in self._restraint.sift(others, fleet, observation.seen)[0]:
+        for request in self._deferrals.sift(others, fleet, observation.seen)[0]:
             first.setdefault(request.target, request)
         return list(first.values())
 

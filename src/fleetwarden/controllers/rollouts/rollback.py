@@ -56,18 +56,18 @@ class WatchFollowUp:
         self,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
+        observations: ObservationCollector,
         gate: Gate,
-        desk: IntentWriter,
+        writer: IntentWriter,
         *,
         acting: frozenset[str],
         refusal: Refusal,
     ) -> None:
         self._store = store
         self._configuration = configuration
-        self._sightings = sightings
+        self._observations = observations
         self._gate = gate
-        self._desk = desk
+        self._writer = writer
         self._acting = acting
         self._refusal = refusal
 
@@ -81,7 +81,7 @@ class WatchFollowUp:
             return self._escalated(watch, f"{watch.service} is no longer in the registry")
         if service.mode is Mode.OBSERVE:
             return self._escalated(watch, "its mode is observe, so no action is taken")
-        seen = self._sightings.look_at(service)
+        seen = self._observations.look_at(service)
         if seen is None:
             return self._later(watch, AGAIN_S, f"{watch.service} cannot be observed now")
         if watch.on_fail is OnFail.SCALE_BACK:
@@ -200,7 +200,7 @@ class WatchFollowUp:
             cooldown_s=block.cooldown_s(up=up),
             operation=IntentOperation.ROLLBACK,
         )
-        [put] = self._desk.put([proposal], fence=fence)
+        [put] = self._writer.put([proposal], fence=fence)
         return self._put(watch, count, put)
 
     def _put(self, watch: DeployWatch, count: int, put: WriteResult) -> Step:

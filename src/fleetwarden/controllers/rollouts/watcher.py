@@ -73,7 +73,7 @@ class DeployWatches:
         self,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
+        observations: ObservationCollector,
         signals: ScalingSignalProvider | None,
         follow_up: FollowUp,
         *,
@@ -83,7 +83,7 @@ class DeployWatches:
     ) -> None:
         self._store = store
         self._configuration = configuration
-        self._sightings = sightings
+        self._observations = observations
         self._signals = signals
         self._follow_up = follow_up
         self._holder = holder
@@ -156,7 +156,7 @@ class DeployWatches:
         services = [
             fleet.services[name] for name in sorted({watch.service for watch in running} & fleet.services.keys())
         ]
-        taken = self._sightings.look(services) if services else None
+        taken = self._observations.look(services) if services else None
         seen: Mapping[str, ObservedService] = {} if taken is None else taken.seen
         values = self._values(services, None if taken is None else taken.at)
 

@@ -23,12 +23,12 @@ class Readiness:
     """Checks dependency health for a service's substrate."""
 
     def __init__(self, supervision: DependencyHealthMonitor, configuration: ConfigurationSource) -> None:
-        self._supervision = supervision
+        self._health = supervision
         self._configuration = configuration
 
     def why_not(self, substrate: str) -> str | None:
         """Return why actions on this substrate are blocked, or None."""
-        return trouble(self._supervision.envelopes().of(substrate)) or None
+        return trouble(self._health.envelopes().of(substrate)) or None
 
     def of(self, target: str) -> str | None:
         """Return why actions on this service are blocked, or None. An unknown service uses fleet-wide health."""
@@ -36,7 +36,7 @@ class Readiness:
 
     def for_all(self) -> Callable[[str], str | None]:
         """Return a function like `of` that checks many services against one health snapshot."""
-        envelopes = self._supervision.envelopes()
+        envelopes = self._health.envelopes()
         services = self._configuration.current().last_good_fleet.services
 
         def answer(target: str) -> str | None:

@@ -92,7 +92,7 @@ class Loop:
         self._ids = ids
         self._store = store
         self._wakes = wakes
-        self._supervision = supervision
+        self._health = supervision
         self._subscriptions = {subscription.name: subscription for subscription in subscriptions}
         self._holder = holder
         self._ttl = lease_ttl_s
@@ -246,7 +246,7 @@ class Loop:
             late = self._late(name, subscription)
             self.states[name].late = late
             self.states[name].slow = "" if late else self._slow(name, subscription)
-            self._supervision.overdue(name, late if subscription.vital else "")
+            self._health.overdue(name, late if subscription.vital else "")
         return restarted
 
     def lease(self, name: str) -> LeaseFence | None:

@@ -45,9 +45,9 @@ _SILENT = frozenset(
 class PendingScaleApprovals:
     """Revalidates the pending intents of the services that a tick evaluated."""
 
-    def __init__(self, store: Store, patience: ApprovalValidity) -> None:
+    def __init__(self, store: Store, validity: ApprovalValidity) -> None:
         self._store = store
-        self._patience = patience
+        self._validity = validity
 
     def look(self, table: BlockTable, columns: Seen, verdicts: Verdicts, at: Micros, fence: LeaseFence) -> int:
         """Apply a tick's verdicts, before cooldowns, and return the number of requests withdrawn.
@@ -63,7 +63,7 @@ class PendingScaleApprovals:
                 continue
             before = want_of(row)
             support, reason = _support(row, table, columns, verdicts)
-            updated, ended = heard(before, support, reason, at, self._patience)
+            updated, ended = heard(before, support, reason, at, self._validity)
             if ended is not None or updated != before:
                 updates.append((row.seq, updated, ended))
         if not updates:
@@ -98,14 +98,14 @@ def withdraw(tx: Tx, row: IntentRow, why: str) -> bool:
     return True
 
 
-def evidence_gone(tx: Tx, row: IntentRow | None, patience: ApprovalValidity) -> str | None:
+def evidence_gone(tx: Tx, row: IntentRow | None, validity: ApprovalValidity) -> str | None:
     """Return why current load no longer supports the intent's approval. None if it does, or there is no approval."""
     if row is None or row.approval_seq is None or not _needs_approval(row):
         return None
-    return unfit(want_of(row), tx.now(), patience)
+    return unfit(want_of(row), tx.now(), validity)
 
 
-def rate_limited_until(tx: Tx, service: str, patience: ApprovalValidity) -> Micros | None:
+def rate_limited_until(tx: Tx, service: str, validity: ApprovalValidity) -> Micros | None:
     """Return when the rate limit on this service's approval requests ends, or None.
 
     A superseded, withdrawn or rejected request can be replaced immediately. The replacement can itself be replaced only
@@ -115,7 +115,7 @@ def rate_limited_until(tx: Tx, service: str, patience: ApprovalValidity) -> Micr
     requests = [row for row in recent if row.approval_seq is not None]  # newest first
     if not requests:
         return None
-    floor = int(patience.floor_s * SECOND)
+    floor = int(validity.floor_s * SECOND)
     newest, earlier = requests[0], requests[1:]
     until = newest.intent.created_at + floor
     if tx.now() >= until:

@@ -70,7 +70,7 @@ def closed(service: Service | None) -> str | None:
     return "its scaling is paused" if block.paused else None
 
 
-def heard(want: Want, says: Says, why: str, at: Micros, patience: ApprovalValidity) -> tuple[Want, str | None]:
+def heard(want: Want, says: Says, why: str, at: Micros, validity: ApprovalValidity) -> tuple[Want, str | None]:
     """Update the state for a tick at `at`. Also return the reason for withdrawal, if any.
 
     Missing data does not reset a period of contrary evidence; only a supporting tick does.
@@ -85,20 +85,20 @@ def heard(want: Want, says: Says, why: str, at: Micros, patience: ApprovalValidi
         since = at
     kept = says is Says.SILENT and (since is not None or want.too_far)  # keep the last reason while data is missing
     updated = Want(wanted_at=want.wanted_at, against_since=since, why=want.why if kept else why, too_far=want.too_far)
-    if says is Says.AGAINST and since is not None and at - since >= int(patience.absent_s * SECOND):
+    if says is Says.AGAINST and since is not None and at - since >= int(validity.absent_s * SECOND):
         return updated, f"no longer recommended for {seconds(at - since):.0f} s: {why}"
-    if at - want.wanted_at >= int(patience.silent_s * SECOND):
+    if at - want.wanted_at >= int(validity.silent_s * SECOND):
         return updated, f"no evaluation has recommended it for {seconds(at - want.wanted_at):.0f} s: {why}"
     return updated, None
 
 
-def unfit(want: Want, now: Micros, patience: ApprovalValidity) -> str | None:
+def unfit(want: Want, now: Micros, validity: ApprovalValidity) -> str | None:
     """Return why the latest evidence no longer supports executing the request, or None."""
     if want.against_since is not None:
         return f"the load has not required it since {rfc3339(want.against_since)}: {want.why}"
     if want.too_far:
         return f"it removes more replicas than the load now allows: {want.why}"
-    if now - want.wanted_at >= int(patience.silent_s * SECOND):
+    if now - want.wanted_at >= int(validity.silent_s * SECOND):
         detail = f": {want.why}" if want.why else ""
         return f"no tick has recommended it since {rfc3339(want.wanted_at)}{detail}"
     return None
