@@ -1,4 +1,4 @@
-"""The recorded interfaces and data of 0.1.0 (commit 84207a2).  On a failure, fix the product, never the recording."""
+"""The recorded interfaces and data of each release.  On a failure, fix the product, never the recording."""
 
 import gzip
 import subprocess
@@ -10,6 +10,7 @@ import pytest
 from tests.compatibility import stored, surface
 
 HERE = Path(__file__).resolve().parent
+RELEASES = ["84207a2", "76ec8d0f"]
 
 
 def check(module, recording, *options):
@@ -19,12 +20,14 @@ def check(module, recording, *options):
     return done.stdout
 
 
-def test_released_interfaces_still_work():
-    assert "0 breaks in" in check("surface", "84207a2.json")
+@pytest.mark.parametrize("release", RELEASES)
+def test_released_interfaces_still_work(release):
+    assert "0 breaks in" in check("surface", f"{release}.json")
 
 
-def test_the_released_sqlite_store_backup_and_ledger_export_open_whole():
-    assert "0 losses in" in check("stored", "84207a2")
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_released_sqlite_store_backup_and_ledger_export_open_whole(release):
+    assert "0 losses in" in check("stored", release)
 
 
 @pytest.mark.needs("postgresql")

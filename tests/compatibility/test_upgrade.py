@@ -1,4 +1,4 @@
-"""Upgrade from the released code while replicas run, an outcome is unknown and an approval is pending."""
+"""Upgrade from each release while replicas run, an outcome is unknown and an approval is pending."""
 
 import signal
 import subprocess
@@ -10,6 +10,7 @@ import pytest
 
 from tests.acceptance.cli.world import eventually, world_in
 from tests.adapters.substrates.process.yard import free_ports
+from tests.compatibility.test_released import RELEASES
 
 REGISTRY = """\
 version: 1
@@ -22,8 +23,11 @@ services:
 # The released plane loses the acknowledgement of a restart, and does not get to settle it.
 RELEASED_PLANE = """
 from fleetwarden import cli
-from fleetwarden.adapters.substrates.process import ProcessActuator
-from fleetwarden.controllers.recovery import Recovery
+from fleetwarden.adapters.substrates.process.actuator import ProcessActuator
+try:
+    from fleetwarden.controllers.execution.recovery import Recovery
+except ImportError:  # 0.1.0
+    from fleetwarden.controllers.recovery import Recovery
 
 def actuate(self, call, real=ProcessActuator.actuate):
     outcome = real(self, call)
@@ -37,10 +41,10 @@ cli.main()
 """
 
 
-@pytest.fixture(scope="module")
-def released_source(tmp_path_factory):
+@pytest.fixture(scope="module", params=RELEASES)
+def released_source(request, tmp_path_factory):
     archive = subprocess.run(
-        ["git", "archive", "84207a2", "src"], cwd=Path(__file__).parents[2], capture_output=True, check=False
+        ["git", "archive", request.param, "src"], cwd=Path(__file__).parents[2], capture_output=True, check=False
     )
     if archive.returncode != 0:
         pytest.skip("the released commit is not in this checkout: git fetch --unshallow")
