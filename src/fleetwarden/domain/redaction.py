@@ -34,7 +34,9 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
     # quoted values in JSON within JSON, after =>, as bytes, with an escaped quote in them, or cut off
     (
         _NAMES,
-        re.compile(rf"(?i)\b({_NAMED}(?:\\?[\"'])?\s{{0,8}}(?:=>|[:=])\s{{0,8}}[b\\]?([\"']))(?:\\.|(?!\2).)++"),
+        re.compile(
+            rf"(?i)(?<![A-Za-z0-9])({_WORD}(?:\\?[\"'])?\s{{0,8}}(?:=>|[:=])\s{{0,8}}[b\\]?([\"']))(?:\\.|(?!\2).)++"
+        ),
         rf"\1{MASK}",
     ),
     # headers, up to the end of a quoted value or of the line
@@ -70,13 +72,13 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
 )
 
 
-_SECRET_NAME = re.compile(rf"(?i)(?:.*[^A-Za-z])?(?:{_NAMED}|authorization|cookie)(?:[^A-Za-z].*)?", re.DOTALL)
+_SECRET_NAME = re.compile(rf"(?i)(?<![A-Za-z])(?:{_WORD}|authorization|cookie)(?![A-Za-z])")
 
 
 def names_secret(name: str) -> bool:
     """Whether a field of that name holds a secret: `api_key`, `Token`, `db.password`, `adminPassword`."""
     spaced = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", name[:256])
-    return _SECRET_NAME.fullmatch(spaced) is not None
+    return _SECRET_NAME.search(spaced) is not None
 
 
 def redact(line: str) -> str:

@@ -128,3 +128,9 @@ def test_a_refusal_names_fields_and_repeats_no_value(body: dict[str, Any]) -> No
     if refused is not None:
         assert refused.problems
         assert "s3cret" not in str(refused)
+
+
+def test_only_the_first_errors_of_a_body_are_described():
+    with pytest.raises(Malformed, match=r"and 9,980 more") as refusal:
+        validated(ClosedBody, {f"field{number}": 1 for number in range(10_000)})
+    assert len(refusal.value.problems) == 20

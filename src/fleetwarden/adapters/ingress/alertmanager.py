@@ -40,15 +40,14 @@ def read(body: Mapping[str, Any], source: str = SOURCE) -> list[FleetEvent]:
     """One event for each alert that is an object."""
     left_out = body.get("truncatedAlerts")
     truncated = left_out if isinstance(left_out, int) and not isinstance(left_out, bool) and left_out > 0 else 0
-    return [
-        event_of(alert, body, source, truncated=min(truncated, 2**31)) for alert in body["alerts"] if is_mapping(alert)
-    ]
+    status, alerts = first_text(body.get("status")), filter(is_mapping, body["alerts"])
+    return [event_of(alert, status, source, truncated=min(truncated, 2**31)) for alert in alerts]
 
 
-def event_of(alert: Mapping[str, Any], body: Mapping[str, Any], source: str, *, truncated: int = 0) -> FleetEvent:
+def event_of(alert: Mapping[str, Any], group_status: str, source: str, *, truncated: int = 0) -> FleetEvent:
     """One alert of a group."""
     labels, notes = labels_of(alert.get("labels")), labels_of(alert.get("annotations"))
-    status = first_text(alert.get("status"), body.get("status")).lower() or "firing"
+    status = (first_text(alert.get("status")) or group_status).lower() or "firing"
     resolved = status == "resolved"
     name = labels.get("alertname", "")
     given_notes = alert.get("annotations")

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import codecs
 import email.parser
-import email.policy
 import re
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import msgspec
 
 from fleetwarden.adapters.ingress import alertmanager, generic, grafana, portainer, uptime_kuma
+from fleetwarden.adapters.ingress.limits import Shape, require_within, shape_of
 from fleetwarden.adapters.ingress.sanitize import DEPTH_MAX
 from fleetwarden.domain.errors import FleetError, Misconfigured, Refused
 from fleetwarden.domain.events.classification import source_of
@@ -25,12 +25,15 @@ __all__ = ["EVENTS_MAX", "KINDS", "UnreadableEvents", "read_events"]
 
 EVENTS_MAX: Final = 10_000
 EVENT_BYTES_MAX: Final = 64 * 1024
+FORM_FIELDS_MAX: Final = 32
+FORM_HEAD_BYTES_MAX: Final = 2048  # the headers of one field
 KINDS: Final = (alertmanager.SOURCE, uptime_kuma.SOURCE, grafana.SOURCE, portainer.SOURCE, generic.SOURCE)
 _NAME = re.compile(r"[a-z0-9](?:[a-z0-9._-]{0,61}[a-z0-9])?")
 _ESCAPE = re.compile(rb"(?i)\\(?:\\|ud[89ab]..\\ud[c-f]..|(ud[89a-f][0-9a-f]{2}))")  # group 1: a lone surrogate
-_STATUS_TWICE = re.compile(rb'"status"\s*:(?:[^{}"]|"(?!status"\s*:)(?:[^"\\]|\\.)*+"|\{[^{}]*+\})*+"status"\s*:')
-_BRACKETS = b"[]{}"
-_NO_BRACKETS = bytes(code for code in range(256) if code not in _BRACKETS)
+_STATUS_TWICE = re.compile(
+    rb'"(?<!\\")status"\s*:(?:[^{}"]++|"(?!status"\s*:)(?:[^"\\]++|\\.)*+"|\{[^{}]*+\})*+"status"\s*:'
+)
+_END_OF_HEAD = re.compile(rb"\n\r?\n")
 _DECODE = msgspec.json.Decoder().decode
 _ENCODE = msgspec.json.Encoder().encode
 
@@ -55,17 +58,18 @@ def read_events(
     """
     if content_type.partition(";")[0].strip().lower() == "multipart/form-data":
         body = _form_field(body, content_type)
-    document = _decoded(body)
-    events = _read(document, _named(source), mapping)
-    if any(event.resolved for event in events) and _STATUS_TWICE.search(body):
-        raise UnreadableEvents("an object in the body has two status fields", hint="correct the sender's template")
-    entries = document["alerts"] if mapping is None and alertmanager.is_envelope(document) else [document] * len(events)
+    document, shape = _decoded(body)
+    entries = document["alerts"] if mapping is None and alertmanager.is_envelope(document) else [document]
     if len(entries) > EVENTS_MAX:
         raise Refused(
             f"the body has {len(entries):,} alerts, at most {EVENTS_MAX:,} are accepted per request",
             code="too_large",
             hint="let the sender group them into smaller notifications",
         )
+    require_within(shape, len(entries))
+    events = _read(document, _named(source), mapping)
+    if any(event.resolved for event in events) and _STATUS_TWICE.search(body):
+        raise UnreadableEvents("an object in the body has two status fields", hint="correct the sender's template")
     parsed, kept, problems = iter(events), list[FleetEvent](), list[FleetError]()
     for number, entry in enumerate(entries, 1):
         if not isinstance(entry, dict):
@@ -97,12 +101,14 @@ def _named(source: str | None) -> str:
     return name
 
 
-def _decoded(body: bytes) -> Mapping[str, Any]:
+def _decoded(body: bytes) -> tuple[Mapping[str, Any], Shape]:
     body = body.removeprefix(codecs.BOM_UTF8)  # some senders add a BOM
     if not body.strip():
         raise UnreadableEvents("the body is empty", hint="send one JSON object")
-    if _too_deep(body):
+    shape = shape_of(body)
+    if shape.depth > DEPTH_MAX:
         raise UnreadableEvents(f"the body is nested deeper than {DEPTH_MAX} levels")
+    require_within(shape, EVENTS_MAX)
     try:
         value = _DECODE(_ESCAPE.sub(lambda escape: rb"\ufffd" if escape[1] else escape[0], body))
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
@@ -111,61 +117,31 @@ def _decoded(body: bytes) -> Mapping[str, Any]:
     if isinstance(value, str) and value.startswith("{"):  # a template that encodes its JSON twice
         return _decoded(value.encode())
     if not isinstance(value, dict):
-        raise UnreadableEvents(f"the body is {_shape(value)}, expected a JSON object")
-    return value
+        raise UnreadableEvents(f"the body is {_described(value)}, expected a JSON object")
+    return value, shape
 
 
-def _too_deep(body: bytes) -> bool:
-    """Whether brackets nest too deep.  Those inside of texts count, too, unless they close again there."""
-    left = body.translate(None, _NO_BRACKETS)
-    for _ in range(DEPTH_MAX + 1):
-        before = len(left)
-        left = left.replace(b"{}", b"").replace(b"[]", b"")
-        if not left or len(left) == before:
-            break
-    return bool(left) and _depth(body) > DEPTH_MAX
-
-
-def _depth(body: bytes) -> int:
-    """Return the maximum nesting depth, ignoring strings."""
-    depth = deepest = 0
-    inside = escaped = False
-    for code in body:
-        if inside:
-            if escaped:
-                escaped = False
-            elif code == 0x5C:
-                escaped = True
-            elif code == 0x22:
-                inside = False
-        elif code == 0x22:
-            inside = True
-        elif code in b"[{":
-            depth += 1
-            deepest = max(deepest, depth)
-            if deepest > DEPTH_MAX:
-                return deepest
-        elif code in b"]}":
-            depth -= 1
-    return deepest
-
-
-def _shape(value: Any) -> str:
+def _described(value: Any) -> str:
     if isinstance(value, list):
         return "a list"
     return "a text" if isinstance(value, str) else "nothing" if value is None else "a single value"
 
 
 def _form_field(body: bytes, content_type: str) -> bytes:
-    """Extract the `data` field, which holds the JSON in Uptime Kuma's form-data mode."""
+    """Extract the `data` field, which holds the JSON in Uptime Kuma's form-data mode.  Only headers are parsed."""
+    parser = email.parser.HeaderParser()
     try:
-        head = f"Content-Type: {content_type}\r\nMIME-Version: 1.0\r\n\r\n".encode("ascii")
-        message = email.parser.BytesParser(policy=email.policy.HTTP).parsebytes(head + body)
-        for part in message.iter_parts() if message.is_multipart() else ():
-            if part.get_param("name", header="content-disposition") == "data":
-                payload = part.get_payload(decode=True)
-                if isinstance(payload, bytes):
-                    return payload
+        boundary = parser.parsestr(f"Content-Type: {content_type[:FORM_HEAD_BYTES_MAX]}").get_boundary("")
+        delimiter = b"\n--" + boundary.encode("ascii")
+        body = b"\n" + body
+        if body.count(delimiter) > FORM_FIELDS_MAX + 1:
+            raise Refused(f"the form has over {FORM_FIELDS_MAX} fields", code="too_large", hint="send only data")
+        for part in body.split(delimiter)[1:]:
+            if end := _END_OF_HEAD.search(part, 0, FORM_HEAD_BYTES_MAX):
+                field = parser.parsestr(part[: end.start()].partition(b"\n")[2].decode("latin-1"))
+                if field.get_param("name", header="content-disposition") == "data":
+                    field.set_payload(part[end.end() :].decode("ascii", "surrogateescape"))
+                    return cast("bytes", field.get_payload(decode=True))
     except (ValueError, LookupError, AttributeError, TypeError) as error:
         raise UnreadableEvents("the form cannot be read") from error
     raise UnreadableEvents("the form has no field data", hint="send JSON, or a form whose field data is JSON")

@@ -17,7 +17,8 @@ import msgspec
 from prometheus_client.parser import text_string_to_metric_families
 
 from fleetwarden.adapters.ingress import alertmanager, uptime_kuma
-from fleetwarden.domain.errors import Retryable
+from fleetwarden.adapters.ingress.limits import require_within, shape_of
+from fleetwarden.domain.errors import Refused, Retryable
 from fleetwarden.domain.events.model import FleetEvent, Phase
 from fleetwarden.domain.events.parser import EventsDocument, EventSource, Polling
 from fleetwarden.ports.alert_sources import Standing
@@ -26,8 +27,14 @@ __all__ = ["PolledSources"]
 
 TIMEOUT_S: Final = 10.0
 ANSWER_BYTES_MAX: Final = 64 * 1024 * 1024
+ALERTS_MAX: Final = 100_000
+LINES_PER_MONITOR: Final = 20
 _PATHS: Final = {"alertmanager": "/api/v2/alerts", "uptime-kuma": "/metrics"}
 _ALERTS = msgspec.json.Decoder(list[dict[str, Any]])
+
+
+class _Status(msgspec.Struct):
+    uptime: str
 
 
 class PolledSources:
@@ -45,6 +52,8 @@ class PolledSources:
         body = self._fetched(source, source.poll, _PATHS[source.kind])
         try:
             found = _alerts(body, source.poll.receiver) if source.kind == "alertmanager" else _monitors(body)
+        except Refused as error:
+            raise Retryable(f"the response of {source.name} is too large: {error.message}") from error
         except (msgspec.MsgspecError, ValueError, TypeError, ArithmeticError, RecursionError) as error:
             raise Retryable(f"{source.name} did not return a list of alerts") from error
         named = tuple(msgspec.structs.replace(event, origin=source.name) for event in found.events)
@@ -53,8 +62,8 @@ class PolledSources:
 
     def _started(self, source: EventSource, poll: Polling) -> str:
         try:
-            return str(msgspec.json.decode(self._fetched(source, poll, "/api/v2/status"))["uptime"])
-        except (Retryable, msgspec.MsgspecError, KeyError, TypeError, ValueError):
+            return msgspec.json.decode(self._fetched(source, poll, "/api/v2/status"), type=_Status).uptime
+        except (Retryable, msgspec.MsgspecError, ValueError, RecursionError):
             return ""
 
     def _fetched(self, source: EventSource, poll: Polling, path: str) -> bytes:
@@ -101,11 +110,21 @@ class PolledSources:
         return secret
 
 
+def _require_at_most(most: int, found: int, what: str) -> None:
+    if found > most:
+        raise Refused(f"it has {found:,} {what}, at most {most:,} are read")
+
+
 def _alerts(body: bytes, receiver: str) -> Standing:
+    shape = shape_of(body)
+    require_within(shape, ALERTS_MAX)
+    alerts = _ALERTS.decode(body)
+    _require_at_most(ALERTS_MAX, len(alerts), "alerts")
+    require_within(shape, len(alerts))
     present, events, receivers = set[str](), list[FleetEvent](), set[str]()
-    for alert in _ALERTS.decode(body):
+    for alert in alerts:
         status = alert.get("status")
-        event = alertmanager.event_of({**alert, "status": "firing"}, {}, alertmanager.SOURCE)
+        event = alertmanager.event_of({**alert, "status": "firing"}, "", alertmanager.SOURCE)
         present.add(event.alert)
         routed = {str(entry.get("name")) for entry in alert.get("receivers") or () if isinstance(entry, Mapping)}
         receivers |= routed
@@ -122,6 +141,8 @@ def _alerts(body: bytes, receiver: str) -> Standing:
 
 def _monitors(body: bytes) -> Standing:
     """Parse Uptime Kuma metrics. Changing a monitor's tags leaves stale series, so one that reports up wins."""
+    _require_at_most(ALERTS_MAX, body.count(b"\nmonitor_status{"), "monitors")
+    _require_at_most(ALERTS_MAX * LINES_PER_MONITOR, body.count(b"\n"), "lines")
     events: dict[str, FleetEvent] = {}
     seen = False
     for family in text_string_to_metric_families(body.decode()):

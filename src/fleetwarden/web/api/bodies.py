@@ -28,6 +28,7 @@ __all__ = ["ClosedBody", "body_of", "documented", "form_of", "json_body", "parse
 DEPTH_MAX = 32
 WHOLE_MAX = 2**63 - 1
 FORM_FIELDS_MAX = 32
+FINDINGS_MAX = 20
 
 B = TypeVar("B", bound="ClosedBody")
 
@@ -124,7 +125,7 @@ def _problem_of_scalar(value: JsonValue) -> str | None:
 
 
 def validated(model: type[B], value: JsonValue) -> B:
-    """`value` as the model.  Raises Malformed naming each field that is wrong."""
+    """`value` as the model.  Raises Malformed naming the fields that are wrong."""
     if not isinstance(value, dict):
         raise Malformed("the body is not a JSON object")
     try:
@@ -132,9 +133,11 @@ def validated(model: type[B], value: JsonValue) -> B:
     except ValidationError as error:
         findings = [
             _finding(model, detail["type"], detail["loc"], detail["msg"])
-            for detail in error.errors(include_input=False)
+            for detail in error.errors(include_input=False, include_url=False)[:FINDINGS_MAX]
         ]
         message = "; ".join(f"{finding.file}: {finding.reason}" for finding in findings)
+        if more := error.error_count() - len(findings):
+            message += f"; and {more:,} more"
         raise Malformed(f"the body cannot be used: {message}", findings) from error
 
 
