@@ -15,7 +15,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.web.api.auth import caller_of
 from fleetwarden.web.api.context import BODY_LIMIT_BYTES, BODY_TIMEOUT_S, ServedPlane, Serving
 from fleetwarden.web.api.errors import answer_to_error, answer_to_http_exception, answer_to_invalid_parameter
-from fleetwarden.web.api.event_batcher import EventDesk
+from fleetwarden.web.api.event_batcher import EventBatcher
 from fleetwarden.web.console import live, pages, routes
 from fleetwarden.web.console.sessions import Sessions
 from fleetwarden.web.openapi import document
@@ -101,7 +101,8 @@ def create_app(
         plane=served, on_shutdown=on_shutdown, body_limit_bytes=body_limit_bytes, body_timeout_s=body_timeout_s
     )
     app.state.sessions = Sessions(served.clock)
-    app.state.event_desk = EventDesk(served)
+    app.state.streams = live.Streams()
+    app.state.event_batcher = EventBatcher(served)
     app.include_router(events.router, prefix=PREFIX)  # authenticates itself, by token or signature
     for router in API:
         app.include_router(router, prefix=PREFIX, dependencies=[Depends(caller_of)])

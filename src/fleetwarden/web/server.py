@@ -22,15 +22,15 @@ from starlette.types import ASGIApp
 
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.web.api.context import ServedPlane
-from fleetwarden.web.application import create_app
+from fleetwarden.web.application import PREFIX, create_app
+from fleetwarden.web.transport.bulkheads import Bulkheads, reserve_threads
 from fleetwarden.web.transport.drain import TakesTheRest
-from fleetwarden.web.transport.protocol import Wire
+from fleetwarden.web.transport.protocol import Wire, reserve_descriptors
 from fleetwarden.web.transport.proxy import BehindProxy
 
 __all__ = ["Beyond", "bind", "serve", "url_of"]
 
 BACKLOG = 256
-CONCURRENT_MAX = 512  # requests in progress; past it 503
 KEEP_ALIVE_S = 5
 DRAIN_S = 10
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
@@ -126,7 +126,7 @@ def serve(
 
 
 def _application(plane: ServedPlane, ends: threading.Event, beyond: Beyond) -> ASGIApp:
-    app: ASGIApp = TakesTheRest(create_app(plane, on_shutdown=ends.set))
+    app: ASGIApp = TakesTheRest(Bulkheads(create_app(plane, on_shutdown=ends.set), PREFIX))
     if not beyond.proxy:
         return app
     return BehindProxy(app, [ipaddress.ip_network(network, strict=False) for network in beyond.proxy])
@@ -161,7 +161,6 @@ class _Server(uvicorn.Server):
             server_header=False,
             proxy_headers=False,
             backlog=BACKLOG,
-            limit_concurrency=CONCURRENT_MAX,
             timeout_keep_alive=KEEP_ALIVE_S,
             timeout_graceful_shutdown=DRAIN_S,
         )
@@ -172,6 +171,8 @@ class _Server(uvicorn.Server):
         super().__init__(config)
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
+        reserve_threads()
+        reserve_descriptors()
         await super().startup(sockets)
         self._on_ready(self._url)
 

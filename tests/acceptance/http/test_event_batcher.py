@@ -14,7 +14,7 @@ from fleetwarden.app.auth.identity import Caller, Role, Unauthenticated
 from fleetwarden.app.events.operations import Delivery
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.events import normalise
-from fleetwarden.web.api.event_batcher import SENDING_MAX, EventDesk
+from fleetwarden.web.api.event_batcher import SENDING_MAX, EventBatcher
 from tests.acceptance.http.world import World
 from tests.domain.events.bodies import alert, group
 
@@ -45,21 +45,21 @@ async def until(event: threading.Event) -> None:
     assert await asyncio.get_running_loop().run_in_executor(None, event.wait, PATIENCE_S)
 
 
-def desk_of(world: World) -> tuple[Watched, EventDesk]:
+def batcher_of(world: World) -> tuple[Watched, EventBatcher]:
     watched = Watched(world)
     plane: Any = watched
-    return watched, EventDesk(plane)
+    return watched, EventBatcher(plane)
 
 
 def test_queued_requests_are_batched_with_one_authentication_per_sender(world: World) -> None:
-    watched, desk = desk_of(world)
+    watched, batcher = batcher_of(world)
     good, other = (world.secrets[role] for role in (Role.INGEST, Role.ADMIN))
 
     async def sending() -> list[Any]:
-        first = asyncio.ensure_future(desk.kept(f"Bearer {good}", Delivery(body=body("first"))))
+        first = asyncio.ensure_future(batcher.kept(f"Bearer {good}", Delivery(body=body("first"))))
         await until(watched.asked)
         rest = [
-            asyncio.ensure_future(desk.kept(f"Bearer {given}", Delivery(body=body(f"b{number}"))))
+            asyncio.ensure_future(batcher.kept(f"Bearer {given}", Delivery(body=body(f"b{number}"))))
             for number, given in enumerate((good, other, "fw_unknown", good, "fw_unknown", good))
         ]
         await asyncio.sleep(0)
@@ -74,12 +74,12 @@ def test_queued_requests_are_batched_with_one_authentication_per_sender(world: W
 
 
 def test_a_token_that_was_revoked_is_refused_at_the_next_body(world: World) -> None:
-    watched, desk = desk_of(world)
+    watched, batcher = batcher_of(world)
     watched.goes.set()
     given = f"Bearer {world.secrets[Role.INGEST]}"
 
     async def sending(name: str) -> Any:
-        return await asyncio.wait_for(desk.kept(given, Delivery(body=body(name))), PATIENCE_S)
+        return await asyncio.wait_for(batcher.kept(given, Delivery(body=body(name))), PATIENCE_S)
 
     assert len(asyncio.run(sending("a"))) == 1
     named = world.plane.authenticate(world.secrets[Role.INGEST]).token
@@ -89,7 +89,7 @@ def test_a_token_that_was_revoked_is_refused_at_the_next_body(world: World) -> N
 
 
 def test_a_body_that_another_thread_commits_is_answered_too(world: World) -> None:
-    watched, desk = desk_of(world)
+    watched, batcher = batcher_of(world)
     watched.goes.set()
     admission = world.plane.events.admission
     ticket, leads = admission.submit("poll", normalise(body("polled")))
@@ -102,7 +102,7 @@ def test_a_body_that_another_thread_commits_is_answered_too(world: World) -> Non
         admission.lead()
 
     async def sending() -> Any:
-        waits = asyncio.ensure_future(desk.kept(f"Bearer {world.secrets[Role.INGEST]}", Delivery(body=body("sent"))))
+        waits = asyncio.ensure_future(batcher.kept(f"Bearer {world.secrets[Role.INGEST]}", Delivery(body=body("sent"))))
         await asyncio.get_running_loop().run_in_executor(None, commit_both)
         return await asyncio.wait_for(waits, PATIENCE_S)
 
@@ -111,12 +111,12 @@ def test_a_body_that_another_thread_commits_is_answered_too(world: World) -> Non
 
 
 def test_a_sender_may_have_only_so_many_requests_in_work(world: World) -> None:
-    _, desk = desk_of(world)
-    senders = [desk.sender("a") for _ in range(SENDING_MAX)]
+    _, batcher = batcher_of(world)
+    senders = [batcher.sender("a") for _ in range(SENDING_MAX)]
     for one in senders:
         one.__enter__()
-    with desk.sender("b"), pytest.raises(Retryable, match="requests of this sender"), desk.sender("a"):
+    with batcher.sender("b"), pytest.raises(Retryable, match="requests of this sender"), batcher.sender("a"):
         pass
     senders.pop().__exit__(None, None, None)
-    with desk.sender("a"):
+    with batcher.sender("a"):
         pass

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import http.client
+import select
 import signal
 import socket
 import subprocess
@@ -19,7 +20,9 @@ import pytest
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.web import server
-from fleetwarden.web.transport import protocol
+from fleetwarden.web.console import live
+from fleetwarden.web.transport import bulkheads, protocol
+from tests.acceptance.cli.world import eventually
 from tests.acceptance.http.world import API, World
 
 PATIENCE_S = 30
@@ -278,7 +281,7 @@ def test_a_connection_without_a_complete_request_is_closed(served, monkeypatch, 
 
 @pytest.fixture
 def four_slots(monkeypatch):
-    monkeypatch.setattr(server, "CONCURRENT_MAX", 4)
+    monkeypatch.setattr(bulkheads, "REQUESTS_MAX", 4)
     monkeypatch.setattr(protocol, "CONNECTIONS_MAX", 16)
     monkeypatch.setattr(protocol, "HEAD_TIMEOUT_S", 600.0)
 
@@ -298,3 +301,68 @@ def test_stalled_clients_block_no_others_and_the_oldest_is_closed_at_the_limit(f
         with contextlib.suppress(ConnectionResetError):
             while stalled[0].recv(65536):  # times out unless the server closes it
                 pass
+
+
+def opened(stack, served, request, count):
+    host, port = served.url.removeprefix("http://").split(":")
+    connections = []
+    for _ in range(count):
+        connections.append(stack.enter_context(socket.create_connection((host, int(port)), timeout=60)))
+        connections[-1].sendall(request.encode())
+    return connections
+
+
+def assert_room_for_vital_requests(served):
+    with served.client() as client:
+        client.timeout = PATIENCE_S
+        assert client.get("/livez").status_code == 200
+        assert client.post(f"{API}/freeze", json={"on": True}).json()["frozen"]
+        assert client.post(f"{API}/freeze", json={"on": False}).json()["frozen"] is False
+        assert client.post(f"{API}/events", json={"service": "web", "status": "down"}).status_code == 202
+
+
+def test_console_streams_leave_room_and_those_beyond_their_limit_poll(served, monkeypatch):
+    monkeypatch.setattr(live, "POLL_S", 2.0)
+    monkeypatch.setattr(live, "POLLS", 1000)
+    with served.client() as browser, contextlib.ExitStack() as stack:
+        browser.post("/login", data={"token": served.world.secrets[Role.VIEWER]})
+        [(name, session)] = browser.cookies.items()
+        request = f"GET /page/events HTTP/1.1\r\nHost: x\r\nCookie: {name}={session}\r\n\r\n"
+        first_lines = []
+        for _ in range(600):
+            [connection] = opened(stack, served, request, 1)
+            response = stack.enter_context(http.client.HTTPResponse(connection))
+            response.begin()
+            first_lines.append(response.readline())
+        assert first_lines.count(b"retry: 100\n") == live.STREAMS_MAX
+        assert response.read() == b"\ndata: refresh\n\n"
+        assert_room_for_vital_requests(served)
+        assert browser.get(f"{API}/status").status_code == 200
+
+
+def test_a_full_api_answers_503_and_leaves_room_for_vital_requests(served, monkeypatch):
+    released = threading.Event()
+    monkeypatch.setattr(served.world.plane.lists, "page", lambda *_: {"released": released.wait(120)})
+    token = served.world.secrets[Role.VIEWER]
+    request = f"GET {API}/journal HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\n\r\n"
+    with contextlib.ExitStack() as stack:
+        stack.callback(released.set)
+        connections = opened(stack, served, request, bulkheads.REQUESTS_MAX + 1)
+        poll = select.poll()
+        for connection in connections:
+            poll.register(connection, select.POLLIN)
+        eventually(lambda: poll.poll(0))
+        assert_room_for_vital_requests(served)
+        released.set()
+        statuses = [connection.recv(12)[9:] for connection in connections]
+    assert sorted(statuses) == [b"200"] * bulkheads.REQUESTS_MAX + [b"503"]
+
+
+def test_slow_bodies_take_no_room_from_their_own_route(served):
+    token = served.world.secrets[Role.ADMIN]
+    request = f"POST {API}/freeze HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\n"
+    with contextlib.ExitStack() as stack:
+        for _ in range(600):
+            [connection] = opened(stack, served, request + "Content-Length: 9\r\nExpect: 100-continue\r\n\r\n", 1)
+            assert connection.recv(12) == b"HTTP/1.1 100"
+        assert_room_for_vital_requests(served)

@@ -26,7 +26,7 @@ from fleetwarden.ports.events import Receipt
 from fleetwarden.web.api.auth import caller_by
 from fleetwarden.web.api.context import ServedPlane
 
-__all__ = ["TOGETHER_BYTES", "EventDesk"]
+__all__ = ["TOGETHER_BYTES", "EventBatcher"]
 
 THREADS: Final = 4  # for validating large bodies, one each
 SENDING_MAX: Final = 128  # concurrent requests per sender
@@ -48,7 +48,7 @@ class _Waiting:
         self.error: BaseException | None = None
 
 
-class EventDesk:
+class EventBatcher:
     """The application's event batcher. Requests may come from several event loops."""
 
     def __init__(self, plane: ServedPlane) -> None:

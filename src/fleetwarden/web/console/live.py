@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from importlib.resources import files
 
-import anyio
+import anyio.to_thread
 from fastapi import APIRouter, Request, Response
 from fastapi.responses import StreamingResponse
 from starlette.concurrency import run_in_threadpool
@@ -17,10 +17,11 @@ from fleetwarden.ports.stores import Page
 from fleetwarden.web.api.context import plane_of
 from fleetwarden.web.console.browser import caller_of, session_of
 
-__all__ = ["router"]
+__all__ = ["Streams", "router"]
 
 POLL_S = 0.5
 POLLS = 6  # a stream is short, so that it never delays a shutdown; the browser reconnects
+STREAMS_MAX = 64
 _STATIC = files("fleetwarden.web") / "static"
 _BUNDLES = {
     "page.css": ("vendor/uPlot.min.css", "page.css"),
@@ -28,6 +29,31 @@ _BUNDLES = {
     "chart.js": ("vendor/uPlot.iife.min.js", "chart.js"),
 }
 router = APIRouter(include_in_schema=False)
+
+
+class Streams:
+    """The open event streams.  They poll the store on a thread of their own, so that they delay no request."""
+
+    def __init__(self) -> None:
+        self._open = 0
+        self._thread = anyio.CapacityLimiter(1)
+
+    async def events(self, newest: Callable[[], object], known: object) -> AsyncIterator[str]:
+        """Yield an event whenever `newest()` changes.  Beyond the limit the browser polls instead."""
+        if self._open >= STREAMS_MAX:
+            yield f"retry: {POLLS * POLL_S * 1000:.0f}\n\ndata: refresh\n\n"
+            return
+        self._open += 1
+        try:
+            yield "retry: 100\n\n"
+            with contextlib.suppress(FleetError):  # the reload shows the error
+                for _ in range(POLLS):
+                    await anyio.sleep(POLL_S)
+                    if known != (known := await anyio.to_thread.run_sync(newest, limiter=self._thread)):
+                        yield "data: changed\n\n"
+            yield "data: refresh\n\n"
+        finally:
+            self._open -= 1
 
 
 @router.get("/page/events")
@@ -39,16 +65,7 @@ async def changes(request: Request) -> Response:
             raise Unauthenticated("no session")
         return plane_of(request).lists.page(caller_of(request, session), "journal", Page(limit=1))["next"]
 
-    async def events(known: object) -> AsyncIterator[str]:
-        yield "retry: 100\n\n"
-        with contextlib.suppress(FleetError):  # the reload shows the error
-            for _ in range(POLLS):
-                await anyio.sleep(POLL_S)
-                if known != (known := await run_in_threadpool(newest)):
-                    yield "data: changed\n\n"
-        yield "data: refresh\n\n"
-
-    stream = events(await run_in_threadpool(newest))
+    stream = request.app.state.streams.events(newest, await run_in_threadpool(newest))
     return StreamingResponse(stream, media_type="text/event-stream", headers={"X-Accel-Buffering": "no"})
 
 

@@ -20,7 +20,7 @@ from fleetwarden.web.api.auth import Plane, basic_as_bearer, caller_by
 from fleetwarden.web.api.bodies import body_of
 from fleetwarden.web.api.context import ServedPlane, plane_of
 from fleetwarden.web.api.errors import BodyTimeout, answer_to_error
-from fleetwarden.web.api.event_batcher import TOGETHER_BYTES, EventDesk
+from fleetwarden.web.api.event_batcher import TOGETHER_BYTES, EventBatcher
 from fleetwarden.web.api.fields import NAME_PATTERN
 from fleetwarden.web.api.queries import hint_from, hint_parameter
 from fleetwarden.web.api.responses import answer
@@ -116,8 +116,8 @@ async def take_events_of(request: Request, plane: Plane, source: Named) -> Respo
 
 
 async def _taken(request: Request, plane: ServedPlane, name: str) -> Response:
-    batcher = request.app.state.event_desk
-    assert isinstance(batcher, EventDesk)
+    batcher = request.app.state.event_batcher
+    assert isinstance(batcher, EventBatcher)
     given = basic_as_bearer(request)
     signed = plane.events.signs(name)
     if not signed and not given:

@@ -28,7 +28,7 @@ class Ready(BaseModel):
 
 
 @router.get("/livez", response_model=Alive)
-def is_alive() -> Response:
+async def is_alive() -> Response:
     """Liveness probe: the process responds."""
     return answer({"status": "alive"})
 

@@ -11,17 +11,25 @@ same loop iteration are combined.
 from __future__ import annotations
 
 import asyncio
+import resource
 from typing import Any, Final
 
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
-__all__ = ["HEAD_BYTES_MAX", "Joined", "Wire"]
+__all__ = ["HEAD_BYTES_MAX", "Joined", "Wire", "reserve_descriptors"]
 
 HEAD_BYTES_MAX: Final = 64 * 1024
 HEAD_TIMEOUT_S: Final = 10.0  # a connection without a request in progress is closed after this long
 CONNECTIONS_MAX: Final = 2048
+DESCRIPTORS: Final = 65_536
 AROUND_A_HEADER: Final = 4  # bytes: a colon, a blank and the end of the line
 HOST: Final = b"host"
+
+
+def reserve_descriptors() -> None:
+    """Raise the soft limit on open files.  At the usual 1,024, connections alone could use them up."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, DESCRIPTORS)), hard))
 
 
 class _Unbounded(ValueError):
@@ -99,24 +107,19 @@ class Wire(HttpToolsProtocol):
 
     @property
     def waits_for_client(self) -> bool:
-        """Whether it has no request in progress, or one whose body is incomplete."""
-        return getattr(self.cycle, "response_complete", True) or self.cycle.more_body
-
-    def _waiting(self) -> list[Wire]:
-        return [other for other in self.connections if isinstance(other, Wire) and other.waits_for_client]
+        """Whether it has no request in progress, an incomplete body, or a response that the client does not read."""
+        return getattr(self.cycle, "response_complete", True) or self.cycle.more_body or self.flow.write_paused
 
     def _make_room(self) -> None:
         """Protect the plane's file descriptors: close the connections that have waited longest for their client."""
-        if len(self.connections) > CONNECTIONS_MAX:
-            for other in sorted(self._waiting(), key=lambda other: other.waiting_since)[: CONNECTIONS_MAX // 8]:
+        most = min(CONNECTIONS_MAX, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2)
+        if len(self.connections) > most:
+            waiting = [
+                other for other in self.connections - {self} if isinstance(other, Wire) and other.waits_for_client
+            ]
+            for other in sorted(waiting, key=lambda other: other.waiting_since)[: most // 8]:
                 self.connections.discard(other)
                 other.transport.abort()
-
-    def _apply_limit(self) -> None:
-        """uvicorn counts every connection against its limit, so idle clients could lock all others out."""
-        limit, count = self.config.limit_concurrency, len(self.connections)
-        full = limit is not None and count >= limit and count - len(self._waiting()) >= limit
-        self.limit_concurrency = limit if full else None
 
     def _close_if_idle(self) -> None:
         if getattr(self.cycle, "response_complete", True):  # there is no cycle before the first request
@@ -145,7 +148,6 @@ class Wire(HttpToolsProtocol):
         self._kept_bytes = 0
         if self.parser.get_http_version() == "1.1" and sum(name == HOST for name, _ in self.headers) != 1:
             raise _Unbounded
-        self._apply_limit()
         super().on_headers_complete()
 
     def on_body(self, body: bytes) -> None:
