@@ -139,10 +139,11 @@ def test_nothing_is_begun_under_a_lease_that_lapsed_though_nobody_took_it(bench:
 @pytest.mark.parametrize("rest", [Tier.AUTO, Tier.FORBIDDEN])
 def test_the_reconciler_is_woken_when_a_backlog_is_worked_off_however_it_ends(bench: Bench, rest: Tier) -> None:
     restarts(bench, 20)
-    woken = bench.wakes.event("fleet_reconciler")
+    woken = bench.wakes.event("push")
     assert (bench.act(), bench.act(), woken.is_set()) == (8, 8, False)
     bench.policy(a_policy(rest))
     assert (bench.act(), woken.is_set()) == (4, True)
+    assert len(bench.wakes.queued()) == bench.calls()
 
 
 def test_the_budget_of_a_pass_holds_over_several_lists_of_intents(bench: Bench, monkeypatch) -> None:

@@ -17,6 +17,7 @@ from fleetwarden.controllers.approvals import WORK_KIND as APPROVED_ACTION
 from fleetwarden.controllers.approvals import ApprovalService
 from fleetwarden.controllers.autoscaler import controller
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
+from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
 from fleetwarden.controllers.cluster.publisher import published_elsewhere
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.execution.executor import Executor, ExecutorLimits
@@ -29,6 +30,8 @@ from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.reconciler.controller import Reconciler
+from fleetwarden.controllers.reconciler.trigger import CADENCE as PUSH
+from fleetwarden.controllers.reconciler.trigger import ReconcileTrigger
 from fleetwarden.controllers.rollouts.watcher import CADENCE as WATCHES
 from fleetwarden.controllers.runtime.readiness import Readiness
 from fleetwarden.controllers.runtime.scheduler import Loop, Subscription
@@ -254,11 +257,19 @@ class SimPlane:
         self.watches = watches_of(self)
         self.sealer = Sealer(store, None)
         poll_s = history.plan.poll_s
+        trigger = ReconcileTrigger(
+            clock,
+            self.reconciler,
+            self.wakes,
+            lambda: self.loop.lease(RECONCILER),
+            lambda _: self.wakes.wake(HOST_OBSERVER),
+        )
         self.subscriptions = [
             Subscription(name=EXECUTOR, interval_s=poll_s, run=self._execute, shard=host or "0"),
             Subscription(name="worker", interval_s=poll_s, run=lambda _: self.worker.run(), leased=False),
             Subscription(name="observation", interval_s=INTERVAL_S, run=self._observe, leased=False),
             Subscription(name=RECONCILER, interval_s=INTERVAL_S, run=self._reconcile),
+            Subscription(name=PUSH, interval_s=poll_s, run=lambda _: trigger.run(), leased=False),
             Subscription(name=WATCHES, interval_s=poll_s, run=self._watch),
             *self._autoscaling(),
             *(() if shared is None else shared.subscriptions()),

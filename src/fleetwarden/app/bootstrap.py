@@ -351,9 +351,9 @@ class Plane:
         return self.loop.lease(RECONCILER)
 
     def _publish_soon(self, names: Collection[str]) -> None:
-        """The owner of a shard learns about this host's processes only from its published observations."""
+        """Other planes learn about this host's processes only from its published observations."""
         services = self.configuration.current().last_good_fleet.services
-        if any(name in services and services[name].host for name in names):
+        if any(name in services and services[name].host == self.settings.fleet_host for name in names):
             self.wakes.wake(HOST_OBSERVER)
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:

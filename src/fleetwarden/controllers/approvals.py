@@ -7,7 +7,7 @@ reason. Self-approval, repeat votes and votes on ended approvals are refused.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from enum import StrEnum
 from typing import TypeAlias
 
@@ -133,7 +133,7 @@ class ApprovalService:
                 approval_ended(tx, granted, void_reason)
                 end_approval(tx, granted, ApprovalState.VOIDED, f"not executed: {void_reason}")
                 return VoteResult.VOIDED, tx.approvals.get(seq), void_reason
-            tx.after_commit(self._wakes.waker("fleet_reconciler"))
+            tx.after_commit(self._wakes.reconciler(granted.request.target))
             next_ = "may be claimed" if executed_externally(granted.request) else "will be executed on the next pass"
             if ruling.verdict is Verdict.QUEUE_APPROVAL:
                 next_ = f"it needs another approval, because {ruling.reason}"
@@ -223,9 +223,15 @@ class ApprovalService:
 
         return self._store.transact("expire", run)
 
-    def review(self, configuration: Configuration, observation: Observation, fence: LeaseFence) -> None:
+    def review(
+        self,
+        configuration: Configuration,
+        observation: Observation,
+        fence: LeaseFence,
+        only: Container[str] | None = None,
+    ) -> None:
         """Decide pending approvals again, and withdraw those that policy or the fleet has made obsolete."""
-        freeze_file, covered = configuration.freeze_file, covered_by(fence)
+        freeze_file, covered = configuration.freeze_file, covered_by(fence) if only is None else only.__contains__
 
         def obsolete(tx: Tx) -> list[tuple[ActionApproval, str, bool]]:
             context, found = PolicyContext(tx, freeze_file), []
@@ -270,6 +276,7 @@ class ApprovalService:
         granted = [approval for approval in granted if unready(approval.request.target) is None]
 
         def run(tx: Tx) -> int:
+            tx.lock_admission(exclusive=True)  # a full and a targeted pass may accept the same intent
             if fence is not None:
                 tx.leases.check(fence)
             enqueued = 0
@@ -304,7 +311,6 @@ class ApprovalService:
         if approval_granted(tx, now) is None:
             end_approval(tx, now, ApprovalState.VOIDED, "not executed: the recommended count has changed")
             return 0
-        tx.after_commit(self._wakes.waker("fleet_reconciler"))
         return 1
 
     def carry_out(self, item: WorkItem) -> Step:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import StrEnum
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import ClassVar, Protocol, Self
 
 import msgspec
@@ -27,6 +27,7 @@ __all__ = [
     "Capabilities",
     "DesiredState",
     "Fleet",
+    "FleetIndex",
     "HealthCheck",
     "HealthKind",
     "InstanceStatus",
@@ -300,7 +301,20 @@ class Selector(Record):
     line: int
 
 
-class Fleet(Record):
+class FleetIndex:
+    """Reverse lookups over a registry, so that work on one service does not scan the others."""
+
+    def __init__(self, services: Mapping[str, Service]) -> None:
+        self.dependants: dict[str, list[str]] = {}  # by dependency
+        self.members: dict[str, list[str]] = {}  # by group
+        for name, service in services.items():
+            for dependency in service.depends_on:
+                self.dependants.setdefault(dependency, []).append(name)
+            if service.group:
+                self.members.setdefault(service.group, []).append(name)
+
+
+class Fleet(Record, dict=True):
     """All services of one configuration snapshot.
 
     If `error` is set, the registry is unusable and nothing may be reconciled. `problems` covers individually rejected
@@ -321,6 +335,17 @@ class Fleet(Record):
     handovers: Mapping[str, str] = {}  # by service: the controller mode that replaces the declared one
     catalogue: Catalogue = Catalogue()  # the scaling contract of all elastic services
     unit_problems: Mapping[str, str] = {}  # contract violations by service
+
+    @cached_property
+    def index(self) -> FleetIndex:
+        """Built on first use."""
+        return FleetIndex(self.services)
+
+    def overlaid(self, changed: Mapping[str, Service]) -> Fleet:
+        """Replace some services by others with the same group and dependencies. The copy shares the index."""
+        fleet = msgspec.structs.replace(self, services={**self.services, **changed})
+        vars(fleet)["index"] = self.index
+        return fleet
 
 
 class ServiceStatus(StrEnum):

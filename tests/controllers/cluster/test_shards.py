@@ -303,17 +303,14 @@ def test_a_grant_survives_a_plane_that_has_not_yet_read_the_placement_of_its_ser
     assert b.desk.grant(approval.seq, by="operator", reason="")[0] == "granted"
 
 
-def test_an_alert_for_another_shard_wakes_the_other_planes(planes):
+def test_an_alert_reaches_the_owner_of_its_shard_by_name(planes):
     a, b = two(planes)
-    woken = []
-    a.wakes.connect(woken.append, {}, ())
-    a.push.ended(min(share(b)))
-    a.push.told(min(share(a)))
-    a.tick("push")
-    assert woken == []
+    a.wakes.connect(b.wakes.heard, {}, ())
+    b.tick("push")
+    a.push.ended(max(share(b)))
     a.push.told(min(share(b)))
-    a.tick("push")
-    assert woken == ["fleet_reconciler"]
+    assert b.push.waiting() == {min(share(b))}
+    assert (a.tick("push"), b.tick("push")) == (0, 1)
 
 
 @pytest.mark.parametrize(

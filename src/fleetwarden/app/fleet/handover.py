@@ -74,7 +74,7 @@ class HandoverOperations:
             tx.journal.write(
                 topic="override", actor=caller.person, subject=name, severity="warning", summary=summary, detail=detail
             )
-            tx.after_commit(self._wakeups.waker("fleet_reconciler"))
+            tx.after_commit(self._wakeups.reconciler(name))
             if mode != declared.controller_mode:
                 message += f"; this overrides controller_mode in {declared.source} until you change it there"
             return {**result, "message": message}

@@ -27,7 +27,6 @@ __all__ = ["OverrideOperations", "change_view", "notes", "override_view"]
 
 FOR_MAX_S = 366 * 86_400
 REASON_MAX = 500  # shown wherever the override is
-RECONCILER = "fleet_reconciler"
 
 
 def override_view(override: Override) -> responses.ServiceOverride:
@@ -202,7 +201,7 @@ class OverrideOperations:
         tx.journal.write(
             topic=topic, actor=caller.person, subject=name, severity="warning", summary=summary, detail=detail
         )
-        tx.after_commit(self._wakes.waker(RECONCILER))
+        tx.after_commit(self._wakes.reconciler(name))
 
     def _require(self, caller: Caller, name: str) -> None:
         """Require the operator role for the service's group. Raises Forbidden."""

@@ -117,7 +117,7 @@ class QuarantineOperations:
                 summary=f"{caller.person} cleared version {named} of {service}: {reason}",
                 detail={"quarantines": [quarantine.id for quarantine in cleared]},
             )
-            tx.after_commit(self._wakes.waker("fleet_reconciler"))
+            tx.after_commit(self._wakes.reconciler(service))
             return [quarantine_view(quarantine) for quarantine in cleared]
 
         return {"items": self._store.transact("quarantine_clear", run)}

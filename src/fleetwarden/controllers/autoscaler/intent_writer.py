@@ -92,8 +92,8 @@ class IntentWriter:
                 if result.decision is not None and result.answer is not WriteStatus.REPEATED
             ]
             self._queries.keep(tx, decided)
-            if any(result.answer is WriteStatus.ACCEPTED for result in results):
-                tx.after_commit(self._wakes.waker("fleet_reconciler"))
+            accepted = zip(names, (result.answer is WriteStatus.ACCEPTED for result in results), strict=True)
+            tx.after_commit(self._wakes.reconciler(*(name for name, is_accepted in accepted if is_accepted)))
             return results
 
         return self._store.transact("put_intents", run)
@@ -143,7 +143,7 @@ class IntentWriter:
             return 0  # a later tick either confirms or withdraws it
         if refused is None:
             tx.intents.move(row, IntentState.INTENT_ACCEPTED, note="its maintenance window is open")
-            tx.after_commit(self._wakes.waker("fleet_reconciler"))
+            tx.after_commit(self._wakes.reconciler(row.intent.service))
             return 1
         if refused.queues_until is not None:
             return 0

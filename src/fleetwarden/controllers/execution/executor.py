@@ -120,7 +120,7 @@ class Executor:
         self._busy: set[int] = set()
         self._not_before: dict[int, float] = {}  # monotonic retry time of each deferred record
         self._backlog = False  # the last pass had more records than free slots
-        self._news = False  # an action has succeeded, and the reconciler was not woken for it yet
+        self._changed: set[str] = set()  # targets of successful actions that are not queued for the reconciler yet
         self._lost_token = 0  # the newest token under which a write was refused
 
     def executing(self) -> frozenset[int]:
@@ -160,7 +160,7 @@ class Executor:
                     self._busy.add(record.seq)
                     chosen.append(record)
             self._backlog = len(chosen) < len(ready)
-        self._wake_reconciler(news=False)
+        self._requeue(())
         fleet = None
         if len(chosen) > 1:
             with suppress(Exception):  # each thread then reads for itself, and reports its own error
@@ -186,14 +186,13 @@ class Executor:
                 return ready
             after, limit = page[-1].seq, min(2 * limit, max(limit, PAGE_MAX))
 
-    def _wake_reconciler(self, *, news: bool) -> None:
-        """Wake the reconciler once per backlog. A fleet pass after each action would starve the queued ones."""
+    def _requeue(self, changed: Sequence[str]) -> None:
+        """Queue changed services for the reconciler once the backlog is gone, so that it cannot outpace the workers."""
         with self._lock:
-            owed = self._news or news
-            self._news = owed and self._backlog
-            due = owed and not self._backlog
-        if due:
-            self._wakes.everywhere("fleet_reconciler")
+            self._changed.update(changed)
+            due = () if self._backlog else sorted(self._changed)
+            self._changed.difference_update(due)
+        self._wakes.reconcile(*due)
 
     def _guarded(self, record: OutboxRecord, fence: LeaseFence, fleet: Fleet | None) -> None:
         """Execute a record, isolating its errors from other records."""
@@ -374,8 +373,7 @@ class Executor:
                 sole_writer=service is not None and service.capabilities.sole_writer,
                 converge_s=self._limits.converge_s,
             )
-        if any(outcome.ok for _, outcome in calls):
-            tx.after_commit(partial(self._wake_reconciler, news=True))
+        tx.after_commit(partial(self._requeue, [record.request.target for record, outcome in calls if outcome.ok]))
         tx.after_commit(partial(self._release, [record.seq for record, _ in calls]))  # one pass refills them all
         return [None] * len(calls)
 

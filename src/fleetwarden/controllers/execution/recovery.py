@@ -249,7 +249,7 @@ class Recovery:
             converge_s=self._converge_s,
             sole_writer=service is not None and service.capabilities.sole_writer,
         )
-        tx.after_commit(self._wakes.waker("fleet_reconciler"))
+        tx.after_commit(self._wakes.reconciler(record.request.target))
         return ended
 
 

@@ -14,7 +14,7 @@ import msgspec
 
 from fleetwarden.controllers.observation.collector import Observation
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.fleet import Fleet, Service
+from fleetwarden.domain.fleet import Fleet, FleetIndex, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
 from fleetwarden.domain.policy.circuit_breaker import (
@@ -51,6 +51,7 @@ class CircuitBreaker:
         self._store = store
         self._limits = limits
         self._memory = BreakerHistory()
+        self._registry: FleetIndex | None = None  # the one that the history was last pruned for
         self._lock = Lock()
 
     def run(self, fleet: Fleet, look: Observation, fence: LeaseFence) -> Storms:
@@ -62,16 +63,18 @@ class CircuitBreaker:
         with self._lock:
             observed = [services[name] for name in look.seen if name in services and name not in changing]
             healthy = self._memory.look(observed, look.seen, look.at)
-            self._memory.keep(services.keys())
+            if self._registry is not fleet.index:
+                self._registry = fleet.index
+                self._memory.keep(services.keys())
             failed_at = dict(self._memory.fell)
-        before, after = self._store.read(lambda tx: self._next(tx, services, failed_at, healthy))
+        before, after = self._store.read(lambda tx: self._next(tx, fleet, failed_at, healthy))
         if after == before:
             return after
 
         def move(tx: Tx) -> Storms:
             tx.lock_admission(exclusive=True)
             tx.leases.check(fence)
-            now, then = self._next(tx, services, failed_at, healthy)
+            now, then = self._next(tx, fleet, failed_at, healthy)
             if then != now:
                 tx.facts.put(FACT, then.document())
                 _notify(tx, now, then)
@@ -79,13 +82,14 @@ class CircuitBreaker:
 
         return self._store.transact("storms", move)
 
-    def _next(
-        self, tx: Tx, services: Mapping[str, Service], fell: Mapping[str, Micros], well: set[str]
-    ) -> tuple[Storms, Storms]:
+    def _next(self, tx: Tx, fleet: Fleet, fell: Mapping[str, Micros], healthy: set[str]) -> tuple[Storms, Storms]:
         """Return the breaker state before and after this observation."""
         storms = known_storms(tx)
-        found = _found(tx, services, fell, storms)
-        return storms, step(storms, found, self._limits, tx.now(), recovered=well)
+        groups = {fleet.services[name].group for name in fell if name in fleet.services}
+        groups |= {scope.removeprefix(group_scope("")) for scope in storms.open}
+        sizes = {group: len(fleet.index.members[group]) for group in sorted(groups) if group in fleet.index.members}
+        found = _found(tx, fleet.services, fell, storms, sizes)
+        return storms, step(storms, found, self._limits, tx.now(), recovered=healthy)
 
 
 def _changing(tx: Tx, service: str, at: Micros) -> bool:
@@ -105,14 +109,14 @@ def known_storms(tx: Tx) -> Storms:
 
 
 def _found(
-    tx: Tx, services: Mapping[str, Service], fell: Mapping[str, Micros], storms: Storms
+    tx: Tx, services: Mapping[str, Service], fell: Mapping[str, Micros], storms: Storms, sizes: Mapping[str, int]
 ) -> dict[str, UnhealthyCount]:
     in_flight = {
         record.request.target: record.request.kind
         for record in tx.outbox.in_state(*OPEN_RECORDS)
         if not record.request.dry_run and record.request.target in services
     }
-    return count_unhealthy(services, fell, in_flight, storms, tx.now())
+    return count_unhealthy(services, fell, in_flight, storms, tx.now(), sizes)
 
 
 def cleared(tx: Tx, services: Mapping[str, Service], *, by: str, reason: str) -> Storms:
@@ -122,7 +126,7 @@ def cleared(tx: Tx, services: Mapping[str, Service], *, by: str, reason: str) ->
     """
     tx.lock_admission(exclusive=True)
     storms = known_storms(tx)
-    after = after_clear(storms, _found(tx, services, {}, storms), tx.now())
+    after = after_clear(storms, _found(tx, services, {}, storms, {}), tx.now())
     tx.facts.put(FACT, after.document())
     open_now = ", ".join(describe_scope(scope) for scope in storms.open) or "none was open"
     tx.journal.write(

@@ -43,9 +43,13 @@ class GroupHealth:
     def run(self, fleet: Fleet, look: Observation, fence: LeaseFence) -> None:
         """Record a full or partial observation. Raises Fenced or StoreUnavailable.
 
-        Does nothing if no group sets `min_healthy`.
+        Does nothing unless it includes a member of a group that sets `min_healthy`.
         """
-        members = {name for name, service in fleet.services.items() if service.group in fleet.min_healthy}
+
+        def guarded(name: str) -> bool:
+            return name in fleet.services and fleet.services[name].group in fleet.min_healthy
+
+        members = list(filter(guarded, look.seen)) if fleet.min_healthy else []
         if not members:
             return
 
@@ -53,9 +57,9 @@ class GroupHealth:
             tx.lock_admission(exclusive=True)  # several planes may record at once
             tx.leases.check(fence)
             known = _stored(tx)
-            up = {name: at for name, at in known.up.items() if name in members}
-            not_up = {name: at for name, at in known.not_up.items() if name in members}
-            for name in members & look.seen.keys():
+            up = {name: at for name, at in known.up.items() if guarded(name)}
+            not_up = {name: at for name, at in known.not_up.items() if guarded(name)}
+            for name in members:
                 observed = look.seen[name]
                 if look.at < max(up.get(name, 0), not_up.get(name, 0)) <= tx.now():
                     continue  # a later observation is already recorded
@@ -91,8 +95,8 @@ def shortfall(tx: Tx, fleet: Fleet, request: ActionRequest) -> str:
     }
     healthy = {
         name
-        for name, member in fleet.services.items()
-        if member.group == service.group and name not in in_flight and seen.up.get(name, fresh - 1) >= fresh
+        for name in fleet.index.members[service.group]
+        if name not in in_flight and seen.up.get(name, fresh - 1) >= fresh
     }
     left = healthy - {request.target}
     unhealthy = seen.not_up.get(request.target, fresh - 1) >= fresh

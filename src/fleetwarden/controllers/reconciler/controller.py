@@ -3,7 +3,8 @@
 Each pass re-reads the files, the fleet, open records and approvals, and acts only on healthy evidence. An unreadable
 authority gives a not-ready report, never an empty fleet, and a failed observer blocks only its own services. A pass
 proposes, enqueues grants and handles expiry, but never calls an actuator. A pending approval uses no further budget or
-rows. A targeted pass covers a few services and can run alongside a full one.
+rows. A targeted pass does the same for a few services, at a cost that is independent of the fleet's size, and can run
+alongside a full one.
 
 With shards, a full pass still observes the whole fleet, so that circuit breakers, group health and dependencies are
 current before it proposes anything. It decides only on the services that its fence covers.
@@ -31,7 +32,7 @@ from fleetwarden.controllers.runtime.preview import preview_transaction
 from fleetwarden.controllers.runtime.reports import keep_report
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Evidence, Kind, LeaseFence, Source
-from fleetwarden.domain.fleet import Mode, ObservedService, Service
+from fleetwarden.domain.fleet import DesiredState, Fleet, Mode, ObservedService, Service
 from fleetwarden.domain.health import trouble
 from fleetwarden.domain.identifiers import JsonValue, Micros, plain
 from fleetwarden.domain.lifecycles import ApprovalState
@@ -55,6 +56,7 @@ __all__ = ["CADENCE", "Plan", "ReconcileReport", "ReconcileStatus", "Reconciler"
 
 log = structlog.get_logger(__name__)
 CADENCE = "fleet_reconciler"
+_OVER_LIMIT = "deferred"
 INTENT_CODES = {
     "goes": "prepared",
     "waits": "intent_waits",
@@ -153,27 +155,29 @@ class Reconciler:
         self._refusal = refusal
         self._acting = acting
         self._actions_max = actions_max
-        self._foreign = DriftDetector(store, hold_s=foreign_hold_s)
+        self._drift = DriftDetector(store, hold_s=foreign_hold_s)
         self._intents = intents or IntentDispatcher(store, configuration, gate)
-        self._converging = IntentVerifier(store)
+        self._verifier = IntentVerifier(store)
         self._condition = condition or Condition(store)
         self._after = ""  # round-robin cursor: the last service handled
         self._status = ""
         self._fence: LeaseFence | None = None  # of the pass that runs
         self._lock = Lock()
-        self._standings: dict[str, ReconcileStatus] = {}
+        self._statuses: dict[str, ReconcileStatus] = {}
         self._retry_at: dict[str, Micros] = {}
+        self._over_limit: set[str] = set()  # services that a pass left out at its action limit
+        self._targeted: set[str] = set()  # services of targeted passes since the last full one began
         self.paused = False
         self.last: ReconcileReport | None = None
 
     def standings(self) -> Mapping[str, ReconcileStatus]:
         """Return each service's status after the last pass."""
         with self._lock:
-            return dict(self._standings)
+            return dict(self._statuses)
 
     def standing(self, name: str) -> ReconcileStatus | None:
         """One entry of `standings`, without copying the rest."""
-        return self._standings.get(name)
+        return self._statuses.get(name)
 
     def covers(self, name: str) -> bool:
         """Whether the service was in this plane's shards at the last full pass."""
@@ -187,35 +191,41 @@ class Reconciler:
                 del self._retry_at[name]
         return due
 
+    def affected_by(self, names: Collection[str], fence: LeaseFence) -> set[str]:
+        """Return the fence's services that a change to these may unblock.
+
+        Those are the services themselves, their dependants and dependencies, and any that an action limit left out.
+        """
+        fleet = self._configuration.current().fleet
+        related = {*names, *_dependencies(fleet, names), *_dependants(fleet, names)}
+        affected = set(filter(covered_by(fence), related))
+        with self._lock:
+            return affected | self._over_limit if affected else affected
+
     def run(self, fence: LeaseFence) -> ReconcileReport:
-        """One pass under the reconciler's lease.  Raises Fenced, StoreUnavailable."""
+        """One full pass under the reconciler's lease.  Raises Fenced, StoreUnavailable."""
         self._fence = fence
         expired = self._approvals.expire_due(fence)
-        self._foreign.expire(fence)
-        files = self._configuration.current()
-        configuration = self._store.read(lambda tx: effective_configuration(tx, files))
-        services = [] if configuration.fleet.error else list(configuration.fleet.services.values())
-        observation = self._observations.look(services)
-        self._condition.run(configuration.fleet, observation, fence)
-        self._health.configured(observation.at, configuration)
-        self._health.looked(observation, self._observations.asked(services))
-        envelopes, covered = self._health.envelopes(), covered_by(fence)
-        unready = _unready(services, envelopes)
-        if self.paused or _none_ready(services, unready, envelopes):
-            return self._not_ready(observation.at, envelopes, expired, configuration)
-        if self._foreign.run(files, _covered(observation.seen, fence), fence):
-            configuration = self._store.read(lambda tx: effective_configuration(tx, files))
-            services = list(configuration.fleet.services.values())
-        services = [service for service in services if covered(service.name)]
-        known = {service.name: service.substrate for service in services}
-        self._converging.run(observation.seen, fence)
-        drained = self._approvals.drain(self._actions_max, fence, lambda target: unready.get(known.get(target, "")))
-        done = self._propose(services, observation, unready, fence, most=self._actions_max - drained)
-        self._approvals.review(configuration, observation, fence)
+        self._drift.expire(fence)
         with self._lock:
-            self._standings = done.standings
-        report = self._report(observation.at, services, done, drained, expired, configuration, unready, envelopes)
-        return self._keep(report)
+            self._targeted.clear()
+        report = self._reconcile(self._configuration.current(), None, fence)
+        return self._keep(msgspec.structs.replace(report, expired=expired))
+
+    def run_for(self, names: Collection[str], fence: LeaseFence) -> ReconcileReport | None:
+        """Reconcile only these services, also observing those that they may have to wait for.
+
+        Expiry is left to the full pass. If both run at once, the second to reach the gate finds the target busy or its
+        evidence stale. Returns None if there is nothing to do. Raises Fenced or StoreUnavailable.
+        """
+        files = self._configuration.current()
+        targets = sorted(name for name in filter(covered_by(fence), names) if name in files.fleet.services)
+        if self.paused or files.fleet.error or not targets:
+            return None
+        report = msgspec.structs.replace(self._reconcile(files, targets, fence), targets=tuple(targets))
+        if not report.quiet:
+            self._append(report, fence)
+        return report
 
     def drain(self, fence: LeaseFence) -> int:
         """Only enqueue grants, for a plane with the reconciler off.
@@ -235,55 +245,70 @@ class Reconciler:
         files = self._configuration.current()
         services = [] if files.fleet.error else list(files.fleet.services.values())
         observation = self._observations.look(services)
-        configuration = preview_transaction(self._store, lambda tx: self._foreign.foreseen(tx, files, observation.seen))
+        configuration = preview_transaction(self._store, lambda tx: self._drift.foreseen(tx, files, observation.seen))
         services = [] if files.fleet.error else list(configuration.fleet.services.values())
         granted = self._store.read(lambda tx: tx.approvals.in_state(ApprovalState.GRANTED))
         limit = max(0, self._actions_max - len(granted))
-        done = self._propose(services, observation, _unready(services, self._health.envelopes()), None, most=limit)
+        unready = _unready(services, self._health.envelopes())
+        done = self._propose(services, configuration.fleet.services, observation, unready, None, most=limit)
         return Plan(
             at=observation.at,
             paused=self.paused,
             error=files.fleet.error,
-            standings=done.standings,
+            standings=done.statuses,
             answers=tuple(done.answers),
             granted=tuple(granted[: self._actions_max]),
         )
 
-    def run_for(self, names: Collection[str], fence: LeaseFence) -> ReconcileReport | None:
-        """Reconcile only these services, also observing their dependencies.
-
-        Expiry and grants are left to the full pass. If both run at once, the second to reach the gate finds the target
-        busy or its evidence stale. Returns None if there is nothing to do. Raises Fenced or StoreUnavailable.
-        """
-        files = self._configuration.current()
-        configuration = self._store.read(lambda tx: effective_configuration(tx, files))
-        fleet = {} if configuration.fleet.error else configuration.fleet.services
-        chosen = [fleet[name] for name in sorted(names) if name in fleet and covered_by(fence)(name)]
-        if self.paused or not chosen:
-            return None
-        needed = {name for service in chosen for name in service.depends_on if name in fleet} - {
-            service.name for service in chosen
-        }
-        observation = self._observations.look([*chosen, *(fleet[name] for name in sorted(needed))])
-        self._health.looked(observation, self._observations.asked(chosen), whole=False)
-        envelopes = self._health.envelopes()
-        unready = _unready(chosen, envelopes)
+    def _reconcile(self, files: Configuration, targets: Sequence[str] | None, fence: LeaseFence) -> ReconcileReport:
+        """Observe and decide on `targets`, or on the whole fleet if that is None."""
+        whole = targets is None
+        configuration, scope = self._store.read(lambda tx: _desired_state(tx, files, targets))
+        services = list(scope.values())
+        observation = self._observations.look(services)
         self._condition.run(configuration.fleet, observation, fence)
-        if self._foreign.run(files, _covered(observation.seen, fence), fence):
-            configuration = self._store.read(lambda tx: effective_configuration(tx, files))
-            chosen = [configuration.fleet.services[service.name] for service in chosen]
-        done = self._propose(chosen, observation, unready, fence, most=self._actions_max)
+        self._health.configured(observation.at, configuration)
+        self._health.looked(observation, self._observations.asked(services), whole=whole)
+        envelopes = self._health.envelopes()
+        unready = _unready(services, envelopes)
+        if whole and (self.paused or _none_ready(services, unready, envelopes)):
+            return self._not_ready(observation.at, envelopes, configuration)
+        if self._drift.run(files, _covered(observation.seen, fence), fence):
+            configuration, scope = self._store.read(lambda tx: _desired_state(tx, files, targets))
+        own = {name: scope[name] for name in targets or filter(covered_by(fence), scope)}
+        only = None if whole else own
+
+        def skipped(target: str) -> str | None:
+            if target in own:
+                return unready.get(own[target].substrate)
+            return unready.get("") if whole else "not a target of this pass"
+
+        self._verifier.run(observation.seen, fence, only)
+        drained = self._approvals.drain(self._actions_max, fence, skipped)
+        services = list(own.values())
+        done = self._propose(services, scope, observation, unready, fence, most=self._actions_max - drained)
+        self._approvals.review(configuration, observation, fence, only)
+        self._record(done, whole=whole)
+        return self._report(observation.at, services, done, drained, configuration, unready, envelopes)
+
+    def _record(self, done: _Done, *, whole: bool) -> None:
+        """Keep a pass's results. A full pass leaves the statuses from targeted passes that ended after it began."""
         with self._lock:
-            self._standings = {**self._standings, **done.standings}
-        report = self._report(observation.at, chosen, done, 0, 0, configuration, unready, envelopes)
-        report = msgspec.structs.replace(report, targets=tuple(service.name for service in chosen))
-        if not report.quiet:
-            self._append(report, fence)
-        return report
+            self._retry_at |= done.retry_at
+            if whole:
+                newer = {name: self._statuses[name] for name in self._targeted if name in done.statuses}
+                done.statuses.update(newer)
+                self._statuses, self._over_limit = done.statuses, set()
+            else:
+                self._targeted.update(done.statuses)
+                self._statuses.update(done.statuses)
+                self._over_limit.difference_update(done.statuses)
+            self._over_limit.update(name for name, status in done.statuses.items() if status.code == _OVER_LIMIT)
 
     def _propose(
         self,
         services: Sequence[Service],
+        fleet: Mapping[str, Service],
         observation: Observation,
         unready: Mapping[str, str],
         fence: LeaseFence | None,
@@ -292,22 +317,19 @@ class Reconciler:
     ) -> _Done:
         """Plan and propose actions for these services, and return their statuses.
 
-        Without a fence this is a preview: nothing is written and the round-robin cursor does not move.
+        `fleet` also contains those that they may wait for. Without a fence this is a preview: nothing is written and
+        the round-robin cursor does not move.
         """
-        needs, standings = self._needs(services, observation, unready)
-        configuration = self._configuration.current()
-        fleet = {**configuration.fleet.services, **{service.name: service for service in services}}
+        needs, statuses = self._needs(services, observation, unready)
         requests, deferrals = self._deferrals.sift(needs, fleet, observation.seen)
         for name, deferral in deferrals.items():
-            standings[name] = ReconcileStatus(
+            statuses[name] = ReconcileStatus(
                 code=deferral.code, reason=deferral.reason, kind=deferral.kind, at=observation.at, until=deferral.until
             )
         requests += self._around(needs, deferrals, fleet, observation)
         if fence is None:
             admissions = self._gate.rehearse(requests, most=most)
         else:
-            with self._lock:
-                self._retry_at |= {name: deferral.until for name, deferral in deferrals.items() if deferral.until}
             admissions = self._gate.admit(requests, fence=fence, most=most)
         handled: set[str] = set()
         for admission in admissions:
@@ -315,7 +337,7 @@ class Reconciler:
             if admission.answer is AdmissionResult.BUSY and name in handled:
                 continue  # the second request of a service whose first one goes ahead
             handled.add(name)
-            standings[name] = ReconcileStatus(
+            statuses[name] = ReconcileStatus(
                 code=admission.answer.value, reason=admission.reason, kind=admission.request.kind, at=observation.at
             )
             if fence is not None and admission.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED):
@@ -329,7 +351,7 @@ class Reconciler:
         scaled = self._intents.run(ready, observation.seen, fence, most=max(0, most - done))
         for dispatched in scaled:
             if dispatched.service not in handled:
-                standings[dispatched.service] = ReconcileStatus(
+                statuses[dispatched.service] = ReconcileStatus(
                     code=INTENT_CODES.get(dispatched.fate, dispatched.fate),
                     reason=(
                         f"{dispatched.row.id} ({dispatched.row.intent.desired_replicas} replicas): {dispatched.reason}"
@@ -338,28 +360,30 @@ class Reconciler:
                     at=observation.at,
                     until=dispatched.until,
                 )
-        return _Done(standings, admissions, len(deferrals), scaled)
+        retry_at = {name: deferral.until for name, deferral in deferrals.items() if deferral.until}
+        retry_at |= {dispatched.service: dispatched.until for dispatched in scaled if dispatched.until}
+        return _Done(statuses, admissions, len(deferrals), scaled, retry_at)
 
     def _needs(
         self, services: Sequence[Service], observation: Observation, unready: Mapping[str, str]
     ) -> tuple[list[ActionRequest], dict[str, ReconcileStatus]]:
         """Return the needed requests in round-robin order, and the status of services that need none."""
         needs: list[ActionRequest] = []
-        standings: dict[str, ReconcileStatus] = {}
+        statuses: dict[str, ReconcileStatus] = {}
         ordered = sorted(services, key=lambda entry: (entry.name <= self._after, entry.name))
         for service in ordered:
             if (blind := unready.get(service.substrate)) is not None:
-                standings[service.name] = ReconcileStatus(code="not_ready", reason=blind, at=observation.at)
+                statuses[service.name] = ReconcileStatus(code="not_ready", reason=blind, at=observation.at)
                 continue
             observed = observation.of(service.name)
             now = converge(service, observed)
             if isinstance(now, NoAction):
-                standings[service.name] = ReconcileStatus(code=now.code, reason=now.reason, at=observation.at)
+                statuses[service.name] = ReconcileStatus(code=now.code, reason=now.reason, at=observation.at)
                 continue
             assert observed is not None
             request = self._request(now, service, observed)
             if (refusal := self._refusal(request, service)) is not None:
-                standings[service.name] = ReconcileStatus(
+                statuses[service.name] = ReconcileStatus(
                     code="refused", reason=refusal, kind=now.kind, at=observation.at
                 )
                 if now.kind is Kind.SCALE:  # a substrate that cannot scale can still repair
@@ -370,7 +394,7 @@ class Reconciler:
                 needs.append(self._request(edited, service, observed))
             needs.append(request)
             needs += self._fallback_request(now, service, observed)
-        return needs, standings
+        return needs, statuses
 
     def _around(
         self,
@@ -416,25 +440,18 @@ class Reconciler:
             acting=self._acting,
         )
 
-    def _not_ready(
-        self, at: Micros, envelopes: HealthSnapshot, expired: int, configuration: Configuration
-    ) -> ReconcileReport:
+    def _not_ready(self, at: Micros, envelopes: HealthSnapshot, configuration: Configuration) -> ReconcileReport:
         reason = "this plane is stopping" if self.paused else ""
         with self._lock:
-            self._standings = {
+            self._statuses = {
                 name: ReconcileStatus(
                     code="not_ready", reason=reason or trouble(envelopes.of(service.substrate)), at=at
                 )
                 for name, service in configuration.last_good_fleet.services.items()
             }
-        report = ReconcileReport(
-            at=at,
-            status="not_ready",
-            expired=expired,
-            problems=_problems(configuration),
-            evidence=plain(envelopes.whole),
+        return ReconcileReport(
+            at=at, status="not_ready", problems=_problems(configuration), evidence=plain(envelopes.whole)
         )
-        return self._keep(report)
 
     @staticmethod
     def _report(
@@ -442,7 +459,6 @@ class Reconciler:
         services: Sequence[Service],
         done: _Done,
         drained: int,
-        expired: int,
         configuration: Configuration,
         unready: Mapping[str, str],
         envelopes: HealthSnapshot,
@@ -473,7 +489,6 @@ class Reconciler:
             held=done.held,
             deferred=len(of(AdmissionResult.DEFERRED)),
             drained=drained,
-            expired=expired,
             problems=_problems(configuration),
             evidence=plain(envelopes.whole) if unready else None,
         )
@@ -498,12 +513,36 @@ class Reconciler:
 
 
 class _Done(NamedTuple):
-    """A pass's results: service statuses, admissions and the number of deferred actions."""
+    """A pass's results: service statuses, admissions, the number of deferred actions and their retry times."""
 
-    standings: dict[str, ReconcileStatus]
+    statuses: dict[str, ReconcileStatus]
     answers: Sequence[Admission]
     held: int
-    scaled: Sequence[DispatchResult] = ()
+    scaled: Sequence[DispatchResult]
+    retry_at: Mapping[str, Micros]
+
+
+def _desired_state(
+    tx: Tx, files: Configuration, targets: Sequence[str] | None
+) -> tuple[Configuration, Mapping[str, Service]]:
+    """Return the effective configuration, and the services to observe: the targets and those that they may wait for."""
+    configuration = effective_configuration(tx, files, targets)
+    fleet = configuration.fleet
+    if targets is None:
+        return configuration, {} if fleet.error else fleet.services
+    stopping = [name for name in targets if fleet.services[name].desired is DesiredState.STOPPED]
+    if dependants := _dependants(fleet, stopping):
+        configuration = effective_configuration(tx, files, [*targets, *dependants])
+    services, names = configuration.fleet.services, (*targets, *_dependencies(fleet, targets), *dependants)
+    return configuration, {name: services[name] for name in names if name in services}
+
+
+def _dependencies(fleet: Fleet, names: Collection[str]) -> list[str]:
+    return [needed for name in names if name in fleet.services for needed in fleet.services[name].depends_on]
+
+
+def _dependants(fleet: Fleet, names: Collection[str]) -> list[str]:
+    return [dependant for name in names for dependant in fleet.index.dependants.get(name, ())]
 
 
 def _covered(seen: Mapping[str, ObservedService], fence: LeaseFence) -> Mapping[str, ObservedService]:

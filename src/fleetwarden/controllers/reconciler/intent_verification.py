@@ -6,7 +6,7 @@ the count. An intent fails, with one notification, if its deadline passes or its
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 
 import msgspec
 
@@ -31,10 +31,13 @@ class IntentVerifier:
     def __init__(self, store: Store) -> None:
         self._store = store
 
-    def run(self, seen: Mapping[str, ObservedService], fence: LeaseFence) -> int:
-        """Apply an observation and return how many intents changed state. Raises Fenced or StoreUnavailable."""
+    def run(self, seen: Mapping[str, ObservedService], fence: LeaseFence, only: Container[str] | None = None) -> int:
+        """Apply an observation to all intents, or `only` to those of some services, and return how many changed state.
+
+        Raises Fenced or StoreUnavailable.
+        """
         rows, now = self._store.read(lambda tx: (tx.intents.in_state(*_WATCHED), tx.now()))
-        covered = covered_by(fence)
+        covered = covered_by(fence) if only is None else only.__contains__
         due = [
             row for row in rows if covered(row.intent.service) and _has_update(row, seen.get(row.intent.service), now)
         ]
@@ -42,6 +45,7 @@ class IntentVerifier:
             return 0
 
         def run(tx: Tx) -> int:
+            tx.lock_admission(exclusive=True)  # a full and a targeted pass may verify the same intent
             tx.leases.check(fence)
             return sum(self._judge(tx, row.seq, seen.get(row.intent.service)) for row in due)
 

@@ -146,12 +146,9 @@ class DeployWatches:
     def _step(self, items: Sequence[WorkItem], fence: LeaseFence) -> list[tuple[WorkItem, DeployWatch]]:
         """Step these watches with one observation and transaction. Return the failures that need a follow-up."""
         known = {seq for item in items if (seq := _watch_seq(item)) is not None}
-        watches, fleet = self._store.read(
-            lambda tx: (
-                tx.watches.these(sorted(known)),
-                effective_configuration(tx, self._configuration.current()).last_good_fleet,
-            )
-        )
+        watches = self._store.read(lambda tx: tx.watches.these(sorted(known)))
+        files, names = self._configuration.current(), [watch.service for watch in watches.values()]
+        fleet = self._store.read(lambda tx: effective_configuration(tx, files, names)).last_good_fleet
         running = [watch for watch in watches.values() if watch.status is WatchStatus.RUNNING]
         services = [
             fleet.services[name] for name in sorted({watch.service for watch in running} & fleet.services.keys())

@@ -51,7 +51,7 @@ def effective_configuration(tx: Tx, configuration: Configuration, about: Sequenc
             for name in names
             if name in fleet.services
         }
-        return msgspec.structs.replace(fleet, services={**fleet.services, **new})
+        return fleet.overlaid(new)
 
     same = configuration.last_good_fleet is configuration.fleet
     fleet = over(configuration.fleet)

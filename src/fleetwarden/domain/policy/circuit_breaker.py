@@ -7,6 +7,7 @@ of a group of three or more.  It closes after five minutes below that, or when a
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
 import msgspec
@@ -143,21 +144,20 @@ def count_unhealthy(
     in_flight: Mapping[str, str],
     storms: Storms,
     now: Micros,
+    group_sizes: Mapping[str, int] | None = None,
 ) -> dict[str, UnhealthyCount]:
     """Count unhealthy services in the fleet and each group of three or more.
 
-    `in_flight` maps targets to open actions.
+    `in_flight` maps targets to open actions. `group_sizes` limits the result to these groups, and saves a scan.
     """
     excused = frozenset(storms.excused)
     cleared = storms.cleared_at if storms.cleared_at is not None else -1
     unhealthy = {name for name, at in fell.items() if now - at <= RECENT and at > cleared and name in services}
     unhealthy -= {name for name, kind in in_flight.items() if kind in IN_FLIGHT}
     unhealthy -= excused
-    members: dict[str, int] = {FLEET: len(services)}
-    for service in services.values():
-        if service.group:
-            scope = group_scope(service.group)
-            members[scope] = members.get(scope, 0) + 1
+    if group_sizes is None:
+        group_sizes = Counter(service.group for service in services.values() if service.group)
+    members = {FLEET: len(services)} | {group_scope(group): size for group, size in group_sizes.items()}
     names: dict[str, list[str]] = {}
     for name in sorted(unhealthy):
         names.setdefault(FLEET, []).append(name)
