@@ -7,6 +7,7 @@ ledger. Signals only request shutdown, and the caller stops the plane.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import errno
 import ipaddress
@@ -177,10 +178,10 @@ class _Server(uvicorn.Server):
         self._on_ready(self._url)
 
     async def on_tick(self, counter: int) -> bool:
-        """Check for a shutdown request. Called ten times a second."""
-        if self._ends.is_set():
+        """Check for a shutdown request. Waiting here slows uvicorn's ten ticks a second to one."""
+        if await asyncio.to_thread(self._ends.wait, 0.9):
             self.should_exit = True
-        return await super().on_tick(counter)
+        return await super().on_tick(counter * 10)
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         """Call `on_shutdown`, then drain open requests."""

@@ -356,7 +356,7 @@ def no_descriptors_left() -> Iterator[None]:
 def test_a_plane_that_has_run_out_of_descriptors_calls_nobody_dead(yard: Yard, monkeypatch) -> None:
     package = "fleetwarden.adapters.substrates.process"
     monkeypatch.setattr(f"{package}.supervisor._LISTING_AGE_S", 3600)  # a recent listing must not hide the failure
-    monkeypatch.setattr(f"{package}.slots._SETTLED_NS", 10**18)  # the slot files are never cached
+    yard.substrate.supervisor.slots.cache.close()  # the slot files are never cached
     service = yard.service()
     yard.start(service)
     with no_descriptors_left(), pytest.raises(Retryable):

@@ -4,7 +4,7 @@ import os
 import signal
 import subprocess
 
-from fleetwarden.adapters.substrates.process import proc, slots
+from fleetwarden.adapters.substrates.process import proc
 from fleetwarden.adapters.substrates.process.table import ProcessIndex
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, ServiceStatus
@@ -67,7 +67,6 @@ def test_acting_on_one_service_reads_no_process_of_another(yard, monkeypatch):
 
 
 def test_a_cached_inventory_notices_an_exit_a_duplicate_and_an_edited_file(yard, monkeypatch):
-    monkeypatch.setattr(slots, "_SETTLED_NS", -(10**9))
     web, supervisor = yard.service(), yard.substrate.supervisor
     assert yard.act(Kind.START, web).ok
     eventually(lambda: supervisor.inventory("web") is supervisor.inventory("web"), "the inventory is cached")
@@ -89,7 +88,6 @@ def test_a_cached_inventory_notices_an_exit_a_duplicate_and_an_edited_file(yard,
 
 
 def test_an_unchanged_service_is_observed_at_the_new_time_and_under_its_new_declaration(yard, monkeypatch):
-    monkeypatch.setattr(slots, "_SETTLED_NS", -(10**9))
     web = yard.service()
     assert yard.act(Kind.START, web).ok
     eventually(lambda: yard.see(web).instances is yard.see(web).instances, "the description is reused")

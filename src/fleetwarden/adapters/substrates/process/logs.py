@@ -67,6 +67,7 @@ class Logs:
         self._failing: set[str] = set()
         self._sizes: dict[str, int] = {}  # by file name, at the last sweep
         self._growing: list[str] = []
+        self._outputs: dict[tuple[str, int, int], int] = {}  # by writer: the inode of its stdout
         self._thread: Thread | None = None
 
     def path(self, service: str, index: int) -> Path:
@@ -93,15 +94,18 @@ class Logs:
 
     def rotate(self) -> int:
         """Rotate oversized files and return the count. A failure is logged once and the file is skipped."""
-        try:
-            names = [name for name in os.listdir(self.folder) if name.endswith(".log")]  # noqa: PTH208 - Path is slower
-        except OSError:  # no folder yet, or descriptors are exhausted
-            return 0
-        before, sizes = self._sizes, self._check(names)
+        before, sizes = self._sizes, self._check(self._inodes())
         oversized = {name for name, size in sizes.items() if size > self._bytes_max}
         self._growing = [name for name, size in sizes.items() if size != before.get(name, 0) or name in oversized]
         self._sizes = sizes
         return len(oversized)
+
+    def _inodes(self) -> dict[str, int]:
+        try:
+            with os.scandir(self.folder) as entries:
+                return {entry.name: entry.inode() for entry in entries if entry.name.endswith(".log")}
+        except OSError:  # no folder yet, or descriptors are exhausted
+            return {}
 
     def _check(self, names: Iterable[str]) -> dict[str, int]:
         """Rotate these files if they are oversized. Return the sizes that they had, omitting failures."""
@@ -122,12 +126,21 @@ class Logs:
         return sizes
 
     def recover_deleted(self) -> None:
-        """Move output out of deleted log files, which would grow unseen for as long as their process runs."""
-        for service, index, pid in self._writers():
+        """Move output out of deleted log files, which would grow unseen for as long as their process runs.
+
+        A writer whose open file is still listed in the folder needs no check, since an open file keeps its inode.
+        """
+        listed, before, self._outputs = self._inodes(), self._outputs, {}
+        for writer in self._writers():
+            service, index, pid = writer
+            if (inode := before.get(writer)) is not None and inode == listed.get(log_name(service, index)):
+                self._outputs[writer] = inode
+                continue
             with contextlib.suppress(OSError):
-                if os.stat(f"/proc/{pid}/fd/1").st_nlink:  # noqa: PTH116 - Path would triple the cost of this loop
-                    continue
                 output, path = Path(f"/proc/{pid}/fd/1"), self.path(service, index)
+                if (status := output.stat()).st_nlink:
+                    self._outputs[writer] = status.st_ino
+                    continue
                 if str(output.readlink()) == f"{path.resolve()} (deleted)":
                     self.folder.mkdir(mode=0o750, exist_ok=True)
                     path.touch(mode=0o640)

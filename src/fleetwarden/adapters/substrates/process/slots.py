@@ -20,6 +20,7 @@ from typing import TypeVar
 
 import msgspec
 
+from fleetwarden.adapters.substrates.process.folder_cache import FolderCache
 from fleetwarden.adapters.substrates.process.proc import ProcessId
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import Micros
@@ -31,8 +32,6 @@ _EMPTIED = "emptied.json"
 _HELD_S = 10.0  # writing a few small files takes milliseconds
 _HELD_STEP_S = 0.005
 _LOCKS = 64  # striped by service, so that one service's fsync does not delay the others
-_SETTLED_NS = 2_000_000_000  # timestamps are coarse, so a younger file could change again without a new one
-_Stamp = tuple[int, int, int]  # change time, inode and size
 R = TypeVar("R", bound="SlotRecord | Emptied")
 
 
@@ -125,7 +124,7 @@ class SlotFiles:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self._locks = [Lock() for _ in range(_LOCKS)]
-        self._cache: dict[str, tuple[list[str], list[_Stamp | None], ServiceFiles]] = {}
+        self.cache = FolderCache(folder, self._read, _readable)
 
     def services(self) -> tuple[str, ...]:
         """Names of all services that have files here."""
@@ -135,21 +134,8 @@ class SlotFiles:
             return ()
 
     def read(self, service: str) -> ServiceFiles:
-        """Read a service's files, from memory if neither they nor their folder have changed."""
-        if (cached := self._cache.get(service)) is not None and list(map(_stamp, cached[0])) == cached[1]:
-            return cached[2]
-        settled_ns = time.time_ns() - _SETTLED_NS
-        files = self._read(service)
-        folder = f"{self.folder}/{service}"
-        paths = [folder, *(f"{folder}/{index}.json" for index in files.slots)]
-        paths += [] if files.emptied is None else [f"{folder}/{_EMPTIED}"]
-        stamps = list(map(_stamp, paths))
-        readable = not any(isinstance(file, Unreadable) for file in (*files.slots.values(), files.emptied))
-        if readable and all(stamp is not None and stamp[0] < settled_ns for stamp in stamps):
-            self._cache[service] = (paths, stamps, files)
-        else:
-            self._cache.pop(service, None)
-        return files
+        """Read a service's files, from memory if they have not changed."""
+        return self.cache.get([service])[service]
 
     def _read(self, service: str) -> ServiceFiles:
         folder = self.folder / service
@@ -235,12 +221,8 @@ class SlotFiles:
                 raise Retryable(f"{name} cannot be written: {error.strerror}", code="slot_unwritable") from error
 
 
-def _stamp(path: str) -> _Stamp | None:
-    try:
-        status = os.stat(path)  # noqa: PTH116 - called for every slot in every pass, and Path doubles the cost
-    except OSError:
-        return None
-    return status.st_ctime_ns, status.st_ino, status.st_size
+def _readable(files: ServiceFiles) -> bool:
+    return not any(isinstance(file, Unreadable) for file in (*files.slots.values(), files.emptied))
 
 
 def _replace(path: Path, body: bytes) -> None:

@@ -78,6 +78,7 @@ class Supervisor:
     def close(self) -> None:
         """Stop watching. Instances keep running."""
         self.exits.close()
+        self.slots.cache.close()
         with self._lock:
             writer, self._note_writer = self._note_writer, None
         if writer is not None:
@@ -115,7 +116,7 @@ class Supervisor:
     def _inventories(self, services: Iterable[str]) -> dict[str, Inventory]:
         """List /proc only if a slot has no live recorded process, or to find duplicates from time to time."""
         spawning = {name: tuple(self._spawning.get(name, ())) for name in services}
-        files = {name: self.slots.read(name) for name in spawning}
+        files = self.slots.cache.get(spawning)
         self.exits.collect()
         running = {name for name in files if self._all_run(files[name], spawning[name])}
         self.index.refresh(len(self.exits) * _LISTING_AGE_S if len(running) == len(files) else 0.0)
