@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.controllers.autoscaler.shadow import SEEN_FACT
+from fleetwarden.controllers.autoscaler.shadow_runs import SEEN_FACT
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.autoscaling.shadow import ShadowRun
 from fleetwarden.domain.fleet import Mode, Service

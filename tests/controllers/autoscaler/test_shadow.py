@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 import msgspec
 import pytest
 
-from fleetwarden.controllers.autoscaler.shadow import last_seen, prune
+from fleetwarden.controllers.autoscaler.shadow_runs import last_seen, prune
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.autoscaling.shadow import ShadowRun, compare
 from fleetwarden.domain.errors import StoreUnavailable

@@ -13,9 +13,6 @@ import hmac
 from collections.abc import Callable
 from pathlib import Path
 
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-
 from fleetwarden.domain.signals.attestation import SentSample, signed_bytes
 from fleetwarden.domain.signals.parser import AttestationKey, SignalsDocument
 
@@ -64,6 +61,9 @@ class KeyedAuthenticator:
                 raise ValueError("an empty key")
             wanted = hmac.new(secret, message, hashlib.sha256).hexdigest()
             return hmac.compare_digest(wanted.encode(), signature.lower().encode())
+        from cryptography.exceptions import InvalidSignature  # 7 MB, so imported only for an Ed25519 key
+        from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+
         public = Ed25519PublicKey.from_public_bytes(base64.b64decode(key.ed25519, validate=True))
         try:
             public.verify(base64.b64decode(signature, validate=True), message)

@@ -6,6 +6,7 @@ An injected provider takes precedence over `signals.yml` and the settings. There
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from fleetwarden.adapters.signal_sources.usage import UsageSignals
 from fleetwarden.app.autoscaling import signal_sources
@@ -15,12 +16,10 @@ from fleetwarden.app.autoscaling.signals import Signals
 from fleetwarden.app.autoscaling.status import ScalingViews
 from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.admission.intent_validation import IntentLimits
-from fleetwarden.controllers.autoscaler.controller import CADENCE, Autoscaler
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
-from fleetwarden.controllers.autoscaler.proposals import Refusal
 from fleetwarden.controllers.autoscaler.report import AutoscaleEvaluation, ServiceEvaluation
+from fleetwarden.controllers.autoscaler.trigger import AUTOSCALER, AutoscaleTrigger
 from fleetwarden.controllers.autoscaler.trigger import CADENCE as REACTIVE
-from fleetwarden.controllers.autoscaler.trigger import AutoscaleTrigger
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.scheduler import Subscription
@@ -33,6 +32,10 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import SignalProvider
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.substrates import UsageSource
+
+if TYPE_CHECKING:  # these import numpy, which takes 11 MB
+    from fleetwarden.controllers.autoscaler.controller import Autoscaler
+    from fleetwarden.controllers.autoscaler.proposals import Refusal
 
 __all__ = ["Autoscaling", "approval_validity_of", "intent_limits"]
 
@@ -77,27 +80,34 @@ class Autoscaling:
         self.desk = IntentWriter(
             store, configuration, wakes, texts, skew_s=settings.ledger_skew_s, patience=approval_validity_of(settings)
         )
-        self.autoscaler = Autoscaler(
-            store,
-            configuration,
-            sightings,
-            supervision,
-            self.desk,
-            self.sources.provider,
-            declared=self.sources.declared,
-            acting=acting,
-            refusal=refusal,
-            actions_max=settings.fleet_reconciler_max_actions,
-            max_age_s=settings.intent_max_age_s,
-            skew_s=settings.ledger_skew_s,
-        )
-        self.reactive = AutoscaleTrigger(store, wakes, ticks=lambda: self.autoscaler.ticks)
+
+        def build() -> Autoscaler:
+            from fleetwarden.controllers.autoscaler.controller import Autoscaler
+
+            return Autoscaler(
+                store,
+                configuration,
+                sightings,
+                supervision,
+                self.desk,
+                self.sources.provider,
+                declared=self.sources.declared,
+                acting=acting,
+                refusal=refusal,
+                actions_max=settings.fleet_reconciler_max_actions,
+                max_age_s=settings.intent_max_age_s,
+                skew_s=settings.ledger_skew_s,
+            )
+
+        self._build = build
+        self._built = build() if settings.fleet_autoscaler else None
+        self.reactive = AutoscaleTrigger(store, wakes, ticks=lambda: self._built.ticks if self._built else 0)
         file = self.sources.file
         document = self.sources.document
         intake = SignalIntake(store, configuration, document, self.sources.authenticator, taken=self.reactive.pushed)
         self.signals = Signals(intake, store, configuration, document, self.sources.provider)
         self.lineages = Lineages(store)
-        self.shadows = ShadowReports(store, configuration, lambda: self.autoscaler.shadowing.seen)
+        self.shadows = ShadowReports(store, configuration, lambda: self._built.shadowing.seen if self._built else 0)
         self.views = ScalingViews(
             on=settings.fleet_autoscaler,
             live=self.standing,
@@ -106,6 +116,17 @@ class Autoscaling:
             declared=self.sources.declared,
             rejections=lambda: dict(intake.rejections),
         )
+
+    @property
+    def autoscaler(self) -> Autoscaler:
+        """The controller. With FLEET_AUTOSCALER off, it is built on first use."""
+        self._built = self._built or self._build()
+        return self._built
+
+    @property
+    def last(self) -> AutoscaleEvaluation | None:
+        """This plane's last tick."""
+        return self._built.last if self._built else None
 
     def operations(self) -> tuple[Signals, Lineages, ShadowReports]:
         """Return the signal, lineage and shadow report operations."""
@@ -131,11 +152,11 @@ class Autoscaling:
 
         interval = self.settings.fleet_autoscaler_interval
         return (
-            Subscription(name=CADENCE, interval_s=interval, run=tick, assigned=assigned),
+            Subscription(name=AUTOSCALER, interval_s=interval, run=tick, assigned=assigned),
             Subscription(
                 name=REACTIVE,
                 interval_s=1.0,
-                run=lambda _: self.reactive.run(took_s(CADENCE)),
+                run=lambda _: self.reactive.run(took_s(AUTOSCALER)),
                 leased=False,
                 vital=False,
             ),
@@ -143,8 +164,8 @@ class Autoscaling:
 
     def standing(self, name: str) -> ServiceEvaluation | None:
         """Return this plane's live evaluation of a service, or None if it has run no tick."""
-        return self.autoscaler.standing(name) if self.autoscaler.ticks else None
+        return self._built.standing(name) if self._built and self._built.ticks else None
 
     def counters(self) -> Mapping[str, int]:
         """Services by reason over all ticks of this plane."""
-        return dict(self.autoscaler.counts)
+        return dict(self._built.counts) if self._built else {}

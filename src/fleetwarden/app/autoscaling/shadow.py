@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.serializers import Item
-from fleetwarden.controllers.autoscaler.shadow import in_shadow, last_seen
+from fleetwarden.controllers.autoscaler.shadow_runs import in_shadow, last_seen
 from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.shadow import Comparison, ShadowRun, Side, compare

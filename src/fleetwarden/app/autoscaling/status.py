@@ -13,7 +13,7 @@ from fleetwarden.app.responses import core
 from fleetwarden.app.responses.autoscaling import Evaluation
 from fleetwarden.controllers.autoscaler.report import ServiceEvaluation
 from fleetwarden.domain.autoscaling.parser import NATIVE
-from fleetwarden.domain.autoscaling.tracking.columns import Reason
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet, Mode, Service
 from fleetwarden.domain.identifiers import JsonValue, rfc3339

@@ -198,7 +198,7 @@ class Metrics:
         yield GaugeMetricFamily("fleetwarden_consumer_lag", "Work items that are queued or in progress.", value=lag)
 
     def _of_scaling(self) -> Iterable[Metric]:
-        last = self._autoscaling.autoscaler.last
+        last = self._autoscaling.last
         now = GaugeMetricFamily(
             "fleetwarden_autoscaler_services", "Services by reason, at the last tick.", labels=["reason"]
         )

@@ -12,7 +12,7 @@ from fleetwarden.app.diagnostics.checks import Finding
 from fleetwarden.app.fleet.status import FleetViews
 from fleetwarden.app.responses import core
 from fleetwarden.domain.autoscaling.parser import NATIVE
-from fleetwarden.domain.autoscaling.tracking.columns import Reason
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.errors import StoreUnavailable
 from fleetwarden.domain.fleet import ServiceStatus
 

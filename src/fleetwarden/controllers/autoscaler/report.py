@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from fleetwarden.domain.autoscaling.tracking.columns import Reason
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
 

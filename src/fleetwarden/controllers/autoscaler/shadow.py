@@ -13,22 +13,20 @@ from typing import Final
 
 import numpy as np
 
+from fleetwarden.controllers.autoscaler.shadow_runs import SEEN_FACT, in_shadow, last_seen
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.shadow import ShadowRun
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Verdicts
 from fleetwarden.domain.autoscaling.tracking.recommendation import with_rates
 from fleetwarden.domain.autoscaling.tracking.state import Ints
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.domain.fleet import Mode, Service
+from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.sharding import covered_by
-from fleetwarden.ports.shadows import SHADOW_KEPT
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["SEEN_FACT", "ShadowRecorder", "in_shadow", "last_seen", "prune"]
+__all__ = ["ShadowRecorder"]
 
-SEEN_FACT: Final = "shadow.seen"
 MARK_EVERY: Micros = 300 * SECOND
 CHUNK: Final = 500  # services per write transaction
 SILENCE_MAX: Micros = 900 * SECOND  # a longer gap between evaluations ends all runs
@@ -36,17 +34,6 @@ SILENCE_MAX: Micros = 900 * SECOND  # a longer gap between evaluations ends all 
 _REASONS = {reason.code: int(reason) for reason in Reason}
 _ALIKE = np.array([_REASONS[reason.code] for reason in Reason], np.int64)  # reasons that share a code map to one number
 _Verdict = tuple[int, int, int, int]  # current, desired, raw, reason
-
-
-def in_shadow(service: Service) -> bool:
-    """Whether its scaling block is evaluated without being acted on."""
-    return service.scaling is not None and (service.mode is Mode.OBSERVE or service.scaling.controller_mode != NATIVE)
-
-
-def last_seen(tx: Tx) -> Micros:
-    """Return the last liveness mark of the open runs, or 0 if there is none."""
-    known = tx.facts.get(SEEN_FACT)
-    return known if isinstance(known, int) else 0
 
 
 class ShadowRecorder:
@@ -171,17 +158,6 @@ class ShadowRecorder:
     def _run(name: str, verdict: Ints, at: Micros) -> ShadowRun:
         current, desired, raw, reason = _verdict(verdict)
         return ShadowRun(service=name, at=at, current=current, desired=desired, raw=raw, reason=Reason(reason).code)
-
-
-def prune(store: Store) -> int:
-    """Delete runs past their retention, in batches. An idle pass only reads. Raises StoreUnavailable."""
-    due = store.read(_due)
-    return store.transact("prune_shadow", lambda tx: tx.shadows.prune(tx.now() - SHADOW_KEPT)) if due else 0
-
-
-def _due(tx: Tx) -> bool:
-    oldest = tx.shadows.oldest()
-    return oldest is not None and oldest < tx.now() - SHADOW_KEPT
 
 
 def _verdict(column: Ints) -> _Verdict:

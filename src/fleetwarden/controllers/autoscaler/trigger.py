@@ -14,7 +14,7 @@ from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.ports.stores import Store
 
-__all__ = ["CADENCE", "NEWS", "AutoscaleTrigger"]
+__all__ = ["AUTOSCALER", "CADENCE", "NEWS", "AutoscaleTrigger"]
 
 CADENCE = "fleet_autoscale_reactive"
 AUTOSCALER = "fleet_autoscaler"

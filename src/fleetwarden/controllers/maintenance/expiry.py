@@ -7,7 +7,7 @@ rejects.
 from __future__ import annotations
 
 from fleetwarden.controllers.approvals import ApprovalService
-from fleetwarden.controllers.autoscaler.shadow import prune as prune_shadows
+from fleetwarden.controllers.autoscaler.shadow_runs import prune as prune_shadows
 from fleetwarden.controllers.observation.capture import prune
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.actions import ActionApproval, LeaseFence

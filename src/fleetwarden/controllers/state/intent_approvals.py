@@ -6,12 +6,12 @@ side effect may have started are left alone.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from fleetwarden.controllers.state.intents import supersede, under_way
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity, Says, Want, heard, unfit
-from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Verdicts
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.contract.lifecycle import IntentOperation
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import IntentState
@@ -19,6 +19,9 @@ from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx
+
+if TYPE_CHECKING:  # imports numpy
+    from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Seen, Verdicts
 
 __all__ = ["PendingScaleApprovals", "evidence_gone", "rate_limited_until", "want_of", "withdraw"]
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from typing import Final
 
-from fleetwarden.domain.autoscaling.tracking.columns import Reason
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.identifiers import Micros, seconds
 from fleetwarden.domain.records import Record
 
