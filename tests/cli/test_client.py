@@ -15,8 +15,10 @@ from fleetwarden.cli.client import PlaneClient, Unreachable, as_error
 from fleetwarden.domain import errors
 from fleetwarden.domain.errors import FleetError, Misconfigured, OutcomeUnknown
 
+STATUS = {"services": [], "services_total": 0}
 
-class Desk(BaseHTTPRequestHandler):
+
+class Recorder(BaseHTTPRequestHandler):
     """Keeps what it was asked and answers what the test prepared."""
 
     asked: list[dict[str, Any]]
@@ -43,7 +45,7 @@ class Desk(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(self.body)
 
-    do_GET = do_POST = do_DELETE = _take  # noqa: N815
+    do_GET = do_POST = do_PUT = do_DELETE = _take  # noqa: N815
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002
         """Quiet."""
@@ -52,7 +54,7 @@ class Desk(BaseHTTPRequestHandler):
 class Plane:
     def __init__(self) -> None:
         self.asked: list[dict[str, Any]] = []
-        handler = type("Handler", (Desk,), {"asked": self.asked, "status": 200, "body": b"{}", "silent": None})
+        handler = type("Handler", (Recorder,), {"asked": self.asked, "status": 200, "body": b"{}", "silent": None})
         self.handler: Any = handler
         self.server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
         self.url = f"http://127.0.0.1:{self.server.server_port}"
@@ -77,15 +79,16 @@ def plane() -> Iterator[Plane]:
 
 
 def test_a_request_uses_the_api_prefix_and_sends_the_token_only_in_its_header(plane: Plane) -> None:
-    plane.answers(200, {"items": []})
+    plane.answers(200, {"items": [], "next": None})
     client = PlaneClient(plane.url, "fw_secret")
-    assert client.get("/decisions", {"target": "a b", "kind": None, "limit": 5}) == {"items": []}
+    assert client.get("/decisions", {"target": "a b", "kind": None, "limit": 5}) == {"items": [], "next": None}
     [asked] = plane.asked
     assert asked["path"] == "/api/fleet/decisions?target=a+b&limit=5"
     assert asked["headers"]["Authorization"] == "Bearer fw_secret"
 
 
 def test_a_path_in_the_address_is_kept(plane: Plane) -> None:
+    plane.answers(200, STATUS)
     PlaneClient(plane.url + "/behind/a/proxy/", "").get("/status")
     assert plane.asked[0]["path"] == "/behind/a/proxy/api/fleet/status"
     assert "Authorization" not in plane.asked[0]["headers"]
@@ -94,7 +97,8 @@ def test_a_path_in_the_address_is_kept(plane: Plane) -> None:
 def test_no_proxy_of_the_environment_sees_the_token(plane: Plane, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HTTP_PROXY", "http://127.0.0.1:1")
     monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")
-    assert PlaneClient(plane.url, "fw_secret").get("/status") == {}
+    plane.answers(200, STATUS)
+    assert PlaneClient(plane.url, "fw_secret").get("/status") == STATUS
 
 
 def test_a_change_sends_json(plane: Plane) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from fleetwarden.cli.client import PlaneClient, quoted
 from fleetwarden.presentation.times import instant_of
@@ -73,12 +73,12 @@ class RemoteBackend:
     def _get(self, path: str, query: Mapping[str, object] | None = None) -> Item:
         response = self._client.ask("GET", path, query=query)
         self._now = response.at
-        return dict(response.body)
+        return cast("Item", response.body)
 
     def _post(self, path: str, body: Mapping[str, object]) -> Item:
         response = self._client.ask("POST", path, body=body)
         self._now = response.at
-        return dict(response.body)
+        return cast("Item", response.body)
 
     def page(self, topic: str, filters: Mapping[str, object]) -> Item:
         return self._get(f"/{topic}", filters)
@@ -119,7 +119,7 @@ class RemoteBackend:
         return self._post(f"/tokens/{quoted(name)}/rotate", {"overlap_s": overlap_s, "for_s": for_s})
 
     def revoke_token(self, name: str) -> Item:
-        return dict(self._client.delete(f"/tokens/{quoted(name)}"))
+        return cast("Item", self._client.delete(f"/tokens/{quoted(name)}"))
 
     def tokens(self) -> Item:
         return self._get("/tokens")

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote, urlencode, urlsplit
 
+from fleetwarden.cli.responses import NotAPlane, decoded, verify
 from fleetwarden.domain.errors import (
     Conflict,
     FleetError,
@@ -31,8 +32,6 @@ __all__ = ["PREFIX", "Answered", "PlaneClient", "Unreachable", "as_error", "quot
 
 PREFIX = "/api/fleet"
 TIMEOUT_S = 30.0
-# A field that the plane's response always has, so that another server's 200 is not reported as success.
-_CONFIRMS = {"/freeze": "frozen", "/approvals/grant": "outcome", "/actions": "decision", "/shutdown": "ending"}
 ANSWER_MAX = 64 * 1024 * 1024  # bytes; a page of 500 items is far below
 
 
@@ -102,17 +101,11 @@ class PlaneClient:
         if sent is not None:
             headers["Content-Type"] = "application/json"
         status, content, date = self._exchange(method, target, sent, headers)
-        payload = _decoded(content)
+        payload = decoded(content, self.url)
         if status >= 400 and status not in accept:
             raise as_error(status, payload, self.url)
-        if payload is None and status != 204:
-            raise FleetError(f"the server at {self.url} is not a fleetwarden plane (status {status}, not JSON)")
-        field = _CONFIRMS.get(path) if method == "POST" or path == "/freeze" else None
-        if 300 <= status < 400 or (field and not (isinstance(payload, dict) and field in payload)):
-            raise FleetError(
-                f"the server at {self.url} is not a fleetwarden plane (status {status}, unexpected response)",
-                hint="check --url or FLEET_URL; redirects are not followed",
-            )
+        if status != 204 or not path.startswith("/policy/overrides/"):  # the only route without content
+            verify(self.url, method, path, status, payload)
         return Answered(status, payload, date)
 
     def _exchange(
@@ -171,19 +164,14 @@ def _date(header: str | None) -> Any:
         return None
 
 
-def _decoded(content: bytes) -> Any:
-    try:
-        return json.loads(content) if content else None
-    except ValueError:
-        return None
-
-
 def as_error(status: int, body: Any, url: str) -> FleetError:
     """Convert an error response to the exception that an in-process call would have raised."""
     payload = body if isinstance(body, Mapping) else {}
     detail = str(payload.get("detail") or payload.get("title") or _refused(payload) or f"refused with status {status}")
     hint = str(payload.get("hint") or "")
     code = str(payload.get("code") or "") or None
+    if status in (404, 405, 501) and code is None:  # other statuses may come from a proxy in front of a plane
+        return NotAPlane(url, f"status {status}: {detail[:200]}")
     if status == 401:
         return Refused(f"{url} does not know this token: {detail}", code=code, hint=hint or _LOCKED_OUT)
     if status == 403:
