@@ -60,6 +60,7 @@ def fleet_id(settings: Settings, store: Store, ids: IdSource) -> str:
     fresh = ids.new()
 
     def run(tx: Tx) -> str:
+        tx.lock_admission(exclusive=True)  # planes may start together
         known = tx.facts.get("fleet_id")
         if known is None:
             tx.facts.put("fleet_id", fresh)

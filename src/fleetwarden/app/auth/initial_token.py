@@ -30,6 +30,7 @@ def _make(store: Store, wanted: str, *, given: bool) -> str | None:
     name = FROM_SETTINGS if given else "admin"
 
     def run(tx: Tx) -> str | None:
+        tx.lock_admission(exclusive=True)  # planes may start together
         known = tx.tokens.by_digest(secret_digest(wanted))
         if known is not None:
             return None
