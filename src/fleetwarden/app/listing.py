@@ -9,9 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+import msgspec
+
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.autoscaling.intents import intent_view
+from fleetwarden.app.cursors import cursor_at, position_in
 from fleetwarden.app.events.operations import event_view
 from fleetwarden.app.fleet import overrides
 from fleetwarden.app.ledger.rule_texts import rule_text
@@ -117,13 +120,14 @@ class Lists:
         self._store = store
 
     def page(self, caller: Caller, topic: str, page: Page) -> dict[str, JsonValue]:
-        """`{"items": [...], "next": cursor|null}`.  Raises Forbidden, Misconfigured (bad limit), StoreUnavailable."""
+        """`{"items": [...], "next": cursor|null}`.  Raises Forbidden, Misconfigured, Refused, StoreUnavailable."""
         require(caller, Role.VIEWER)
         kind = TOPICS[topic]
         if not 1 <= page.limit <= LIMIT_MAX:
             raise Misconfigured(f"limit {page.limit} is out of range", hint=f"1 to {LIMIT_MAX}")
+        page = msgspec.structs.replace(page, before=position_in(topic, page.before))
         rows = self._store.read(lambda tx: kind.rows(tx, page))
-        more = rows[-1].seq if len(rows) == page.limit else None
+        more = cursor_at(topic, rows[-1].seq) if len(rows) == page.limit else None
         return {"items": [kind.show(row) for row in rows], "next": more}
 
     def show(self, caller: Caller, topic: str, name: str) -> serializers.Item:

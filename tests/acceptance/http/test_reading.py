@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from fleetwarden.app.cursors import cursor_at
+from fleetwarden.app.listing import TOPICS
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.fleet import DesiredState, Mode
 from fleetwarden.testing import a_policy, a_service
@@ -210,3 +212,23 @@ def test_an_unwritable_log_folder_degrades_health(world, tmp_path):
     assert any("logs folder is not writable" in warning for warning in status["warnings"])
     (tmp_path / "logs").unlink()
     assert world.client().get("/health").json()["status"] == "healthy"
+
+
+@pytest.mark.parametrize("topic", [*sorted(TOPICS.keys() - {"journal"}), "shadow"])
+def test_a_cursor_of_another_list_is_refused(world, topic):
+    cursor = world.client().get("/journal", params={"limit": 1}).json()["next"]
+    refusal = world.client().get(f"/{topic}", params={"cursor": cursor})
+    assert (refusal.status_code, refusal.json()["code"]) == (400, "malformed_cursor")
+
+
+def test_each_list_has_its_own_cursors_and_javascript_reads_them_exactly():
+    cursors = {cursor_at(name, 10**13 - 1) for name in (*TOPICS, "shadow")}
+    assert (len(cursors), max(cursors) < 2**53) == (len(TOPICS) + 1, True)
+
+
+def test_a_cursor_that_a_release_issued_still_continues_its_list(world):
+    first = world.client().get("/journal", params={"limit": 1}).json()
+    released = int(first["items"][0]["id"].removeprefix("N-"))
+    pages = [world.client().get("/journal", params={"cursor": cursor}).json() for cursor in (released, first["next"])]
+    assert pages[0] == pages[1]
+    assert pages[0]["items"][0]["id"] == f"N-{released - 1}"

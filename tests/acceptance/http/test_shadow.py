@@ -73,7 +73,8 @@ def test_all_in_shadow_are_listed_by_name_page_by_page(world: World) -> None:
     kept(world)
     client = world.client()
     first = client.get("/shadow", params={"limit": 1}).json()
-    assert ([one["service"] for one in first["items"]], first["next"]) == (["api"], 1)
+    assert [one["service"] for one in first["items"]] == ["api"]
+    assert client.get("/journal", params={"cursor": first["next"]}).json()["code"] == "malformed_cursor"
     rest = client.get("/shadow", params={"limit": 1, "cursor": first["next"]}).json()
     assert ([one["service"] for one in rest["items"]], rest["next"]) == (["web"], None)
     assert rest["items"][0] == client.get("/services/web/shadow").json()

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.cursors import cursor_at, position_in
 from fleetwarden.app.serializers import Item
 from fleetwarden.controllers.autoscaler.shadow_runs import in_shadow, last_seen
 from fleetwarden.controllers.state.handovers import with_handovers
@@ -44,18 +45,18 @@ class ShadowReports:
         return found
 
     def reports(self, caller: Caller, page: Page) -> Item:
-        """`{items, next}`: the services in shadow now, by name.  `page.before` is how many names to skip.
+        """`{items, next}`: the services in shadow now, by name.  The cursor counts the names to skip.
 
-        Raises Forbidden.
+        Raises Forbidden, or Refused for another list's cursor.
         """
         require(caller, Role.VIEWER)
         services = self._services()
         names = sorted(name for name, service in services.items() if in_shadow(service))
-        first = page.before or 0
+        first = position_in("shadow", page.before) or 0
         shown = names[first : first + page.limit]
         more = first + len(shown) < len(names) and bool(shown)
         items = [self._report(name, services[name], page.since) for name in shown]
-        return {"items": items, "next": first + len(shown) if more else None}
+        return {"items": items, "next": cursor_at("shadow", first + len(shown)) if more else None}
 
     def _services(self) -> Mapping[str, Service]:
         files = self._configuration.current()
