@@ -148,7 +148,9 @@ class Plane:
         self.holder = f"{settings.fleet_host}:{os.getpid()}:{self.ids.new()}"
         self.wakes = Wakeups()
         if configuration is None:
-            self.configuration = SelectedConfiguration(self.configuration, self.clock, settings.client_variables)
+            self.configuration = SelectedConfiguration(
+                self.configuration, self.clock, settings.client_variables, self.store, settings.fleet_host
+            )
         self._admin_token = initial_token.watched(self.store, settings)
         self._join_cluster()
         self.push: ReconcileTrigger | None = None  # not available while the substrates are built

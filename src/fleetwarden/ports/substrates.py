@@ -118,10 +118,16 @@ class UsageSource(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Discovery:
-    """Existing workloads as entries for `services:` in fleet.yml."""
+    """Existing workloads as entries for `services:` in fleet.yml.
+
+    A selector names each workload once, and recognises it afterwards by its id in `ids`, or else by its block.
+    `origin` identifies the source if it differs between hosts, as a local engine does.
+    """
 
     services: tuple[Mapping[str, object], ...] = ()
     notes: tuple[str, ...] = ()  # workloads that were skipped, with the reason
+    ids: Mapping[str, str] = field(default_factory=dict)  # by entry name; unique within the origin
+    origin: str = ""
 
 
 @runtime_checkable

@@ -97,3 +97,13 @@ def test_the_swarm_example_scales_on_load_and_reports_a_stack_deploy_as_drift(wo
     rig.shell([deploy], world.config, IMAGE=IMAGE)
     eventually(lambda: json.loads(ask("status"))["services"][0]["foreign"])
     eventually(lambda: rig.inspect(".Spec.Mode.Replicated.Replicas", "jobs_worker") == ["3"])
+
+
+def test_a_selected_container_keeps_its_name_when_a_compose_service_proposes_the_same(world, rig):
+    rig.docker("run", "--detach", "--network=none", "--name=shop-web", "--label=fw=true", IMAGE)
+    world.write("fleet.yml", "version: 1\ndiscover: [{from: docker, selector: fw=true}]\n")
+    world.up(**QUICK)
+    eventually(lambda: services(world) == {"shop-web": "up"})
+    rig.compose("shop", replicas=2, probe=False, labels={"fw": "true"})
+    eventually(lambda: list(services(world).values()) == ["up", "up"])
+    assert [replica["id"] for replica in world.ask("/services/shop-web")["instances"]] == ["shop-web"]

@@ -191,3 +191,24 @@ def test_an_imported_cron_trigger_wakes_a_workload_from_zero(plane, kube):
     plane.declare({"name": "web", "kubernetes": kube.block(), "scaling": scaling})
     plane.up()
     assert plane.until(kube.replicas) == 2
+
+
+def test_a_rule_still_applies_to_a_selected_workload_after_a_namesake_appears(plane, kube):
+    def create(kind):
+        kube.create("ledger", 0, kind)
+        kube.patch({"metadata": {"labels": {"fw": "true"}}}, "ledger", kind)
+
+    def names():
+        return {service["name"] for service in plane.items("/services")}
+
+    create("StatefulSet")
+    plane.write("fleet.yml", f"version: 1\ndiscover: [{{from: kubernetes, namespace: {kube.name}, selector: fw}}]\n")
+    plane.write("policy.yml", AUTO + '  - {kind: "*_service", target: ledger, tier: forbidden}\n')
+    plane.up()
+    plane.until(lambda: names() == {"ledger"})
+    create("Deployment")
+    plane.until(lambda: len(names()) == 2)
+    assert names() == {"ledger", f"ledger.{kube.name}"}
+    uid = kube.get("ledger", "StatefulSet")["metadata"]["uid"]
+    plane.until(lambda: (plane.ask("/services/ledger")["observed"] or {}).get("uid") == uid)
+    assert "forbidden" in plane.post("/actions", kind="start_service", target="ledger", reason="test").text

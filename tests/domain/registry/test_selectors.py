@@ -5,14 +5,18 @@ import pytest
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.domain.registry.parser import read_fleet
-from fleetwarden.domain.registry.selectors import with_selected
+from fleetwarden.domain.registry.selectors import Selected, with_selected
 
 FOUND = [{"name": name, "replicas": 1, "docker": {"container": name}} for name in ("app", "db")]
 
 
 def fleet_with(rest="", selector="[{from: docker, selector: a=b}]", known=()):
     fleet = read_fleet(parse(f"version: 1\ndiscover: {selector}\n{rest}", "fleet.yml"), None, "/", "", parsers=BUILT_IN)
-    return with_selected(fleet, [FOUND] * len(fleet.selectors), BUILT_IN, known)
+    results = [
+        [Selected(name=selector.template.name + entry["name"], entry=entry) for entry in FOUND]
+        for selector in fleet.selectors
+    ]
+    return with_selected(fleet, results, BUILT_IN, known)
 
 
 def test_selected_services_inherit_from_their_selector_and_need_no_services_list():
@@ -61,3 +65,20 @@ def test_an_invalid_selector_is_rejected_alone(selector, message):
     fleet = fleet_with("services: [{name: web}]", selector)
     [problem] = fleet.problems
     assert (list(fleet.services), problem.line, message in problem.reason) == (["web"], 2, True)
+
+
+def test_an_entry_that_adds_settings_to_a_selected_workload_causes_no_warning():
+    block = {"cluster": "c", "context": "c", "namespace": "n", "workload_kind": "StatefulSet", "name": "db"}
+    entry = {"name": "db", "replicas": 3, "kubernetes": block | {"quorum": 2}}
+    text = f"version: 1\ndiscover: [{{from: kubernetes, selector: a}}]\nservices: [{entry}]"
+    declared = read_fleet(parse(text, "fleet.yml"), None, "/", "", parsers=BUILT_IN)
+    fleet = with_selected(declared, [[Selected(name="db", entry={"name": "db", "kubernetes": block})]], BUILT_IN, ())
+    assert (fleet.services["db"].spec.quorum, fleet.warnings) == (2, ())
+
+
+def test_a_declaration_for_one_host_leaves_the_namesake_of_another_selected():
+    entry = "{name: x, docker: {container: app, host: h1}}"
+    text = f"version: 1\ndiscover: [{{from: docker, selector: a}}]\nservices: [{entry}]"
+    declared = read_fleet(parse(text, "fleet.yml"), None, "/", "", parsers=BUILT_IN)
+    found = [Selected(name=f"app.{host}", entry=FOUND[0], host=host) for host in ("h1", "h2")]
+    assert list(with_selected(declared, [found], BUILT_IN, ()).services) == ["x", "app.h2"]

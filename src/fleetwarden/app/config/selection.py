@@ -5,14 +5,20 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from threading import Lock, Thread
+from typing import NamedTuple
 
 import msgspec
 
 from fleetwarden.app.config.discover import discover
 from fleetwarden.app.plugins.substrates import providers
+from fleetwarden.controllers.cluster.catalog import StoredCatalog
 from fleetwarden.domain.errors import FleetError, Problem
-from fleetwarden.domain.registry.selectors import Entries, with_selected
+from fleetwarden.domain.fleet import Selector
+from fleetwarden.domain.identifiers import digest
+from fleetwarden.domain.registry.catalog import Catalog, Listing, key_of, selected_by, updated
+from fleetwarden.domain.registry.selectors import with_selected
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
+from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock
 
 __all__ = ["SelectedConfiguration"]
@@ -21,17 +27,37 @@ POLL_S = 5.0
 WAIT_S = 1.0  # a slower query finishes in the background, so that it cannot delay a policy reload
 
 
-class SelectedConfiguration:
-    """See `ConfigurationSource`.  If a query fails, its last result stays, with a warning."""
+class _Results(NamedTuple):
+    """The catalog, and by selector this plane's origin and latest error."""
 
-    def __init__(self, source: ConfigurationSource, clock: Clock, client_variables: Mapping[str, str]) -> None:
+    catalog: Catalog
+    origins: Mapping[str, str]
+    errors: Mapping[str, str]
+
+
+class SelectedConfiguration:
+    """See `ConfigurationSource`.  If a query or the store fails, the last result stays, with a warning.
+
+    Without a `store`, names last only as long as this object.  `host` is this plane's.
+    """
+
+    def __init__(
+        self,
+        source: ConfigurationSource,
+        clock: Clock,
+        client_variables: Mapping[str, str],
+        store: Store | None = None,
+        host: str = "",
+    ) -> None:
+        self._host = host if store is not None and store.health().dialect == "postgresql" else ""
+        self._stored = None if store is None else StoredCatalog(store, self._host)
         self._source = source
         self._clock = clock
         self._environment = {**os.environ, **client_variables}
         self._lock = Lock()
         self._thread: Thread | None = None
         self._due = clock.monotonic() + POLL_S
-        self._results: Mapping[object, tuple[Entries, str]] = {}  # by query, with its error
+        self._results = _Results(Catalog(), {}, {})
         self._inputs: object = None
         self._merged = source.current()
         self._selected: set[str] = set()
@@ -63,26 +89,49 @@ class SelectedConfiguration:
         return self._source.freeze_file()
 
     def _query(self) -> None:
-        results: dict[object, tuple[Entries, str]] = {}
-        for query in {selector.query for selector in self._source.current().fleet.selectors}:
-            source, options = query
+        selectors = self._source.current().fleet.selectors
+        if not selectors:
+            return
+        catalog, origins, errors = self._results.catalog, dict(self._results.origins), {}
+        fresh = []
+        for selector in selectors:
             try:
-                results[query] = discover(source, self._environment, **dict(options)).found.services, ""
+                fresh.append(self._list(selector))
             except FleetError as error:
-                results[query] = self._results.get(query, ((), ""))[0], str(error)
+                errors[key_of(selector)] = str(error)
+        try:
+            if self._stored is None:
+                catalog = updated(catalog, selectors, fresh, host=self._host, now=self._clock.now())
+            else:
+                catalog = self._stored.update(selectors, fresh)
+            origins |= {listing.selector: listing.origin for listing in fresh}
+        except FleetError as error:  # a workload is added only once its name is stored
+            errors |= {listing.selector: str(error) for listing in fresh}
+        results = _Results(catalog, origins, errors)
         with self._lock:
             if results != self._results:
                 self._results, self._changed = results, True
 
+    def _list(self, selector: Selector) -> Listing:
+        source, options = selector.query
+        discovered = discover(source, self._environment, **dict(options))
+        found, substrate, entries = discovered.found, discovered.substrate, {}
+        for entry in found.services:
+            name, block = str(entry["name"]), msgspec.json.decode(msgspec.json.encode(entry.get(substrate)))
+            workload = digest((substrate, found.origin, found.ids.get(name, block)))[-24:]
+            entries[workload] = {"name": name, substrate: block}
+        return Listing(selector=key_of(selector), origin=found.origin, host=self._host, entries=entries)
+
     def _merge(self, declared: Configuration) -> Configuration:
         selectors = declared.fleet.selectors
-        results = [self._results.get(selector.query, ((), "")) for selector in selectors]
-        fleet = with_selected(declared.fleet, [entries for entries, _ in results], providers(), self._selected)
+        catalog, origins, errors = self._results
+        results = [selected_by(selector, catalog, origins.get(key_of(selector))) for selector in selectors]
+        fleet = with_selected(declared.fleet, results, providers(), self._selected)
         self._selected = fleet.services.keys() - declared.fleet.services.keys()
         failures = [
             Problem(selector.file, selector.line, f"discover: {error}")
-            for selector, (_, error) in zip(selectors, results, strict=True)
-            if error
+            for selector in selectors
+            if (error := errors.get(key_of(selector)))
         ]
         fleet = msgspec.structs.replace(fleet, warnings=(*fleet.warnings, *failures))
         return msgspec.structs.replace(declared, fleet=fleet, last_good_fleet=fleet)

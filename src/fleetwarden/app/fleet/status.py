@@ -406,7 +406,7 @@ class FleetViews:
             warnings.append("the policy allows people to approve their own requests")
         warnings += self._scaling.warnings(fleet, reconciler_on=self.facts.reconciler_on)
         warnings += self._neighbours()
-        warnings += [] if self._shards is None else self._shards.warnings(fleet)
+        warnings += [] if self._shards is None else self._shards.warnings()
         warnings += [f"{name}: {state.error}" for name, state in self._ticks.items() if state.error]
         warnings += [f"{name}: {state.late}" for name, state in self._ticks.items() if state.late]
         warnings += [

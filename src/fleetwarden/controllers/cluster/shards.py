@@ -19,7 +19,6 @@ from fleetwarden.domain import sharding
 from fleetwarden.domain.actions import LeaseFence, OutboxRecord
 from fleetwarden.domain.contract.records import Cadence
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.stores import Lease, Store, Tx
 
@@ -127,20 +126,14 @@ class ShardMember:
         """The number of this plane's shards at its last poll."""
         return 0 if self._announced is None else len(sharding.lease_names(self._announced))
 
-    def warnings(self, fleet: Fleet | None = None) -> list[str]:
-        """Warn of unowned shards, other shard counts and selectors that shards defeat. Raises StoreUnavailable."""
+    def warnings(self) -> list[str]:
+        """Warn of unowned shards and other shard counts. Raises StoreUnavailable."""
         leases, warnings = self.read(), []
         if leases.mismatched:
             hosts = ", ".join(sorted(set(map(host_of, leases.mismatched))))
             warnings.append(f"FLEET_SHARDS is {self.count} here and differs on {hosts}: set one value on all planes")
         elif unowned := self.count - len(leases.owners):
             warnings.append(f"{unowned} of {self.count} shards have no owner: their services wait for shard placement")
-        local = fleet is not None and fleet.selectors and any(service.host for service in fleet.services.values())
-        if local and len(set(map(host_of, leases.planes))) > 1:
-            warnings.append(
-                "a `discover` selector of local workloads finds only this host's, so those in another host's shards "
-                "are not managed: declare them with `host:`, or unset FLEET_SHARDS"
-            )
         return warnings
 
     def _own(self, leases: ShardLeases) -> Sequence[Lease]:

@@ -10,15 +10,23 @@ from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet, Selector, Service
 from fleetwarden.domain.parsing.nodes import Findings, Node, located
 from fleetwarden.domain.parsing.values import text, word
+from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.service import Entry, Group, build_service, read_entry
 from fleetwarden.domain.registry.substrates import SubstrateParser
 
-__all__ = ["Entries", "read_selectors", "with_selected"]
+__all__ = ["Selected", "read_selectors", "with_selected"]
 
-Entries = Sequence[Mapping[str, object]]
 _OPTIONS = ("selector", "endpoint", "context", "namespace")
 _INHERITED = ("group", "mode", "owner")
 _EXPECTED = "discover: expected a list such as [{from: docker, selector: autoheal=true}]"
+
+
+class Selected(Record):
+    """A workload that a selector matches.  `name` is None if another selector's workload has the name that it needs."""
+
+    name: str | None
+    entry: Mapping[str, object]
+    host: str = ""  # set if only that host reaches it
 
 
 def read_selectors(
@@ -49,31 +57,46 @@ def read_selectors(
 
 
 def with_selected(
-    fleet: Fleet, results: Sequence[Entries], parsers: Mapping[str, SubstrateParser], known: Collection[str]
+    fleet: Fleet, results: Sequence[Sequence[Selected]], parsers: Mapping[str, SubstrateParser], known: Collection[str]
 ) -> Fleet:
     """Add the workloads that each selector found.  A declared service wins, then the first selector.
 
     A rejected entry may have been meant to restrict a workload, so while there is one only `known` names are added.
     """
     services, warnings = dict(fleet.services), list(fleet.warnings)
-    for selector, entries in zip(fleet.selectors, results, strict=True):
-        for entry in entries:
-            name = f"{selector.template.name}{entry['name']}"
-            service, reason = _build(selector, {**entry, "name": name}, parsers)
+    for selector, workloads in zip(fleet.selectors, results, strict=True):
+        for workload in workloads:
+            name = workload.name or f"{selector.template.name}{workload.entry['name']}"
+            service, reason = _build(selector, {**workload.entry, "name": name}, parsers)
+            if service is not None and service.spec is not None and workload.host:
+                service = service.with_spec(service.spec.with_host(workload.host))
             if fleet.problems and name not in known:
                 reason = "fix the errors in the registry first"
+            elif workload.name is None:
+                reason = "its name is taken (by another selector); set a prefix"
             elif service is not None and name not in fleet.rejected:
                 first = services.setdefault(name, service)
-                reason = "" if first.spec == service.spec else f"its name is taken ({first.source}); set a prefix"
+                if first is not service and not _duplicates([first, service], parsers) and first.spec != service.spec:
+                    reason = f"its name is taken ({first.source}); set a prefix"
             if reason:
                 warnings.append(Problem(selector.file, selector.line, f"discover: skipped {name}: {reason}"))
-    for substrate, parser in parsers.items():
-        # A selected workload names no host, and must still yield to a declaration that does.
-        specs = [(service, service.spec) for service in services.values() if service.substrate == substrate]
-        for duplicate in parser.validate([service.with_spec(spec.with_host("")) for service, spec in specs if spec]):
-            if duplicate.service not in fleet.services:
-                services.pop(duplicate.service, None)
+    for name in _duplicates(list(services.values()), parsers) - fleet.services.keys():
+        del services[name]
     return msgspec.structs.replace(fleet, services=services, warnings=tuple(warnings))
+
+
+def _duplicates(services: Sequence[Service], parsers: Mapping[str, SubstrateParser]) -> set[str]:
+    """The services whose workload an earlier one has.  One that names no host may be on any."""
+    found = set()
+    for host in {service.host for service in services if service.host} or {""}:
+        for substrate, parser in parsers.items():
+            together = [
+                service.with_spec(service.spec.with_host(""))
+                for service in services
+                if service.spec is not None and service.substrate == substrate and service.host in (None, "", host)
+            ]
+            found |= {duplicate.service for duplicate in parser.validate(together)}
+    return found
 
 
 def _build(

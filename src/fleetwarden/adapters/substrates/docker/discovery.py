@@ -8,7 +8,7 @@ from contextlib import closing
 from pathlib import Path
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.engine import Engine, Json
+from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.inventory import Inventory
 from fleetwarden.adapters.substrates.docker.self_target import own_container_id
 from fleetwarden.adapters.substrates.docker.spec import LOCAL, DockerSpec, endpoint_problem
@@ -28,19 +28,34 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
     terms = [term.strip() for term in options["selector"].split(",")] if "selector" in options else []
     if not all(map(_TERM.fullmatch, terms)):
         raise Misconfigured(f"invalid selector: {options['selector']!r}; expected KEY or KEY=VALUE, with commas")
-    connection = _connection(options.get("endpoint", LOCAL), environment)
+    endpoint = options.get("endpoint", LOCAL)
+    connection = _connection(endpoint, environment)
     with closing(Engine(environment, **connection)) as engine:
         candidates = list(_swarm(engine) if source == "swarm" else _containers(engine, stopped_too=bool(terms)))
+        origin = _origin(engine) if source == "docker" and endpoint.startswith((LOCAL, "unix:")) else ""
     matching = [(spec, reason) for spec, found, reason in candidates if all(_matches(term, found) for term in terms)]
     chosen = {spec for spec, reason in matching if not reason}
     entries: dict[str, Json] = {}
+    ids = {}
     for spec in sorted(chosen, key=lambda spec: spec.selector):
         name = spec.swarm or spec.container or f"{spec.project}-{spec.service}"
         if name in entries or name_problem(name):
             name = f"{name[:54]}-{digest(spec.selector)[-8:]}".lstrip("._-")
         entries[name] = {"name": name, "docker": _block(spec) | connection}
+        ids[name] = f"{endpoint} {spec.selector}"
     notes = {f"Skipped {spec.selector}: {reason}." for spec, reason in matching if spec not in chosen}
-    return Discovery(services=tuple(entries.values()), notes=tuple(sorted(notes)))
+    return Discovery(services=tuple(entries.values()), notes=tuple(sorted(notes)), ids=ids, origin=origin)
+
+
+def _origin(engine: Engine) -> str:
+    """Identify a local engine, or return "" if a socket proxy hides that.  Cloned machines share the engine's ID."""
+    try:
+        info = engine.get("/info")
+    except EngineError as error:
+        if error.status not in (401, 403, 404):
+            raise
+        return ""
+    return f"{info.get('Name')}:{info.get('DockerRootDir')}"
 
 
 def _connection(endpoint: str, environment: Mapping[str, str]) -> dict[str, str]:

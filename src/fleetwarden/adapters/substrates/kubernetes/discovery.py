@@ -11,7 +11,7 @@ from fleetwarden.adapters.substrates.kubernetes.objects import SCALERS, WORKLOAD
 from fleetwarden.adapters.substrates.kubernetes.self_target import PROTECTED
 from fleetwarden.adapters.substrates.kubernetes.spec import OBJECT_NAME
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
-from fleetwarden.domain.identifiers import name_problem
+from fleetwarden.domain.identifiers import digest, name_problem
 from fleetwarden.ports.substrates import Discovery
 
 __all__ = ["autoscaler_manifest", "discover"]
@@ -45,13 +45,15 @@ def _discover(api: Api, namespace: str, selector: str) -> Discovery:
     listed = [(kind, item) for kind, found in WORKLOADS.items() for item in api.list(found, namespace, selector)[0]]
     names = Counter(workload.metadata.name for _, workload in listed)
     services: dict[str, Mapping[str, object]] = {}
-    notes = []
+    notes, ids = [], {}
     for kind, workload in listed:
         found = workload.metadata
         label = f"{kind} {found.namespace}/{found.name}"
         name = found.name if names[found.name] == 1 else f"{found.name}.{found.namespace}"
         while name in services:
             name += f".{kind.lower()}"
+        if name_problem(name) and not name_problem(found.name):  # too long with its namespace
+            name = f"{name[:54]}-{digest(label)[-8:]}"
         if reason := _skipped(workload, namespace) or name_problem(name):
             notes.append(f"skipped {label}: {reason}")
             continue
@@ -62,12 +64,13 @@ def _discover(api: Api, namespace: str, selector: str) -> Discovery:
         if not workload.container(""):
             notes.append(f"{label} has several containers: set kubernetes.container before deploying an image")
         services[name] = {"name": name, "kubernetes": block}
+        ids[name] = f"{context.cluster_name} {label}"
     with suppress(Refused):  # the roles that we ship cannot list them
         notes += [
             f"skipped DaemonSet {item.metadata.namespace}/{item.metadata.name}: unsupported kind"
             for item in api.list(_DAEMON_SETS, namespace, selector)[0]
         ]
-    return Discovery(services=tuple(services[name] for name in sorted(services)), notes=tuple(notes))
+    return Discovery(services=tuple(services[name] for name in sorted(services)), notes=tuple(notes), ids=ids)
 
 
 def _skipped(workload: Workload, namespace: str) -> str:
