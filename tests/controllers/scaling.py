@@ -11,7 +11,7 @@ from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.policy.engine import Policy
-from fleetwarden.domain.signals.model import Definition
+from fleetwarden.domain.signals.model import Aggregation, Definition
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Page
@@ -22,7 +22,8 @@ BLOCK = {"min": 1, "max": 6, "signal": "q", "target": 10, "scale_up_step": 9, "s
 
 
 def block(**over: Any) -> ScalingBlock:
-    made = read_block(located({**BLOCK, **over}, "fleet.yml", 3), external_scaling=True)
+    keys = {key: value for key, value in (BLOCK | over).items() if value is not None}
+    made = read_block(located(keys, "fleet.yml", 3), external_scaling=True)
     assert isinstance(made, ScalingBlock), made
     return made
 
@@ -35,9 +36,16 @@ def scaled(name: str = "web", **over: Any) -> Service:
 class Scaling:
     """Ticks by hand.  `signals` answers for every service."""
 
-    def __init__(self, bench: Bench, *services: Service, policy: Policy | None = None, actions_max: int = 5) -> None:
+    def __init__(
+        self,
+        bench: Bench,
+        *services: Service,
+        policy: Policy | None = None,
+        actions_max: int = 5,
+        aggregation: Aggregation = Aggregation.FLEET_TOTAL,
+    ) -> None:
         self.bench = bench
-        self.signals = FakeSignals()
+        self.signals = FakeSignals(aggregation=aggregation)
         self.declared: dict[str, Definition] = {}
         self.declare(*(services or (scaled(),)), policy=policy)
         self.desk = IntentWriter(bench.store, bench.files, bench.wakes, bench.gate.texts)

@@ -139,11 +139,11 @@ def test_the_sums_are_those_that_one_does_by_hand() -> None:
     assert str(cost_of(run)) == "0.19"  # 32 minutes of a replica
 
 
-def test_new_replicas_may_take_a_while_and_growing_waits_for_them() -> None:
+def test_starting_replicas_do_not_delay_growth() -> None:
     one = block(cooldown_s=0, max=20)
     run = play(one, [20, 50, 90, 90, 90, 90, 90], replicas=2, ready_after_s=45)
-    assert changes(run) == [(15, 2, 5), (60, 5, 9)]
-    assert (run.reasons["not_placed"], run.ready.tolist()) == (2, [2, 2, 2, 2, 5, 5, 5])
+    assert changes(run) == [(15, 2, 5), (30, 5, 9)]
+    assert run.ready.tolist() == [2, 2, 2, 2, 5, 9, 9]
     down = play(block(cooldown_s=0, scale_down_stabilization_samples=1), [20, 50, 30, 30], replicas=2, ready_after_s=60)
     assert (changes(down)[1], down.ready.tolist()) == ((30, 5, 3), [2, 2, 2, 2])  # the youngest go first
 

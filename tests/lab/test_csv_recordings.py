@@ -88,7 +88,7 @@ def test_any_file_gives_a_recording_or_a_clear_error(text: str, signals: tuple[s
         ("time,q,q\n1,2,3\n", ["q"], 1, "appears twice"),
         ("time,value\n1,2\n", ["q", "cpu"], 1, "no column q"),
         ("time,q\n1790000000000000,5\n", ["q"], 2, "seconds or milliseconds"),
-        ("time,q\n1,5\n1,6\n", ["q"], 3, "repeats the time of the line before"),
+        ("time,q\n1,5\n1,6\n2,5\n2,6\n", ["q"], 3, "2 of 2 times repeat: export one series"),
         ("time,q\n2,5\n1,6\n3,7\n", ["q"], 4, "not earlier than the line before"),
         ("time,q\n1,many\n", ["q"], 2, "leave the cell empty"),
         ("time,q\n1,1e999\n", ["q"], 2, "invalid number"),
@@ -127,3 +127,18 @@ def test_a_line_of_spaces_is_empty_and_a_time_at_the_end_of_the_calendar_is_name
     assert len(parse_csv("0,1\n15,2\n  \n", "load.csv", ["q"]).times) == 2
     with pytest.raises(Misconfigured, match="1 invalid line"):
         parse_csv("0,1\n9999-12-31T23:59:59-23:00,2\n", "load.csv", ["q"])
+
+
+@pytest.mark.parametrize(
+    ("rows", "values", "line"),
+    [
+        ("60,1 120,2 120,3 120,4 180,5", [1, 4, 5], 4),
+        ("60,1 60,2 120,3", [2, 3], 3),
+        ("180,5 120,2 120,3 60,1", [1, 3, 5], 4),
+        ("60,1 120,2 120, 180,5", [1, 2, 5], 4),
+    ],
+)
+def test_a_repeated_time_keeps_its_last_value_with_a_note(rows, values, line):
+    recording = parse_csv("\n".join(["time,q", *rows.split()]), "load.csv", ["q"])
+    assert (list(recording.values["q"]), len(recording.times)) == (values, len(values))
+    assert recording.notes == (f"1 time is repeated, first in line {line}: the last value in the file is kept",)

@@ -152,12 +152,12 @@ class _Used:
         self._spent = [True] * len(names)
         self._changed_at: Micros | None = None
 
-    def mark(self, glance: TickInput, place: int, changed_at: Micros | None) -> None:
+    def mark(self, tick_input: TickInput, place: int, changed_at: Micros | None) -> None:
         """Flag each signal's sample as new, repeated or unusable at this tick. `changed_at` is the last scale time."""
         if changed_at != self._changed_at:
             self._changed_at, self._spent = changed_at, [True] * len(self._spent)
-        glance.faults, glance.again = [0] * len(self._spent), [False] * len(self._spent)
-        for number, (at, value) in enumerate(zip(self._times[place], glance.values, strict=True)):
+        tick_input.faults, tick_input.again = [0] * len(self._spent), [False] * len(self._spent)
+        for number, (at, value) in enumerate(zip(self._times[place], tick_input.values, strict=True)):
             if math.isnan(value):
                 continue
             use = use_of(
@@ -167,9 +167,9 @@ class _Used:
                 spent=self._spent[number],
                 changed_at=changed_at or 0,
             )
-            glance.again[number] = use is not Use.NEWS
+            tick_input.again[number] = use is not Use.NEWS
             if use is Use.GONE:
-                glance.faults[number] = 2
+                tick_input.faults[number] = 2
             else:
                 self._last_used[number], self._spent[number] = at, False
 
@@ -200,7 +200,7 @@ class _Run:
         averaged = any(tick_input.per_replica)
         tick_input.reason = Reason.SKIP_PAUSED if block.paused else None
         tick_input.status = Words.UP
-        tick_input.current = tick_input.existing = tick_input.ready = self._current
+        tick_input.current = self._current
         times = load.ticks.times.tolist()
         single.begin_window(times[0], self._current)
         totals = zip(*(load.totals[name].tolist() for name in names), strict=True)
@@ -212,7 +212,7 @@ class _Run:
             if used is not None:
                 used.mark(tick_input, place, self._last)
             if starting:
-                self._settle(tick_input, now)
+                starting[:] = [batch for batch in starting if batch[0] > now]
             if self._actions:
                 tick_input.youngest_us = now - self._born
             desired, _, reason = tick(tick_input, now)
@@ -226,13 +226,7 @@ class _Run:
         replicas = max(self._current, 1)
         return [total / replicas if averaged else total for total, averaged in zip(totals, per_replica, strict=True)]
 
-    def _settle(self, glance: TickInput, now: Micros) -> None:
-        self._starting[:] = [batch for batch in self._starting if batch[0] > now]
-        waiting = sum(number for _, number in self._starting)
-        glance.ready = glance.current - waiting
-        glance.status = Words.DEGRADED if waiting else Words.UP
-
-    def _move(self, single: ScalarTracker, glance: TickInput, desired: int, reason: Reason, place: int) -> Reason:
+    def _move(self, single: ScalarTracker, tick_input: TickInput, desired: int, reason: Reason, place: int) -> Reason:
         """Apply a recommendation unless cooldown or rate limits block it, checked in the autoscaler's order."""
         before, now = self._current, int(self._load.ticks.times[place])
         up = desired > before
@@ -244,7 +238,7 @@ class _Run:
             desired, reason = with_rates(self._block, before, desired, reason, changes, single.floor(now))
             if desired == before:
                 return reason
-        self._current = glance.current = glance.existing = glance.ready = desired
+        self._current = tick_input.current = desired
         self._actions.append(Action(at=now, before=before, after=desired, reason=reason.code))
         self._places.append(place)
         self._changes.append((now, desired - before))

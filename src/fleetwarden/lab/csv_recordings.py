@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import csv
 import io
+import math
 import re
 from collections.abc import Callable, Sequence
 from datetime import UTC, tzinfo
@@ -19,7 +20,7 @@ from typing import NoReturn
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.lab.csv_cells import AmbiguousDate, BadCell, Cells, DateOrder, short
-from fleetwarden.lab.recordings import TICKS_MAX, Recording
+from fleetwarden.lab.recordings import GAP, TICKS_MAX, Recording
 
 __all__ = ["parse_csv", "read_csv"]
 
@@ -97,6 +98,7 @@ class _Reading:
         self._cells = cells
         self.notes: list[str] = []
         self._descending = False
+        self._repeated: dict[Micros, int] = {}  # times that several rows have, with the line of the second
         self._name = name
         self._signals = tuple(signals)
         self._problems: list[Problem] = []
@@ -136,6 +138,11 @@ class _Reading:
         except BadCell as error:
             self.problem(line, str(error))
             return
+        if self._times and at == self._times[-1]:
+            self._repeated.setdefault(at, line)
+            for (_, column, _), value in zip(self._columns, cells, strict=True):
+                column[-1] = column[-1] if math.isnan(value) else value
+            return
         self._times.append(at)
         for (_, column, _), value in zip(self._columns, cells, strict=True):
             column.append(value)
@@ -155,6 +162,7 @@ class _Reading:
             raise Misconfigured(
                 f"{self._name} has no samples", hint=f"a header such as time,{','.join(self._signals)}, then rows"
             )
+        self._note_repeats()
         if self._descending:
             self._times.reverse()
             for _, column, _ in self._columns:
@@ -162,6 +170,16 @@ class _Reading:
         if kind := _mistaken_dates(self._times):
             self._refuse(0, f"the times look like {kind}: export them in the form 2026-12-01 08:00:00")
         return Recording(self._name, self._times, self._values, self._replicas, tuple(self.notes))
+
+    def _note_repeats(self) -> None:
+        """A clock change repeats a few times. If most are repeated, the file has several series or lacks seconds."""
+        if not self._repeated:
+            return
+        count, line = len(self._repeated), min(self._repeated.values())
+        if count > 1 and 2 * count > len(self._times):
+            self._refuse(line, f"{count:,} of {len(self._times):,} times repeat: export one series, with seconds")
+        times = "1 time is" if count == 1 else f"{count:,} times are"
+        self.notes.append(f"{times} repeated, first in line {line}: the last value in the file is kept")
 
     def _next_time(self, cell: str) -> Micros:
         """The first two rows set the order. It also resolves the hour that repeats when summer time ends."""
@@ -173,13 +191,18 @@ class _Reading:
         if len(self._times) == 1 and not self._bad:
             self._descending = earlier < self._last
         later = earlier if zone is UTC else self._cells.time(cell, fold=1)
+        if earlier == self._last and later - earlier > self._step() * GAP:  # a repeated row, not the hour's second run
+            return earlier
         for at in (later, earlier) if self._descending else (earlier, later):
             if at != self._last and (at < self._last) == self._descending:
                 return at
-        if earlier == self._last:
-            raise BadCell(f"{cell.strip()} repeats the time of the line before: export one row per time, with seconds")
+        if self._last in (earlier, later):
+            return self._last
         order = "earlier" if self._descending else "later"
         raise BadCell(f"{cell.strip()} is not {order} than the line before: sort the rows by time")
+
+    def _step(self) -> float:
+        return abs(self._times[-1] - self._times[-2]) if len(self._times) > 1 else math.inf
 
     def _headless(self, row: list[str]) -> bool:
         """Whether the first row is data (a time and the only signal's value) instead of a header."""

@@ -16,7 +16,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.signals.model import AGE_MAX_S
 from fleetwarden.domain.signals.validation import VALUE_MAX
 
-__all__ = ["TICKS_MAX", "Recording", "Ticks", "at_ticks"]
+__all__ = ["GAP", "TICKS_MAX", "Recording", "Ticks", "at_ticks"]
 
 TICKS_MAX = 5_000_000
 GAP = 1.5  # rows further apart than so many steps have a gap between them

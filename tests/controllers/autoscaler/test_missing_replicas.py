@@ -1,4 +1,4 @@
-"""Missing replicas block further scale-ups, and are notified once after ten minutes."""
+"""Missing replicas are notified once after ten minutes."""
 
 from __future__ import annotations
 
@@ -38,22 +38,20 @@ def sick(bench: Bench) -> None:
     assert bench.substrate.sicken("web", 2)
 
 
-def test_what_is_not_there_after_ten_minutes_is_told_once_and_holds_more(timed: Bench) -> None:
+def test_a_replica_that_is_missing_for_ten_minutes_is_notified_once(timed: Bench) -> None:
     world = Scaling(timed)
     timed.substrate.start_s = 86_400  # one replica never becomes ready
     timed.substrate.boot("web", 1)
-    world.load(60)
+    world.load(30)
     world.tick()
-    assert world.code() == "not_placed"
-    minutes(world, 9)
+    minutes(world, 9, load=30)
     assert (pages(timed), world.intents()) == ([], [])
-    minutes(world, 2)
+    minutes(world, 2, load=30)
     [told] = pages(timed)
     assert told.startswith("web: 2 of the 3 requested replicas are ready, for 10 minutes (since ")
-    minutes(world, 30)
+    minutes(world, 30, load=30)
     assert len(pages(timed)) == 1
     assert world.intents() == []
-    assert world.code() == "not_placed"
 
 
 def test_a_restart_neither_begins_the_time_anew_nor_tells_again(timed: Bench) -> None:

@@ -83,3 +83,20 @@ def test_a_signal_check_that_fails_under_overload_removes_no_healthy_replica(sql
     assert [row.intent.desired_replicas for row in world.intents()] == [6]
     journal = bench.store.read(lambda tx: tx.journal.list(Page(limit=500)))
     assert [entry.severity for entry in journal].count("critical") == 1
+
+
+def test_replicas_that_wait_for_capacity_stay_while_the_load_needs_them(sqlite):
+    bench = Bench(sqlite.open(), sqlite.clock)
+    bench.substrate.boot("web", 2)
+    bench.substrate.start_s = 10**9
+    world = Scaling(bench)
+    world.load(40)
+    for _ in range(30):
+        world.round(60)
+        bench.watch()
+    assert [row.intent.desired_replicas for row in world.intents()] == [4]
+    assert sum("the count is kept while the load needs it" in notice for notice in bench.notices()) == 1
+    world.load(20)
+    for _ in range(3):
+        world.round()
+    assert world.count() == 2

@@ -52,7 +52,7 @@ def tenth_digit(whole: int) -> Fraction:
 def model(one: ScalingBlock, current: int, value: float, per_replica: bool, streak: tuple[int, int]) -> tuple[Any, ...]:
     """One tick of one service in exact arithmetic: (desired, direction, count)."""
     if not math.isfinite(value) or value < 0:
-        return max(current, min(one.min, current + one.up_step.of(current))), 0, 0  # only the floor moves it
+        return max(current, one.min), 0, 0  # only the floor moves it
     target = Fraction(one.signals[0].target)
     total = Fraction(value) * (max(current, 1) if per_replica else 1)
     quotient = total / target
@@ -72,7 +72,7 @@ def model(one: ScalingBlock, current: int, value: float, per_replica: bool, stre
     if count < needed:
         return current, direction, count
     if direction > 0:
-        return min(bounded, current + one.up_step.of(current)), direction, count
+        return max(one.min, min(bounded, current + one.up_step.of(current))), direction, count
     return max(bounded, current - one.down_step.of(current)), direction, count
 
 
@@ -139,13 +139,13 @@ def test_no_evidence_moves_nothing_and_only_what_was_not_asked_keeps_the_streak(
     assert int(memory.count[0]) == (2 if keeps else 0)
 
 
-def test_growing_waits_until_what_was_asked_for_is_there() -> None:
+def test_a_total_scales_regardless_of_readiness() -> None:
     table = compile_blocks([("web", block())])
     seen = Seen.blank(table)
     seen.current[0], seen.existing[0], seen.ready[0] = 5, 5, 4
     seen.status[0], seen.fault[0], seen.value[0] = Words.DEGRADED, 0, 500.0
-    assert evaluate(table, seen, new_memory(table), 0).reason[0] == Reason.NOT_PLACED
-    seen.value[0] = 0.0  # shrinking does not wait for it
+    assert evaluate(table, seen, new_memory(table), 0).reason[0] == Reason.SCALE_UP
+    seen.value[0] = 0.0
     memory = new_memory(table)
     memory.streak[0], memory.count[0] = -1, 2
     assert evaluate(table, seen, memory, 0).reason[0] == Reason.SCALE_DOWN

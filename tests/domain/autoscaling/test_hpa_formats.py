@@ -63,7 +63,7 @@ FULL = keda(
     [
         (hpa("v1", targetCPUUtilizationPercentage=55), {"cpu_utilization": 55}),
         (hpa("v2beta2", metrics=[]), {"cpu_utilization": 80}),
-        (BETA1, {"cpu": 25, "hits": 9}),
+        (BETA1, {"substrate_cpu": 25, "hits": 9}),
         (FULL, {"shop_jobs": 20, "app_cpu_utilization": 60, "ram": 2**30}),
     ],
 )

@@ -110,9 +110,9 @@ def test_a_direction_needs_its_samples_in_a_row_and_turning_round_begins_anew() 
 
 @pytest.mark.parametrize(
     ("current", "value", "desired"),
-    [(9, 100, 8), (9, 900, 8), (1, 100, 2), (0, 0, 1), (6, 100, 5)],
+    [(9, 100, 8), (9, 900, 8), (1, 100, 3), (0, 0, 3), (6, 100, 5)],
 )
-def test_a_count_out_of_bounds_comes_nearer_by_a_step_even_when_the_load_is_on_target(
+def test_min_is_reached_at_once_and_max_by_steps_even_when_the_load_is_on_target(
     current: int, value: float, desired: int
 ) -> None:
     block = {"min": 3, "max": 5, "signal": "load", "target": 100}

@@ -84,8 +84,8 @@ def see(chance: Random, one: ScalingBlock, seen: Seen, glance: TickInput, curren
     """The same world, as columns and as a glance."""
     pick = chance.choice
     seen.current[0] = glance.current = current
-    seen.ready[0] = glance.ready = max(0, current - pick([0, 0, 0, 0, 1]))
-    seen.existing[0] = glance.existing = max(0, current - pick([0, 0, 0, 0, 0, 1]))
+    seen.ready[0] = max(0, current - pick([0, 0, 0, 0, 1]))
+    seen.existing[0] = max(0, current - pick([0, 0, 0, 0, 0, 1]))
     odd = chance.random() < 0.15
     seen.status[0] = glance.status = pick(list(Words)) if odd else pick([Words.UP, Words.UP, Words.DEGRADED])
     glance.reason = pick([Reason.SKIP_ROLLOUT, Reason.SKIP_PAUSED]) if chance.random() < 0.06 else None
@@ -137,7 +137,7 @@ def test_windows_are_the_same_too_to_the_second_and_beyond_what_is_remembered_st
     table = compile_blocks([("web", one)])
     memory, single, glance = new_memory(table), ScalarTracker(one), TickInput(1)
     seen = Seen.blank(table)
-    seen.current[0] = seen.ready[0] = seen.existing[0] = glance.current = glance.ready = glance.existing = 20
+    seen.current[0] = seen.ready[0] = seen.existing[0] = glance.current = 20
     seen.status[0] = glance.status = Words.UP
     for number in range(300):
         now = number * pace * 1_000_000
@@ -169,6 +169,6 @@ def test_the_extremes_of_two_windows_are_those_of_the_columns_while_entries_merg
     for number in range(600):
         now += chance.choice([100_000, 300_000, 1_500_000])
         value, current = 1000.0 + abs(number - 300) * 5 + chance.randint(0, 9), chance.choice([1, 9000])
-        seen.current[0] = seen.ready[0] = seen.existing[0] = glance.current = glance.ready = glance.existing = current
+        seen.current[0] = seen.ready[0] = seen.existing[0] = glance.current = current
         seen.value[0], glance.values, seen.fault[0], glance.faults = value, [value], 0, [0]
         assert single.tick(glance, now)[0] == evaluate(table, seen, memory, now).desired[0], number

@@ -35,7 +35,7 @@ class Both:
         seen, glance, now = Seen.blank(self.table), self.glance, (1_000_000 + at_s) * SECOND
         for place in (seen.current, seen.ready, seen.existing):
             place[0] = self.current
-        glance.current = glance.ready = glance.existing = self.current
+        glance.current = self.current
         seen.status[0] = glance.status = Words.UP
         glance.values = [-1.0 if value is None else value for value in values]
         glance.faults = [int(value is None) for value in values]

@@ -20,6 +20,7 @@ def _percent(used: float | None, requested: float | None) -> float | None:
 
 _VALUES: Mapping[str, Callable[[ReplicaUsage], float | None]] = {
     "cpu": lambda replica: replica.cpu_percent,
+    "substrate_cpu": lambda replica: replica.cpu_percent,
     "ram": lambda replica: replica.ram_bytes,
     "cpu_utilization": lambda replica: _percent(replica.cpu_percent, replica.cpu_request_percent),
     "ram_utilization": lambda replica: _percent(replica.ram_bytes, replica.ram_request_bytes),
@@ -57,12 +58,10 @@ def _reading(pair: Pair, usage: Usage | None) -> Reading:
         needs = "resource requests and a measurement" if pair.signal.endswith("_utilization") else "a measurement yet"
         return none(fault=SampleFault.MISSING, reason=usage.problem or f"no replica has {needs}")
     definition = USAGE[pair.signal]
-    # The autoscaler takes a single series for the mean of all replicas, so the unmeasured ones are counted here.
-    mean = sum(values) / (len(values) if len(values) > 1 else len(usage.replicas))
     return Sample(
         service=pair.service,
         signal=pair.signal,
-        value=mean,
+        value=sum(values) / len(values),
         source=LOCAL,
         aggregation=definition.aggregation,
         unit=definition.unit,

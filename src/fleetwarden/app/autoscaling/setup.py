@@ -101,13 +101,23 @@ class Autoscaling:
 
         self._build = build
         self._built = build() if settings.fleet_autoscaler else None
-        self.reactive = AutoscaleTrigger(store, wakes, ticks=lambda: self._built.ticks if self._built else 0)
+        self.reactive = AutoscaleTrigger(
+            store,
+            wakes,
+            ticks=lambda: self._built.ticks if self._built else 0,
+            retry_at=lambda: self._built.retry_at if self._built else None,
+        )
         file = self.sources.file
         document = self.sources.document
         intake = SignalIntake(store, configuration, document, self.sources.authenticator, taken=self.reactive.pushed)
         self.signals = Signals(intake, store, configuration, document, self.sources.provider)
         self.lineages = Lineages(store)
-        self.shadows = ShadowReports(store, configuration, lambda: self._built.shadowing.seen if self._built else 0)
+        self.shadows = ShadowReports(
+            store,
+            configuration,
+            lambda: self._built.shadowing.seen if self._built else 0,
+            retry_at=lambda: self._built.retry_at if self._built else None,
+        )
         self.views = ScalingViews(
             on=settings.fleet_autoscaler,
             live=self.standing,

@@ -17,6 +17,7 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Node, located
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.builtin import USAGE
+from fleetwarden.domain.signals.model import Aggregation
 from fleetwarden.domain.signals.parser import LOCAL, PUSHED, read_signals_file
 
 __all__ = ["Imported", "imported_hpa", "read_source"]
@@ -116,7 +117,13 @@ def _signals_file(items: Sequence[ImportedHpa]) -> dict[str, JsonValue]:
     signals = {}
     for item in items:
         for signal in item.signals:
-            entry = {"source": PUSHED, "kind": signal.kind.value, "aggregation": signal.aggregation.value}
+            entry: dict[str, JsonValue] = {
+                "source": PUSHED,
+                "kind": signal.kind.value,
+                "aggregation": signal.aggregation.value,
+            }
+            if signal.aggregation is Aggregation.PER_REPLICA:
+                entry["aggregated"] = True  # one value for the workload, as an HPA's metrics adapter gives
             if signal.age_of:
                 source = sources.setdefault(signal.source, f"imported{len(sources) + 1}")
                 entry |= {"source": source, "query": signal.query, "age_of": signal.age_of}

@@ -215,7 +215,7 @@ class DriftDetector:
                     status=ForeignState.AGREED if agreed else ForeignState.HELD,
                 )
             )
-            _notify(tx, recorded)
+            _notify(tx, recorded, autoscaled=finding.service.scaling is not None and finding.service.count_wish is None)
 
 
 def _as_left(before: Baseline, observed: ObservedService) -> bool:
@@ -270,7 +270,7 @@ def _end(tx: Tx, change: ForeignChange, to: ForeignState, why: str) -> None:
     )
 
 
-def _notify(tx: Tx, change: ForeignChange) -> None:
+def _notify(tx: Tx, change: ForeignChange, *, autoscaled: bool = False) -> None:
     """Journal the drift and notify once. A second change during a hold pages."""
     name = change.service
     agreed = change.status is ForeignState.AGREED
@@ -297,6 +297,9 @@ def _notify(tx: Tx, change: ForeignChange) -> None:
         consequence = "that matches the desired state"
     elif change.pauses:
         consequence = "this is the second external change, so reconciliation is paused"
+        consequence += ", except for scaling up" if autoscaled else ""
+    elif autoscaled and change.field is ForeignField.REPLICAS:
+        consequence = "autoscaling continues from that count"
     else:
         consequence = ("it is left in place for review") + (
             "" if change.hold_until is None else f" until {rfc3339(change.hold_until)}"

@@ -117,6 +117,11 @@ class Autoscaler:
             else msgspec.structs.replace(evaluation, code="not_ready", reason=blocked)
         )
 
+    @property
+    def retry_at(self) -> Micros | None:
+        """When a tick could continue growth that a rate limit held back, or None."""
+        return self._movers.retry_at
+
     def run(self, fence: LeaseFence) -> AutoscaleEvaluation:
         """One tick under the autoscaler's lease.  Raises Fenced, StoreUnavailable."""
         self.ticks += 1
@@ -158,9 +163,7 @@ class Autoscaler:
         )
         self._begin_windows(inputs, observation.at)
         verdicts = evaluate(self._table, inputs.columns, self._memory, observation.at)
-        for row in inputs.standing:
-            if verdicts.reason[row] in (Reason.BLOCKED_DOWN, Reason.SCALE_DOWN):  # only watched rows get this far
-                verdicts.reason[row], verdicts.desired[row] = Reason.SKIP_ROLLOUT, inputs.columns.current[row]
+        inputs.explain(verdicts)
         self.shadowing.note(self._table, services, inputs.columns, verdicts, observation.at, fence)
         self._missing.note(self._table, services, inputs.columns, observation.at, fence)
         self._questions.look(self._table, inputs.columns, verdicts, observation.at, fence)

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
-from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Words
+from fleetwarden.domain.autoscaling import averages
+from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Verdicts, Words
 from fleetwarden.domain.autoscaling.tracking.state import Ints, TrackingState
-from fleetwarden.domain.fleet import DesiredState, InstanceStatus, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import DesiredState, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.reconciliation.planner import in_service
 from fleetwarden.domain.rollouts import versions
@@ -51,28 +52,40 @@ class TickInputs:
     """A tick's columns, with the details needed for display.
 
     Per pair, `readings` is the validated reading, `used` the last consumed sample's time, and `thin` why a valid sample
-    cannot justify scaling down. Per row, `standing` is why it was skipped.
+    cannot justify scaling down. Per row, `skipped` is why it was skipped, `grow_only` the reason that replaces a
+    scale-down, and `diluted` describes an average that replicas without a sample have brought down to its target.
     """
 
-    __slots__ = ("columns", "readings", "standing", "thin", "used")
+    __slots__ = ("columns", "diluted", "grow_only", "readings", "skipped", "thin", "used")
 
     def __init__(
         self,
         columns: Seen,
         readings: Sequence[Reading],
-        standing: dict[int, str],
+        skipped: dict[int, str],
         used: Ints,
         thin: Mapping[int, str],
     ) -> None:
         self.columns = columns
         self.thin = thin
         self.readings = readings
-        self.standing = standing
+        self.skipped = skipped
         self.used = used
+        self.grow_only: dict[int, Reason] = {}
+        self.diluted: dict[int, str] = {}
 
     def of(self, table: BlockTable, row: int) -> list[Reading]:
         """The readings of one row's signals."""
         return list(self.readings[table.pairs_of(row)])
+
+    def explain(self, verdicts: Verdicts) -> None:
+        """Put the causes that only these inputs know into the verdicts."""
+        for row, reason in self.grow_only.items():
+            if verdicts.reason[row] in (Reason.BLOCKED_DOWN, Reason.SCALE_DOWN):
+                verdicts.reason[row], verdicts.desired[row] = reason, self.columns.current[row]
+        for row in self.diluted:
+            if verdicts.reason[row] in (Reason.AT_TARGET, Reason.DEADBAND):
+                verdicts.reason[row] = Reason.NOT_PLACED
 
     def used_of(self, table: BlockTable, row: int) -> dict[str, Micros]:
         """Return the time of the last consumed sample of each of the row's signals."""
@@ -95,17 +108,10 @@ def collect_inputs(
 ) -> TickInputs:
     """Fill the columns.  `rollouts`: by service, the rollout that is under way; samples used are noted in `memory`."""
     columns = Seen.blank(table)
-    skip_reasons: dict[int, str] = {}
-    for row, name in enumerate(table.names):
-        service = services.get(name)
-        skip = _skip_reason(service, observed.get(name), rollouts, watched)
-        if skip is not None:
-            columns.reason[row], skip_reasons[row] = skip
-            columns.no_down[table.pairs_of(row)] = skip[0] == _OPEN
-        _observe(columns, row, service, observed.get(name), now, warmup=bool(table.warmup_us[row]))
-        _fewer(table, memory, row, observed.get(name), now)
     readings: list[Reading] = []
     incomplete: dict[int, str] = {}
+    inputs = TickInputs(columns, readings, {}, memory.last_used, incomplete)
+    _collect_services(table, inputs, services, observed, rollouts, watched, memory, now)
     failed: set[int] = set()
     for number, pair in enumerate(pairs):
         last = int(memory.last_used[number])
@@ -132,21 +138,49 @@ def collect_inputs(
             if use is Use.GONE:
                 columns.fault[number] = 2
                 continue
-            columns.value[number], overlap = _demand(table, memory, number, reading, definition)
+            seen, overlap = observed.get(pair.service), ""
+            if average:
+                columns.value[number] = _average(table, inputs, number, reading, definition, seen)
+            else:
+                columns.value[number], overlap = _total(table, memory, number, reading, definition)
             columns.fault[number] = 0
             columns.per_replica[number] = average
             memory.last_used[number], memory.spent[number] = reading.observed_at, False
             memory.last_value[number] = reading.value
             counted = definition is None or not definition.series_vary
             lost = memory.series.note(number, reading.series, reading.observed_at) if counted else ""
-            if lost := _incomplete(reading, observed.get(pair.service)) or lost or warning or overlap:
+            if lost := _incomplete(reading, definition, seen) or lost or warning or overlap:
                 columns.no_down[number], incomplete[number] = True, f"{pair.signal}: {lost}"
         elif reading.fault is SampleFault.NOT_ASKED:
             columns.fault[number] = 2
         elif reading.fault in OF_THE_SOURCE:
             failed.add(int(table.pair_row[number]))
     _hold(table, columns, failed, now)
-    return TickInputs(columns, readings, skip_reasons, memory.last_used.copy(), incomplete)
+    inputs.used = memory.last_used.copy()
+    return inputs
+
+
+def _collect_services(
+    table: BlockTable,
+    inputs: TickInputs,
+    services: Mapping[str, Service],
+    observed: Mapping[str, ObservedService],
+    rollouts: Mapping[str, str],
+    watched: Mapping[str, str],
+    memory: TrackingState,
+    now: Micros,
+) -> None:
+    columns = inputs.columns
+    for row, name in enumerate(table.names):
+        service, seen = services.get(name), observed.get(name)
+        if (skip := _skip_reason(service, seen, rollouts, watched)) is not None:
+            columns.reason[row], inputs.skipped[row] = skip
+        elif service is not None and (service.paused or name in watched):
+            inputs.grow_only[row] = Reason.PREVENTED if service.paused else Reason.SKIP_ROLLOUT
+            inputs.skipped[row] = service.paused or watched[name]
+            columns.no_down[table.pairs_of(row)] = True
+        _observe(columns, row, service, seen, now, warmup=bool(table.warmup_us[row]))
+        _fewer(table, memory, row, seen, now)
 
 
 def _hold(table: BlockTable, columns: Seen, failed: set[int], now: Micros) -> None:
@@ -158,15 +192,31 @@ def _hold(table: BlockTable, columns: Seen, failed: set[int], now: Micros) -> No
             columns.reason[row] = Reason.SKIP_METRICS
 
 
-def _demand(
+def _average(
+    table: BlockTable,
+    inputs: TickInputs,
+    number: int,
+    sample: Sample,
+    definition: Definition | None,
+    seen: ObservedService | None,
+) -> float:
+    """The per-replica value to scale on."""
+    if seen is None or not seen.total or (reported := averages.reporting(sample, definition, seen)) >= seen.total:
+        return sample.value
+    row, target = int(table.pair_row[number]), float(table.pair_target[number])
+    value = averages.corrected(sample.value, target, reported, seen, float(table.lower_edge[row]))
+    if value <= target * (1 + float(table.upper_edge[row])) < sample.value:
+        lone = sample.series == 1 and reported < seen.ready and sample.source != LOCAL
+        remedy = "; if its one series is the mean of all, set aggregated: true in signals.yml" if lone else ""
+        inputs.diluted[row] = f"{sample.signal} is above its target on {reported} of {seen.total} replicas{remedy}"
+    return value
+
+
+def _total(
     table: BlockTable, memory: TrackingState, number: int, sample: Sample, definition: Definition | None
 ) -> tuple[float, str]:
-    """The value to scale on, capped where it overstates the load, and a reason if the sample is in doubt."""
+    """The total to scale on, capped where it overstates the load, and a reason if the sample is in doubt."""
     target, replicas = float(table.pair_target[number]), int(memory.total[table.pair_row[number]])
-    if sample.aggregation is Aggregation.PER_REPLICA:
-        if 1 < sample.series < replicas and sample.value > target:  # silent replicas count as 0, as in HPA
-            return max(target, sample.value * sample.series / replicas), ""
-        return sample.value, ""
     surplus = max(sample.series - replicas, 0)
     grew, memory.surplus[number] = surplus > memory.surplus[number] and sample.series > 1, surplus
     queried = definition is not None and definition.query and not definition.series_vary
@@ -221,8 +271,8 @@ def _repeated(sample: Sample, used: float) -> Reading:
 
 def _skip_reason(
     service: Service | None, seen: ObservedService | None, rollouts: Mapping[str, str], watched: Mapping[str, str]
-) -> tuple[int, str] | None:
-    """Why the service is not evaluated or, with the code `_OPEN`, why it may only grow."""
+) -> tuple[Reason, str] | None:
+    """Why the service is not evaluated."""
     if service is None:
         return Reason.SKIP_INVALID, "it is no longer declared"
     block = service.scaling
@@ -237,12 +287,10 @@ def _skip_reason(
         return Reason.SKIP_OVERRIDE, f"its count is pinned by {service.count_wish.words}"
     if block.paused:
         return Reason.SKIP_PAUSED, "scaling.paused is set"
-    if service.paused:
-        return Reason.PREVENTED, service.paused
     if (rollout := rollouts.get(service.name)) is not None:
         return Reason.SKIP_ROLLOUT, rollout
-    if service.name in watched:
-        return _OPEN if _replaced(service, seen) else Reason.SKIP_ROLLOUT, watched[service.name]
+    if service.name in watched and not _replaced(service, seen):
+        return Reason.SKIP_ROLLOUT, watched[service.name]
     return None
 
 
@@ -261,9 +309,8 @@ def _observe(
     columns.existing[row] = seen.existing
     empty = seen.total == 0 and service is not None and in_service(service, seen)
     columns.status[row] = Words.UP if empty else _STATUS[seen.status]  # 0 of 0 is scaled to zero, not down
-    if seen.ready < seen.total:
-        crashed = sum(replica.status is InstanceStatus.DOWN for replica in seen.instances)
-        columns.crashed[row] = crashed if 2 * crashed < seen.total else 0
+    if seen.status is ServiceStatus.DOWN and any(replica.unready for replica in seen.instances):
+        columns.status[row] = Words.DEGRADED  # overload can fail every readiness probe
     if warmup:
         start_times = [instance.started_at for instance in seen.instances if instance.started_at is not None]
         if start_times:
@@ -281,17 +328,19 @@ def _fewer(table: BlockTable, memory: TrackingState, row: int, seen: ObservedSer
     memory.total[row] = seen.total
 
 
-def _incomplete(sample: Sample, seen: ObservedService | None) -> str:
+def _incomplete(sample: Sample, definition: Definition | None, seen: ObservedService | None) -> str:
     """Return why this sample cannot justify scaling down, or ""."""
     if sample.confidence < CONFIDENT:
         return f"its source reports confidence {sample.confidence:.0%}, and {CONFIDENT:.0%} is required to scale down"
-    return "it omits replicas, or describes a version that is not running" if _is_partial(sample, seen) else ""
+    partial = _is_partial(sample, definition, seen)
+    return "it omits replicas, or describes a version that is not running" if partial else ""
 
 
-def _is_partial(sample: Sample, seen: ObservedService | None) -> bool:
+def _is_partial(sample: Sample, definition: Definition | None, seen: ObservedService | None) -> bool:
     """Whether the sample omits some replicas or comes from another version."""
     if seen is None:
         return True
     if sample.version and seen.version and sample.version != seen.version:
         return True
-    return sample.aggregation is Aggregation.PER_REPLICA and 0 < sample.series < seen.ready
+    omits = sample.aggregation is Aggregation.PER_REPLICA and 0 < sample.series < seen.ready
+    return omits and (definition is None or not definition.aggregated)

@@ -184,7 +184,7 @@ def _notify(tx: Tx, shortfall: _Shortfall, at: Micros) -> None:
         subject=shortfall.row.service,
         severity="error",
         summary=f"{shortfall.row.service}: {shortfall.ready} of the {shortfall.wanted} requested replicas are ready, "
-        f"for {minutes} minutes (since {rfc3339(shortfall.row.since)}); scaling up is paused until the rest are ready",
+        f"for {minutes} minutes (since {rfc3339(shortfall.row.since)}); check the substrate's capacity and their logs",
         detail={
             "incident": "not_placed",
             "wanted": shortfall.wanted,

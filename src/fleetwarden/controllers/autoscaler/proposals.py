@@ -16,7 +16,7 @@ from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source
 from fleetwarden.domain.autoscaling.cooldown import CooldownState, CooldownView, cooldown
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts
-from fleetwarden.domain.autoscaling.tracking.recommendation import with_rates
+from fleetwarden.domain.autoscaling.tracking.recommendation import next_increase_s, with_rates
 from fleetwarden.domain.contract.lifecycle import SignalSummaryRef
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest, seconds
@@ -64,20 +64,21 @@ class ProposalBuilder:
         self._declared = declared
         self._skew_s = skew_s
         self.cooling: dict[str, CooldownView] = {}  # from the last tick, for display
+        self.retry_at: Micros | None = None  # when a rate limit that held back growth in the last tick ends
 
     def ours(
-        self, table: BlockTable, services: Mapping[str, Service], sight: TickInputs, verdicts: Verdicts
+        self, table: BlockTable, services: Mapping[str, Service], inputs: TickInputs, verdicts: Verdicts
     ) -> list[int]:
         """Return the rows that should scale and that this plane controls. Set a reason on the others."""
-        self.cooling = {}
+        self.cooling, self.retry_at = {}, None
         chosen = []
         for row in map(int, verdicts.moving()):
             service = services[table.names[row]]
             if service.mode is Mode.OBSERVE or service.controller_mode != NATIVE:
-                _hold(verdicts, sight, row, Reason.EXTERNAL)
+                _hold(verdicts, inputs, row, Reason.EXTERNAL)
                 mode = service.controller_mode
                 reason = "its mode is observe" if mode == NATIVE else f"{mode} manages its replica count"
-                sight.standing[row] = f"evaluated only: {reason}"
+                inputs.skipped[row] = f"evaluated only: {reason}"
             else:
                 chosen.append(row)
         return chosen
@@ -87,7 +88,7 @@ class ProposalBuilder:
         table: BlockTable,
         services: Mapping[str, Service],
         look: Observation,
-        sight: TickInputs,
+        inputs: TickInputs,
         verdicts: Verdicts,
         chosen: Sequence[int],
     ) -> dict[str, ScaleCandidate]:
@@ -101,7 +102,7 @@ class ProposalBuilder:
         found: dict[str, ScaleCandidate] = {}
         for row in chosen:
             name, block = table.names[row], table.blocks[row]
-            current, desired = int(sight.columns.current[row]), int(verdicts.desired[row])
+            current, desired = int(inputs.columns.current[row]), int(verdicts.desired[row])
             pause = cooldown(
                 last.get(name),
                 look.at,
@@ -112,16 +113,18 @@ class ProposalBuilder:
             if pause.state is not CooldownState.OVER:
                 running = pause.state is CooldownState.RUNNING
                 self.cooling[name] = pause
-                _hold(verdicts, sight, row, Reason.SKIP_COOLDOWN if running else Reason.SKIP_UNKNOWN_COOLDOWN)
+                _hold(verdicts, inputs, row, Reason.SKIP_COOLDOWN if running else Reason.SKIP_UNKNOWN_COOLDOWN)
                 continue
             reason = Reason(int(verdicts.reason[row]))
             desired, reason = with_rates(block, current, desired, reason, changes.get(name, ()), int(floors[row]))
+            if block.behavior is not None and current <= desired < verdicts.desired[row]:
+                self._retry_after(next_increase_s(block.behavior, [*changes[name], (0, desired - current)]), look.at)
             verdicts.desired[row], verdicts.reason[row] = desired, reason
             if desired == current:
                 continue
             if (blocked := self._blocked(services[name], look.seen[name], desired)) is not None:
-                _hold(verdicts, sight, row, blocked[0])
-                sight.standing[row] = blocked[1]
+                _hold(verdicts, inputs, row, blocked[0])
+                inputs.skipped[row] = blocked[1]
                 continue
             found[name] = ScaleCandidate(
                 service=services[name],
@@ -129,10 +132,15 @@ class ProposalBuilder:
                 current=current,
                 desired=desired,
                 reason=reason.code,
-                readings=tuple(sight.of(table, row)),
+                readings=tuple(inputs.of(table, row)),
                 targets=tuple(signal.target for signal in block.signals),
             )
         return found
+
+    def _retry_after(self, wait_s: float | None, now: Micros) -> None:
+        if wait_s is not None:
+            at = now + round(wait_s * SECOND)
+            self.retry_at = min(at, self.retry_at or at)
 
     def _blocked(self, service: Service, seen: ObservedService, count: int) -> tuple[Reason, str] | None:
         """Why an orchestrator cannot take this count now.  Otherwise every tick would write a rejected intent."""

@@ -90,7 +90,7 @@ _WORDS: Mapping[Reason, str] = {
     Reason.SKIP_DOWN: "it is down: repair comes before scaling",
     Reason.NOT_ASKED: "its signal was not queried in this batch",
     Reason.NO_NEWS: "waiting for the next sample",
-    Reason.NOT_PLACED: "{ready} of {current} replicas are ready: scaling up waits for the rest",
+    Reason.NOT_PLACED: "the load needs {current} if starting and silent replicas count as idle{detail}",
     Reason.WARMING: "its newest replicas are warming up, so the average is not yet reliable",
     Reason.BLOCKED_DOWN: "scaling down is blocked because a signal is missing or incomplete{detail}",
     Reason.INACTIVE: "scaled to zero: the demand is not above its activation threshold",

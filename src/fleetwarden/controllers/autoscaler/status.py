@@ -50,7 +50,7 @@ class TickSnapshot:
     def __init__(
         self,
         table: BlockTable,
-        sight: TickInputs,
+        inputs: TickInputs,
         verdicts: Verdicts,
         puts: Mapping[str, WriteResult],
         cooling: Mapping[str, CooldownView],
@@ -59,7 +59,7 @@ class TickSnapshot:
     ) -> None:
         self.table = table
         self.at = at
-        self._sight = sight
+        self._inputs = inputs
         self.verdicts = verdicts
         self.puts = puts
         needed = np.where(verdicts.streak > 0, table.up_samples, table.down_samples)
@@ -79,18 +79,18 @@ class TickSnapshot:
 
     def used(self, row: int) -> dict[str, Micros]:
         """Return the time of the last consumed sample of each signal."""
-        return self._sight.used_of(self.table, row)
+        return self._inputs.used_of(self.table, row)
 
     def of(self, name: str) -> ServiceEvaluation | None:
         """Build the service's evaluation for this tick."""
         row = self.table.index.get(name)
         if row is None:
             return None
-        verdicts, columns = self.verdicts, self._sight.columns
+        verdicts, columns = self.verdicts, self._inputs.columns
         reason, put = Reason(int(verdicts.reason[row])), self.puts.get(name)
         streak, block = int(verdicts.streak[row]), self.table.blocks[row]
         needed = 0 if streak == 0 else (block.up_samples if streak > 0 else block.down_samples)
-        readings = self._sight.of(self.table, row)
+        readings = self._inputs.of(self.table, row)
         numbers: dict[str, JsonValue] = {
             "current": int(columns.current[row]),
             "desired": int(verdicts.desired[row]),
@@ -131,13 +131,15 @@ class TickSnapshot:
     def _detail(self, row: int, name: str, reason: Reason, readings: list[Reading]) -> str:
         if (pause := self._cooling.get(name)) is not None:
             return pause.reason
+        if reason is Reason.NOT_PLACED:
+            return self._inputs.diluted[row]
         if reason in (Reason.SKIP_METRICS, Reason.BLOCKED_DOWN):
             faults = [f"{reading.signal}: {reading.reason}" for reading in readings if isinstance(reading, NoSample)]
             pairs = self.table.pairs_of(row)
             return "; ".join(
-                [*faults, *(self._sight.thin[n] for n in range(pairs.start, pairs.stop) if n in self._sight.thin)]
+                [*faults, *(self._inputs.thin[n] for n in range(pairs.start, pairs.stop) if n in self._inputs.thin)]
             )
-        return self._sight.standing.get(row, "")
+        return self._inputs.skipped.get(row, "")
 
 
 class StatusWriter:

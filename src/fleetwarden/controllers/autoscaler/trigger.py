@@ -30,9 +30,19 @@ class AutoscaleTrigger:
     """Wakes the autoscaler when work was enqueued or claimed, or a sample was pushed, here or to another plane.
 
     `ticks`: how many ticks this plane's autoscaler has run.  Without it, a tick that is woken counts as run.
+    `retry_at`: when rate-limited growth can continue.  A periodic tick that comes just before would double the wait.
     """
 
-    def __init__(self, store: Store, wakes: Wakeups, *, ticks: Callable[[], int] | None = None) -> None:
+    def __init__(
+        self,
+        store: Store,
+        wakes: Wakeups,
+        *,
+        ticks: Callable[[], int] | None = None,
+        retry_at: Callable[[], Micros | None] = lambda: None,
+    ) -> None:
+        self._retry_at = retry_at
+        self._retried: Micros = 0
         self._store = store
         self._wakes = wakes
         self._ticks = ticks
@@ -66,6 +76,9 @@ class AutoscaleTrigger:
             self._done = done if self._ticks is not None and self._ticks() else None
             pace = PACE if self._pushed else max(PACE, int(LONG_TICKS_APART * tick_s * SECOND))
             woken = (self._pushed or mark != done) and now - self._woken_at >= pace
+            retry_at = self._retry_at()
+            if retry_at is not None and self._retried < retry_at <= now - int(LONG_TICKS_APART * tick_s * SECOND):
+                woken, self._retried = True, retry_at
             if woken:
                 self._pushed, self._woken_at = False, now
                 self._asked = mark, 0 if self._ticks is None else self._ticks()

@@ -37,7 +37,6 @@ __all__ = ["AGAIN_S", "PATIENCE_S", "Refusal", "WatchFollowUp"]
 AGAIN_S = 5.0  # retry delay when a proposal is not yet possible
 BUSY_S = 1.0  # shorter for a busy target, which may be under continual repair
 PATIENCE_S = 3_600.0  # time from the verdict until the follow-up is left to operators
-STARTING_MAX_S = 600.0  # added replicas that are not ready by then have failed
 HELD_S = 10.0  # retry delay during a freeze or storm
 HELD_MAX: Micros = 86_400 * SECOND  # time limit from the verdict while a freeze or storm blocks it
 
@@ -160,10 +159,11 @@ class WatchFollowUp:
         removed = () if service.capabilities.adopts else seen.instances[count:]  # an orchestrator picks for itself
         if seen.ready > count or any(replica.status is InstanceStatus.UP for replica in removed):
             return self._escalated(watch, f"{seen.ready} replicas are ready, and going back to {count} would stop some")
-        failing = any(replica.status is InstanceStatus.DOWN for replica in seen.instances)
-        failing = failing or seconds(seen.observed_at - watch.started) > STARTING_MAX_S
-        if watch.judged and count < seen.total and not failing:  # a signal can fail before they are ready
-            return self._later(watch, BUSY_S, f"the added replicas of {watch.service} are still starting")
+        crashed = any(replica.status is InstanceStatus.DOWN and not replica.unready for replica in seen.instances)
+        if count < seen.total and not crashed:
+            # Pending replicas are what makes a node autoscaler add capacity. The autoscaler removes them with the load.
+            state = f"{seen.ready} of {seen.total} replicas are ready ({seen.detail[:300] or 'the rest are starting'})"
+            return self._escalated(watch, f"{state}; the count is kept while the load needs it")
         if service.unit is not None and service.unit.rollback is RollbackPolicy.MANUAL:
             command = f"fleetwarden override set {watch.service} --replicas {count}"
             return self._escalated(watch, f"unit.rollback is manual; to go back: {command}")

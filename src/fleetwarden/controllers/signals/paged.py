@@ -22,6 +22,7 @@ from fleetwarden.domain.signals.model import (
     SampleFault,
 )
 from fleetwarden.domain.signals.pages import PageRejection, SignalPage
+from fleetwarden.domain.signals.parser import PUSHED
 from fleetwarden.domain.signals.query import GLOBAL_CAPS, SignalCaps, SignalQuery
 from fleetwarden.ports.attestation import SignalAuthenticator
 from fleetwarden.ports.signal_pages import SignalPageSource
@@ -191,7 +192,7 @@ def _answer(
             unit=sample.unit,
             scope=definition.scope,
             observed_at=min(map(_at, fresh)) if averaged else _at(sample),  # a mean may predate the last scaling
-            series=0 if averaged and len(fresh) == 1 else len(fresh),  # a lone sender reports the whole mean
+            series=0 if averaged and len(fresh) == 1 and name != PUSHED else len(fresh),  # a lone backend has the mean
             confidence=min(other.confidence for other in fresh),
         )
     if refused is not None:

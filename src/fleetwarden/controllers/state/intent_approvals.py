@@ -36,7 +36,6 @@ _SILENT = frozenset(
         Reason.SKIP_ROLLOUT,
         Reason.SKIP_INVALID,
         Reason.NOT_ASKED,
-        Reason.NOT_PLACED,
         Reason.WARMING,
         Reason.BLOCKED_DOWN,
         Reason.PREVENTED,

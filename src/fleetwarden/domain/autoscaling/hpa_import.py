@@ -95,6 +95,8 @@ def _target(result: Conversion, node: Node, namespace: Node | None) -> None:
     place = "" if namespace is None else f" in namespace {namespace.text}"
     caveat = "" if kind in ("Deployment", "StatefulSet") else "; fleetwarden cannot manage that kind"
     result.notes.append(f"it scales {kind} {result.service}{place}{caveat}")
+    if kind == "StatefulSet":
+        result.notes.append("set kubernetes.quorum: 0 if it needs no quorum; without that, every scale-down is refused")
 
 
 def _convert_hpa(result: Conversion, spec: Mapping[str, Node], version: str) -> Node | None:

@@ -17,6 +17,7 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.quantities import parse_quantity
 from fleetwarden.domain.parsing.values import quoted
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.signals.builtin import SUBSTRATE_CPU
 from fleetwarden.domain.signals.model import Aggregation, SignalKind
 from fleetwarden.domain.signals.parser import LOCAL, PUSHED
 
@@ -145,8 +146,8 @@ def add_resource(
     if container is not None:
         name, kind = result.signal_name(f"{container.text}_{name}"), result.pushed_kind(container, kind)
     else:
-        caveat = " unless signals.yml has a Prometheus source" if name == "cpu" else ""
-        result.notes.append(f"{name} is built in: {about}, from metrics.k8s.io{caveat}")
+        name = SUBSTRATE_CPU if name == "cpu" else name
+        result.notes.append(f"{name} is built in: {about}, from metrics.k8s.io")
     result.signals.append(
         ImportedSignal(
             name=name,

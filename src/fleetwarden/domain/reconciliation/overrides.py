@@ -148,10 +148,11 @@ def layered(service: Service, override: Override | None, changes: Sequence[Forei
         new |= _set_by(change, follows_load=service.scaling is not None and "count_wish" not in new)
         sources.append(f"{change.field} {'adopted' if change.status is ForeignState.ADOPTED else 'held'} ({change.id})")
     held = [change for change in changes if change.status is ForeignState.HELD]
+    autoscaled = service.scaling is not None and "count_wish" not in new
     if held:
-        new["held"] = _describe_hold(service.name, held[-1])
+        new["held"] = _describe_hold(service.name, held[-1], autoscaled=autoscaled)
     if any(change.pauses for change in held):
-        new["paused"] = _paused(service.name, held)
+        new["paused"] = _paused(service.name, held, autoscaled=autoscaled)
     return msgspec.structs.replace(service, **new, source=", ".join(sources)) if override or changes else service
 
 
@@ -172,14 +173,16 @@ def _set_by(change: ForeignChange, *, follows_load: bool) -> Mapping[str, Any]:
     return {} if follows_load else {"replicas": int(change.after), "count_wish": origin}
 
 
-def _describe_hold(name: str, change: ForeignChange) -> str:
+def _describe_hold(name: str, change: ForeignChange, *, autoscaled: bool) -> str:
+    if autoscaled and change.field is ForeignField.REPLICAS:
+        return f"{change.words} ({change.id}); autoscaling continues from that count"
     until = "" if change.hold_until is None else f" until {rfc3339(change.hold_until)}"
     return f"{change.words} ({change.id}), held{until}; {_commands(name)}"
 
 
-def _paused(name: str, held: Sequence[ForeignChange]) -> str:
-    last = held[-1]
-    return f"paused, because it keeps being changed outside fleetwarden: {last.words} ({last.id}); {_commands(name)}"
+def _paused(name: str, held: Sequence[ForeignChange], *, autoscaled: bool) -> str:
+    last, paused = held[-1], "paused except for scaling up" if autoscaled else "paused"
+    return f"{paused}, because it keeps being changed outside fleetwarden: {last.words} ({last.id}); {_commands(name)}"
 
 
 def _commands(name: str) -> str:

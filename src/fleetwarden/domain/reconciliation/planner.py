@@ -303,7 +303,7 @@ def still_needed(request: ActionRequest, service: Service, observed: ObservedSer
         return f"{service.name} cannot be observed now"
     if request.is_manual:
         return None
-    if service.paused:
+    if service.paused and not (stands_for_intent(request) and request.direction == "up"):  # load must still be served
         return f"{service.name} is {service.paused}"
     if stands_for_intent(request):
         return _scale_still_needed(request, service, observed)

@@ -14,10 +14,11 @@ import msgspec
 from fleetwarden.domain.signals.model import Aggregation, Definition, SignalKind, SignalScope
 from fleetwarden.domain.signals.parser import LOCAL, SignalsDocument
 
-__all__ = ["CONSUMER_LAG", "LOCAL", "QUEUE_DEPTH", "USAGE", "shipped_signals", "with_shipped"]
+__all__ = ["CONSUMER_LAG", "LOCAL", "QUEUE_DEPTH", "SUBSTRATE_CPU", "USAGE", "shipped_signals", "with_shipped"]
 
 QUEUE_DEPTH: Final = "queue_depth"
 CONSUMER_LAG: Final = "consumer_lag"
+SUBSTRATE_CPU: Final = "substrate_cpu"  # unlike `cpu`, no source takes it over
 _CPU_SECONDS: Final = 'process_cpu_seconds_total{service!=""}'
 _CPU: Final = Definition(
     name="cpu",
@@ -36,6 +37,7 @@ USAGE: Final = {  # measured by the substrate, unless a definition or a Promethe
     )
     for name, kind, unit in (
         ("cpu", SignalKind.CPU, "percent"),
+        (SUBSTRATE_CPU, SignalKind.CPU, "percent"),
         ("ram", SignalKind.RAM, "bytes"),
         ("cpu_utilization", SignalKind.CPU, "percent"),
         ("ram_utilization", SignalKind.RAM, "percent"),

@@ -130,7 +130,8 @@ class Definition(Record):
 
     `services` lists the services (or units, or for fleet scope the plane's own service) that it covers. Empty means
     all, distinguished by the label `by`. `query` is in the source's language and stays within its provider. `max_age_s`
-    is at most 120. `series_vary` means that a drop in the number of series is normal, not data loss.
+    is at most 120. `series_vary` means that a drop in the number of series is normal, not data loss. `aggregated` means
+    that each series of a per-replica signal is the mean of all replicas, not the value of one.
     """
 
     name: str
@@ -145,5 +146,6 @@ class Definition(Record):
     max_age_s: float = AGE_MAX_S
     services: tuple[str, ...] = ()
     series_vary: bool = False
+    aggregated: bool = False
     file: str = ""
     line: int = 0

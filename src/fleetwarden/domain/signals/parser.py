@@ -54,6 +54,7 @@ _SIGNAL = (
     "scope",
     "services",
     "series_vary",
+    "aggregated",
 )
 
 
@@ -272,7 +273,11 @@ def _definition(own: Findings, name: str, node: Node, sources: Mapping[str, Sour
         age = number(own, f"{path}.max_age_s", keys["max_age_s"], 1, AGE_MAX_S) or AGE_MAX_S
     services = _services(own, path, keys.get("services"))
     source, query, by, age_of = _query_fields(own, path, node, keys, sources)
-    vary = _vary(own, path, keys.get("series_vary"), source)
+    vary, aggregated = (_switch(own, f"{path}.{key}", keys.get(key)) for key in ("series_vary", "aggregated"))
+    if source == PUSHED and "series_vary" in keys:
+        own.problem(keys["series_vary"], f"{path}.series_vary: pushed samples have no series")
+    if aggregated and choices.get("aggregation") == Aggregation.FLEET_TOTAL:
+        own.problem(keys["aggregated"], f"{path}.aggregated: it applies to aggregation: per_replica only; remove it")
     scope = choices.get("scope") or SignalScope.SERVICE.value
     if not own.problems and choices["aggregation"] == Aggregation.PER_REPLICA.value and source != PUSHED and not by:
         own.problem(node, f"{path}: per_replica needs by, the label that identifies the service of a series")
@@ -293,20 +298,16 @@ def _definition(own: Findings, name: str, node: Node, sources: Mapping[str, Sour
         max_age_s=age,
         services=services,
         series_vary=vary,
+        aggregated=aggregated,
         file=node.file,
         line=node.line,
     )
 
 
-def _vary(own: Findings, about: str, node: Node | None, source: str) -> bool:
-    if node is None:
-        return False
-    if not isinstance(node.value, bool):
-        own.problem(node, f"{about}.series_vary: {described(node)}, expected true or false")
-        return False
-    if source == PUSHED:
-        own.problem(node, f"{about}.series_vary: pushed samples have no series")
-    return node.value
+def _switch(own: Findings, path: str, node: Node | None) -> bool:
+    if node is not None and not isinstance(node.value, bool):
+        own.problem(node, f"{path}: {described(node)}, expected true or false")
+    return node is not None and node.value is True
 
 
 def _services(own: Findings, about: str, node: Node | None) -> tuple[str, ...]:

@@ -34,7 +34,7 @@ class UsageMeter:
         return found
 
     def _running(self, batch: Sequence[Service]) -> dict[str, dict[str, Json]]:
-        """By service and container id, the reserved resources."""
+        """By service and container id, the reserved resources. A starting replica's use says nothing about load."""
         specs = {service.name: spec_of(service) for service in batch}
         endpoint = self._observer.endpoint(spec_of(batch[0]))
         if spec_of(batch[0]).swarm:
@@ -48,7 +48,11 @@ class UsageMeter:
             }
         found = endpoint.replicas([spec.selector for spec in specs.values()])
         return {
-            name: {replica.container.id: {} for replica in found[spec.selector] if replica.container.state == "running"}
+            name: {
+                replica.container.id: {}
+                for replica in found[spec.selector]
+                if replica.container.state == "running" and replica.container.health != "starting"
+            }
             for name, spec in specs.items()
         }
 

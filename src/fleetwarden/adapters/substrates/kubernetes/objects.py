@@ -129,6 +129,7 @@ class Container(Fields):
 class _PodSpec(Fields):
     containers: tuple[Container, ...] = ()
     init_containers: tuple[Container, ...] = ()
+    resources: _Resources = msgspec.field(default_factory=_Resources)  # of the whole pod
 
 
 class _TemplateMetadata(Fields):
@@ -326,6 +327,7 @@ class _ContainerMetrics(Fields):
 
 class PodMetrics(Object):
     timestamp: datetime
+    window: str = ""  # the period before `timestamp` that the CPU rate covers, such as 1m0.5s
     containers: tuple[_ContainerMetrics, ...] = ()
 
 

@@ -13,7 +13,7 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 
-__all__ = ["last_exit", "micros", "observation", "pod_status", "replica"]
+__all__ = ["last_exit", "lost_readiness", "micros", "observation", "pod_status", "replica"]
 
 _STARTING = ("", "ContainerCreating", "PodInitializing")
 
@@ -107,6 +107,7 @@ def replica(pod: Pod, workload: Workload, container: str, stalled: str = "") -> 
         version=image,
         started_at=micros(pod.status.start_time) or None,
         identity=pod.metadata.uid,
+        unready=lost_readiness(pod),
     )
 
 
@@ -114,16 +115,23 @@ def pod_status(pod: Pod) -> tuple[InstanceStatus, str]:
     """A pod is down once it has failed; one that is pending or has never been ready is starting."""
     if pod.ready:
         return InstanceStatus.UP, ""
+    if lost_readiness(pod):
+        return InstanceStatus.DOWN, "no longer ready"
     for container in (*pod.status.init_container_statuses, *pod.status.container_statuses):
         if not container.ready and (failure := _failure(container)):
             return InstanceStatus.DOWN, f"{container.name}: {failure}"
     if (scheduled := pod.condition("PodScheduled")).status == "False":
         return InstanceStatus.STARTING, f"{scheduled.reason}: {scheduled.message}"[:200]
+    return InstanceStatus.STARTING, ""
+
+
+def lost_readiness(pod: Pod) -> bool:
+    """Whether the pod has been ready since its containers started, and is not now."""
+    if pod.ready:
+        return False
     runs = [found.state.running for found in pod.status.container_statuses]
     changed = micros(pod.condition("Ready").last_transition_time)
-    if runs and all(run is not None and micros(run.started_at) < changed for run in runs):
-        return InstanceStatus.DOWN, "no longer ready"
-    return InstanceStatus.STARTING, ""
+    return bool(runs) and all(run is not None and micros(run.started_at) < changed for run in runs)
 
 
 def _failure(container: ContainerStatus) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -10,13 +11,18 @@ from fleetwarden.adapters.substrates.kubernetes.objects import METRICS, Pod, Pod
 from fleetwarden.adapters.substrates.kubernetes.observer import FIRST_LIST_S
 from fleetwarden.adapters.substrates.kubernetes.readers import CachedReader, Clusters
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
-from fleetwarden.adapters.substrates.kubernetes.status import micros
+from fleetwarden.adapters.substrates.kubernetes.status import lost_readiness, micros
 from fleetwarden.domain.errors import FleetError, NotFound
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.parsing.quantities import parse_quantity
 from fleetwarden.ports.substrates import ReplicaUsage, Usage
 
 __all__ = ["measure"]
+
+STARTUP: Micros = 300 * SECOND  # HPA's CPU initialization period
+_DURATION = re.compile(r"([0-9.]+)(h|ms|m|s)")
+_SECONDS = {"h": 3600, "m": 60, "s": 1, "ms": 0.001}
 
 
 def measure(clusters: Clusters, services: Sequence[Service]) -> dict[str, Usage]:
@@ -39,9 +45,9 @@ def measure(clusters: Clusters, services: Sequence[Service]) -> dict[str, Usage]
 
 
 def _service(cache: CachedReader, spec: KubernetesSpec, metrics: Mapping[str, PodMetrics]) -> Usage:
-    """Only ready pods count: a starting pod's use says nothing about load."""
+    """Pods count once they have been ready: a starting pod's use says nothing about load, an overloaded one's does."""
     try:
-        pods = [pod for pod in cache.pods(spec, cache.workload(spec)) if pod.ready]
+        pods = [pod for pod in cache.pods(spec, cache.workload(spec)) if pod.ready or lost_readiness(pod)]
         replicas = tuple(_replica(pod, metrics.get(pod.metadata.name)) for pod in pods)
     except (FleetError, ValueError) as error:
         return Usage(problem=str(error))
@@ -57,12 +63,22 @@ def _replica(pod: Pod, metrics: PodMetrics | None) -> ReplicaUsage:
     samples = {} if metrics is None else {container.name: container.usage for container in metrics.containers}
     used = [samples.get(container.name, {}) for container in containers]
     requested = [container.resources.requests for container in containers]
+    whole_pod = [pod.spec.resources.requests]
     return ReplicaUsage(
-        cpu_percent=_total(used, "cpu", 100),
+        cpu_percent=None if metrics is None or _covers_startup(pod, metrics) else _total(used, "cpu", 100),
         ram_bytes=_total(used, "memory", 1),
-        cpu_request_percent=_total(requested, "cpu", 100),
-        ram_request_bytes=_total(requested, "memory", 1),
+        cpu_request_percent=_total(whole_pod, "cpu", 100) or _total(requested, "cpu", 100),
+        ram_request_bytes=_total(whole_pod, "memory", 1) or _total(requested, "memory", 1),
     )
+
+
+def _covers_startup(pod: Pod, metrics: PodMetrics) -> bool:
+    """Whether the sample's window began before a newly started pod became ready."""
+    ready_at = micros(pod.condition("Ready").last_transition_time)
+    runs = [run for found in pod.status.container_statuses if (run := found.state.running) is not None]
+    started_at = max(micros(moment) for moment in (pod.status.start_time, *(run.started_at for run in runs)))
+    window_s = sum(float(number) * _SECONDS[unit] for number, unit in _DURATION.findall(metrics.window))
+    return pod.ready and ready_at < started_at + STARTUP and micros(metrics.timestamp) - window_s * SECOND < ready_at
 
 
 def _total(containers: Sequence[Mapping[str, str]], resource: str, factor: int) -> float | None:

@@ -90,6 +90,11 @@ class ProcessObserver:
         self._await(pending)
         return {service.name: self._observed(service, spec, inventory, at) for service, spec, inventory in taken}
 
+    def starting(self, process: ProcessId) -> bool:
+        """Whether the process has been probed, and has not passed its health check yet."""
+        with self._lock:
+            return process in self._memories and not self._memories[process].was_well
+
     def _is_here(self, spec: ProcessSpec) -> bool:
         return spec.host in ("", self._supervisor.host)
 

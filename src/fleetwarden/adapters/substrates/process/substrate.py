@@ -61,8 +61,8 @@ class ProcessSubstrate:
         )
         if self.logs.folder.is_dir():  # adopted processes write there, too
             self.logs.watch()
-        self.usage = ProcessUsage(self.supervisor).measure
         self.observer = ProcessObserver(self.supervisor, inherited, probes_max=probes_max)
+        self.usage = ProcessUsage(self.supervisor, self.observer.starting).measure
         self.evidence = ProcessEvidence(self.supervisor, self.logs)
         self.actuator = ProcessActuator(
             self.supervisor, spawner or PosixSpawner(), signaller or PosixSignaller(), self.logs, inherited

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from threading import Lock
 from typing import NamedTuple
 
@@ -29,9 +29,13 @@ class _Measurement(NamedTuple):
 
 
 class ProcessUsage:
-    """CPU is the average since the previous measurement of the service; memory is the resident set size."""
+    """CPU is the average since the previous measurement of the service; memory is the resident set size.
 
-    def __init__(self, supervisor: Supervisor) -> None:
+    A process is left out while it is `starting`, so that start-up work is not taken for load.
+    """
+
+    def __init__(self, supervisor: Supervisor, starting: Callable[[ProcessId], bool]) -> None:
+        self._starting = starting
         self._supervisor = supervisor
         self._lock = Lock()
         self._last: dict[str, _Measurement] = {}
@@ -57,7 +61,7 @@ class ProcessUsage:
         clock = self._supervisor.clock
         now, totals, replicas = clock.monotonic(), {}, []
         for slot in self._supervisor.inventory(name).counted:
-            if slot.leader is None:
+            if slot.leader is None or self._starting(slot.leader.id):
                 continue
             cpu = ram = 0.0
             table = self._supervisor.index.table(name, [slot.leader.pid])

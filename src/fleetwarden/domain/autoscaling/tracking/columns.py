@@ -115,7 +115,6 @@ class Seen:
     current: Ints
     ready: Ints
     existing: Ints
-    crashed: Ints  # failed replicas, if they are a minority: these do not block growth
     status: NDArray[np.uint8]
     reason: NDArray[np.uint8]
     value: Floats
@@ -132,7 +131,6 @@ class Seen:
         return cls(
             current=np.zeros(rows, np.int64),
             ready=np.zeros(rows, np.int64),
-            crashed=np.zeros(rows, np.int64),
             existing=np.zeros(rows, np.int64),
             status=np.zeros(rows, np.uint8),
             reason=np.full(rows, 255, np.uint8),
@@ -143,11 +141,6 @@ class Seen:
             again=np.zeros(pairs, np.bool_),
             youngest_us=np.full(rows, np.iinfo(np.int64).max, np.int64),
         )
-
-    @property
-    def placed(self) -> Bools:
-        """Rows without a replica that is pending or still starting."""
-        return np.greater_equal(np.minimum(self.ready, self.existing) + self.crashed, self.current)
 
 
 @dataclass(slots=True)

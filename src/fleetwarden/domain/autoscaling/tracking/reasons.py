@@ -26,7 +26,7 @@ class Reason(IntEnum):
     SKIP_ROLLOUT = 13
     SKIP_INVALID = 14  # its block is invalid: the count is held
     NOT_ASKED = 15  # its signal was rotated out of this batch
-    NOT_PLACED = 16  # previously requested replicas are still missing
+    NOT_PLACED = 16  # an average is above its target only without the replicas that are not in it
     WARMING = 17
     BLOCKED_DOWN = 18  # a missing signal blocks scaling down
     INACTIVE = 19  # at zero, with demand not above the activation threshold

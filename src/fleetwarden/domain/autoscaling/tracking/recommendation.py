@@ -16,7 +16,7 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.model import Aggregation
 from fleetwarden.domain.specs.scaling import Behavior, PolicyType, RatePolicy, Rules, ScalingBlock, Select
 
-__all__ = ["Recommendation", "limited", "recommendation_for", "with_rates"]
+__all__ = ["Recommendation", "limited", "next_increase_s", "recommendation_for", "with_rates"]
 
 Changes = Sequence[tuple[float, int]]  # (age in seconds, delta)
 
@@ -28,6 +28,12 @@ def limited(behavior: Behavior, current: int, desired: int, changes: Changes) ->
     if desired < current:
         return max(desired, min(current, _limit(behavior.down, current, changes, up=False)))
     return current
+
+
+def next_increase_s(behavior: Behavior, changes: Changes) -> float | None:
+    """Seconds until one of these increases leaves the period of a scale-up policy, or None if none will."""
+    waits = (policy.period_s - age for policy in behavior.up.policies for age, delta in changes if delta > 0)
+    return min((wait for wait in waits if wait > 0), default=None)
 
 
 def _limit(rules: Rules, current: int, changes: Changes, *, up: bool) -> int:

@@ -22,7 +22,7 @@ __all__ = ["ScalarTracker", "TickInput"]
 
 _INF: Final = math.inf
 NEARLY: Final = 1e-8  # relative distance from an edge beyond which no snapping applies
-_STANDING: Final = {
+_BY_STATUS: Final = {
     Words.UNOBSERVED: Reason.SKIP_UNOBSERVED,
     Words.UNKNOWN: Reason.SKIP_UNKNOWN,
     Words.DOWN: Reason.SKIP_DOWN,
@@ -36,13 +36,10 @@ class TickInput:
     `values`, `faults`, `again`, `per_replica` and `no_down` are per signal, in block order.
     """
 
-    __slots__ = (
-        "again", "current", "existing", "faults", "no_down", "per_replica", "ready", "reason", "status", "values",
-        "youngest_us",
-    )  # fmt: skip
+    __slots__ = ("again", "current", "faults", "no_down", "per_replica", "reason", "status", "values", "youngest_us")
 
     def __init__(self, signals: int) -> None:
-        self.current = self.ready = self.existing = 0
+        self.current = 0
         self.status = Words.UNOBSERVED
         self.reason: Reason | None = None
         self.values: Sequence[float] = [math.nan] * signals
@@ -204,21 +201,19 @@ class ScalarTracker:
             return current, replicas, Reason.STABILIZING
         if direction < 0:
             return self._down(current, bounded), replicas, Reason.SCALE_DOWN
-        if seen.ready < current or seen.existing < current:
-            return current, replicas, Reason.NOT_PLACED
         desired = self._up(current, bounded, low)
         return desired, replicas, Reason.SCALE_UP if desired != current else Reason.SKIP_COST
 
-    def _into_bounds(self, seen: TickInput, low: int, standing: Reason) -> tuple[int, Reason]:
+    def _into_bounds(self, seen: TickInput, low: int, skip_reason: Reason) -> tuple[int, Reason]:
         """Enforce the bounds when samples are missing; otherwise return the count and reason unchanged."""
         current = seen.current
-        if seen.reason is None and standing in (Reason.SKIP_METRICS, Reason.BLOCKED_DOWN):
-            if current < low and min(seen.ready, seen.existing) >= current:
+        if seen.reason is None and skip_reason in (Reason.SKIP_METRICS, Reason.BLOCKED_DOWN):
+            if current < low:
                 desired = self._up(current, low, low)
                 return desired, Reason.SCALE_UP if desired != current else Reason.SKIP_COST
             if current > self._high and self._behaved:
                 return self._high, Reason.SCALE_DOWN
-        return current, standing
+        return current, skip_reason
 
     def _still(self, current: int, held: int, found: _Recommended, low: int) -> Reason:
         """Return the reason for not scaling when the recommendation equals the current count."""
@@ -253,9 +248,7 @@ class ScalarTracker:
         ]
 
     def _up(self, current: int, bounded: int, floor: int) -> int:
-        desired = min(bounded, current + (BIG if self._behaved else self._block.up_step.of(current)))
-        if floor > self._low:
-            desired = max(desired, floor)
+        desired = max(floor, min(bounded, current + (BIG if self._behaved else self._block.up_step.of(current))))
         return desired if self._affordable is None else max(current, min(desired, self._affordable))
 
     def _down(self, current: int, bounded: int) -> int:
@@ -339,8 +332,8 @@ class ScalarTracker:
         _, _, usable, has_new, used, missing, unqueried, _, mixed = found
         if seen.reason is not None:
             return seen.reason
-        if seen.status in _STANDING:
-            return _STANDING[seen.status]
+        if seen.status in _BY_STATUS:
+            return _BY_STATUS[seen.status]
         if not has_new:
             if used and not missing:
                 return Reason.NO_NEWS

@@ -190,7 +190,6 @@ def _decide(
     _set(reason, still & found.within, Reason.DEADBAND)
     _set(reason, still, Reason.AT_TARGET)
     _set(reason, counting & short, Reason.STABILIZING)
-    _set(reason, counting & up & ~seen.placed, Reason.NOT_PLACED)
     _set(reason, up, Reason.SCALE_UP)
     _set(reason, down, Reason.SCALE_DOWN)
 
@@ -207,8 +206,7 @@ def _decide(
     _into_bounds(table, seen, np.flatnonzero(outside), low, reason, bounded)
     desired = current.copy()
     _go(table, np.flatnonzero(reason == Reason.SCALE_UP), bounded, desired, up=True)
-    # A scheduled floor is reached in one step.
-    np.maximum(desired, low, out=desired, where=(reason == Reason.SCALE_UP) & (low > table.low))
+    np.maximum(desired, low, out=desired, where=reason == Reason.SCALE_UP)  # no step limits the way to a minimum
     _go(table, np.flatnonzero(reason == Reason.SCALE_DOWN), bounded, desired, up=False)
     verdicts = Verdicts(
         desired=desired,
@@ -233,9 +231,8 @@ def _into_bounds(
     """
     current, has_behavior, reasons = seen.current[rows], table.with_behavior[rows], reason[rows]
     below = current < low[rows]
-    placed = seen.placed[rows]
     blind = (seen.reason[rows] == OPEN) & ((reasons == Reason.SKIP_METRICS) | (reasons == Reason.BLOCKED_DOWN))
-    moves = blind & np.where(below, placed, has_behavior)
+    moves = blind & (below | has_behavior)
     reason[rows[moves]] = np.where(below[moves], Reason.SCALE_UP, Reason.SCALE_DOWN)
     first = has_behavior & (current > 0) & (~below | (current < table.low[rows]))
     bounded[rows] = np.where(moves | first, np.where(below, low[rows], table.high[rows]), bounded[rows])

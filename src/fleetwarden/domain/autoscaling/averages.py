@@ -1,0 +1,56 @@
+"""Correct a per-replica average for the replicas that are not in it, as HPA does.
+
+The formula multiplies an average by the whole count. Replicas that start, crash or are silent carry none of the
+measured load, so they count as 0 for growth. Otherwise each step would multiply the same load again.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+from typing import Final
+
+from fleetwarden.domain.fleet import InstanceStatus, ObservedService
+from fleetwarden.domain.signals.model import Definition, Sample, SignalKind
+
+__all__ = ["corrected", "reporting"]
+
+_NOT_NAMES: Final = re.compile(r""""(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|`[^`]*`|#.*|\[[^]]*]""")
+_AGGREGATION: Final = re.compile(r"(?i)\b(?:sum|avg|min|max|count|quantile|median|topk)\s*(?:\(|by\b|without\b)|:")
+
+
+def reporting(sample: Sample, definition: Definition | None, seen: ObservedService) -> int:
+    """The number of replicas whose load the average describes."""
+    if sample.series < 1 or _is_mean_of_all(sample, definition):
+        return seen.ready + sum(replica.unready for replica in seen.instances)
+    if definition is None or definition.kind is not SignalKind.CPU:
+        return sample.series
+    starting = sum(replica.status is InstanceStatus.STARTING for replica in seen.instances)
+    return min(sample.series, max(seen.ready, seen.total - starting))  # start-up work is not load
+
+
+def corrected(mean: float, target: float, reported: int, seen: ObservedService, lower_edge: float) -> float:
+    """The average over the whole count, given that of `reported` replicas. It stays on its side of the target.
+
+    Below the tolerance `lower_edge`, only replicas that wait for capacity count as 0: they are removed first.
+    """
+    if mean > target:
+        return max(target, mean * min(reported, seen.total) / seen.total)
+    if mean >= target * (1 - lower_edge) or not seen.instances:
+        return mean
+    placed = sum(
+        replica.status is not InstanceStatus.STARTING or replica.started_at is not None for replica in seen.instances
+    )
+    return mean * min(max(placed, reported, 1), seen.total) / seen.total
+
+
+def _is_mean_of_all(sample: Sample, definition: Definition | None) -> bool:
+    if definition is not None and definition.aggregated:
+        return True
+    return sample.series == 1 and (definition is None or _aggregates(definition.query))
+
+
+@lru_cache(maxsize=4096)
+def _aggregates(query: str) -> bool:
+    """Whether the PromQL has an aggregation operator or reads a recording rule."""
+    return _AGGREGATION.search(_NOT_NAMES.sub("", query)) is not None
