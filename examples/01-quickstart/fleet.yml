@@ -22,7 +22,9 @@ services:
     group: demo
     version: "1.0"
     scaling:                  # one replica per 50 queued jobs (signals.yml)
-      {min: 1, max: 4, signal: jobs_waiting, target: 50, scale_up_step: 3, scale_down_step: 3, cooldown_s: 20}
+      {min: 1, max: 4, signal: jobs_waiting, target: 50,
+       scale_up_step: 4, cooldown_up_s: 5,       # grow at once
+       scale_down_step: 50%, cooldown_s: 20}     # shrink gradually; in production, wait minutes
     process:
       command: [python3, worker.py, --replica, "{index}", --port, "{port}"]
       port: 9120              # /metrics, up to 9123

@@ -12,7 +12,7 @@ rules:
   - {kind: deploy_service, target: "*", tier: approval_required, final: true}
 
   - {kind: scale_service, target: worker, tier: auto,     # scales up and down every two minutes
-     rate_limit: {max: 200, window_s: 3600}}
+     rate_limit: {max: 720, window_s: 3600}}
 
 options:
   allow_self_approval: true   # a one-person fleet

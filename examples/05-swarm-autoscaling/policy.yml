@@ -1,4 +1,4 @@
 version: 1
 
 rules:
-  - {kind: scale_service, target: worker, tier: auto, rate_limit: {max: 30, window_s: 3600}}
+  - {kind: scale_service, target: worker, tier: auto, rate_limit: {max: 720, window_s: 3600}}

@@ -44,6 +44,41 @@ def test_the_starters_example_can_be_uncommented(shell, folder):
     assert "2 services" in shell("validate").out
 
 
+STATEFUL = "kubernetes: {cluster: c, context: c, namespace: n, workload_kind: StatefulSet, name: db%s},"
+ONE_A_MINUTE = "{scaleUp: {policies: [{type: Pods, value: 1, periodSeconds: 60}]}}"
+
+
+@pytest.mark.parametrize(
+    ("entry", "keys", "warning"),
+    [
+        ("", "min: 2, max: 40", "it needs 185 minutes to grow from 2 to 40 replicas"),
+        ("", "max: 5", None),
+        ("", "max: 40, scale_up_step: 100%", "it needs 25 minutes"),
+        ("", "max: 40, scale_up_step: 40, stabilization_window_s: 1200", "it needs 20 minutes"),
+        ("", f"max: 40, cooldown_s: 0, behavior: {ONE_A_MINUTE}", "it needs 38 minutes"),
+        ("", "max: 4, behavior: {}", "set cooldown_s: 0 to scale as an HPA does"),
+        ("", "max: 100000, behavior: {}, cooldown_s: 0", None),
+        ("", "max: 40, cooldown_s: 0, behavior: {scaleUp: {selectPolicy: Disabled}}", None),
+        (STATEFUL % "", "max: 2", "without kubernetes.quorum is never scaled down"),
+        (STATEFUL % ", quorum: 0", "max: 2", None),
+        (STATEFUL % "", "max: 40, controller_mode: hpa", None),
+    ],
+)
+def test_scaling_advice(shell, folder, entry, keys, warning):
+    (folder / "fleet.yml").write_text(f"version: 1\nservices: [{{name: a, {entry} scaling: {{signal: q, target: 1, {keys}}}}}]")
+    ran = shell("validate")
+    assert ran.code == 0
+    assert (warning or "nothing is wrong") in " ".join(ran.out.split())
+
+
+@pytest.mark.parametrize(("signal", "warned"), [("cpu", True), ("substrate_cpu", False)])
+def test_a_source_that_takes_over_cpu_is_named(shell, folder, signal, warned):
+    (folder / "fleet.yml").write_text(f"version: 1\nservices: [{{name: a, scaling: {{signal: {signal}, target: 50, max: 2}}}}]")
+    assert "nothing is wrong" in shell("validate").out
+    (folder / "signals.yml").write_text("sources: {main: {url: 'http://127.0.0.1:9090'}}")
+    assert ("cpu is read from the source main" in shell("validate").out) == warned
+
+
 def test_an_old_sqlite_is_named(shell, folder, monkeypatch):
     monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 34, 1))
     assert "SQLite 3.37" in shell("--config", str(folder), "doctor").out

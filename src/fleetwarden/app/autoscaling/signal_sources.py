@@ -13,6 +13,7 @@ from pathlib import Path
 from threading import Lock
 
 import msgspec
+import structlog
 
 from fleetwarden.adapters.files.reloading import SignalsFile
 from fleetwarden.adapters.signal_sources.attestation import KeyedAuthenticator
@@ -25,7 +26,7 @@ from fleetwarden.controllers.signals.pushed import PushedSignals
 from fleetwarden.controllers.signals.queried import QueriedSamples
 from fleetwarden.domain.errors import Retryable, StoreUnavailable
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.signals.builtin import USAGE, shipped_signals, with_shipped
+from fleetwarden.domain.signals.builtin import SUBSTRATE_CPU, USAGE, shipped_signals, with_shipped
 from fleetwarden.domain.signals.model import Definition, NoSample, Pair, Reading, SampleFault
 from fleetwarden.domain.signals.parser import LOCAL, PUSHED, SignalsDocument
 from fleetwarden.domain.signals.query import SignalCaps, SignalFault
@@ -34,7 +35,7 @@ from fleetwarden.ports.stores import Store
 
 __all__ = ["DefinedSignals", "SignalSources", "build"]
 
-
+log = structlog.get_logger(__name__)
 OWN = (PUSHED, LOCAL)  # sources without a server
 
 
@@ -205,9 +206,17 @@ def build(
         current = file.current()
         of, with_built_ins = known[0]
         if of is not current:
-            with_built_ins = completed(current)
+            before, with_built_ins = with_built_ins, completed(current)
+            _warn_if_cpu_moved(before, with_built_ins)
             known[0] = (current, with_built_ins)
         return with_built_ins
 
     defined = DefinedSignals(document, settings.config_dir, store, gauges, usage)
     return SignalSources(defined, document, file, authenticator, defined.close)
+
+
+def _warn_if_cpu_moved(before: SignalsDocument, after: SignalsDocument) -> None:
+    """The built-in `cpu` follows the first Prometheus source, which may have been added for another signal."""
+    old, new = before.definitions.get("cpu"), after.definitions.get("cpu")
+    if old is not None and new is not None and not new.file and old.source != new.source:
+        log.warning("the signal cpu changed its source", before=old.source, after=new.source, use=SUBSTRATE_CPU)

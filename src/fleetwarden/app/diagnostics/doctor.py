@@ -15,6 +15,7 @@ from pathlib import Path
 
 from fleetwarden.adapters.files.reloading import EVENTS, NOTIFY, PLAYBOOKS, SIGNALS, EventsFile, SignalsFile
 from fleetwarden.app.config.check import check_notify, check_playbooks
+from fleetwarden.app.config.scaling_advice import scaling_advice
 from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.diagnostics.checks import Finding, Level, examine_store, store_unreachable
 from fleetwarden.app.events.playbooks import with_installed
@@ -130,6 +131,9 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
     for problem in (*fleet.warnings, *advice):
         level: Level = "error" if not select and (problem.file, problem.line) in unscaled else "warning"
         found.append(Finding(check="configuration", level=level, told=str(problem), hint="see docs/reference"))
+    signals, tick_s = _signals_file(settings).current(), settings.fleet_autoscaler_interval
+    for warning, hint in scaling_advice(fleet, signals, tick_s):
+        found.append(Finding(check="scaling", level="warning", told=warning, hint=hint))
     notifies = Tier.AUTO_NOTIFY in (policy.defaults.tier, *(rule.tier for rule in policy.rules))
     if notifies and not settings.config_file(NOTIFY).exists():
         message = "the policy uses auto_notify, but no notification target is configured: notices are only logged"
@@ -141,12 +145,16 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
     return found or [Finding(check="configuration", level="ok", told=valid)]
 
 
+def _signals_file(settings: Settings) -> SignalsFile:
+    url = "" if settings.scaling_prometheus_url is None else str(settings.scaling_prometheus_url)
+    return SignalsFile(settings.config_dir, default_url=url, log_problems=False)
+
+
 def _signals(settings: Settings) -> list[Finding]:
     """Check `signals.yml`, if present."""
     if not settings.config_file(SIGNALS).exists():
         return []
-    url = "" if settings.scaling_prometheus_url is None else str(settings.scaling_prometheus_url)
-    file = SignalsFile(settings.config_dir, default_url=url, log_problems=False)
+    file = _signals_file(settings)
     hint = "correct it; until then a running plane keeps the last good one, and a new one has no signals"
     found = [Finding(check="signals", level="error", told=str(problem), hint=hint) for problem in file.problems]
     known = len(file.current().definitions)

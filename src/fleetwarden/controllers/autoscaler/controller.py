@@ -20,6 +20,7 @@ from fleetwarden.controllers.autoscaler.missing_replicas import MissingReplicaDe
 from fleetwarden.controllers.autoscaler.proposals import ProposalBuilder, Refusal, ScaleCandidate
 from fleetwarden.controllers.autoscaler.report import AutoscaleEvaluation, AutoscaleVerdict, ServiceEvaluation
 from fleetwarden.controllers.autoscaler.shadow import ShadowRecorder
+from fleetwarden.controllers.autoscaler.shortfalls import ShortfallNotifier
 from fleetwarden.controllers.autoscaler.status import StatusWriter, TickSnapshot
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
@@ -88,6 +89,7 @@ class Autoscaler:
         self._rows = StatusWriter(store)
         self._questions = PendingScaleApprovals(store, writer.patience)
         self.shadowing, self._missing = ShadowRecorder(store), MissingReplicaDetector(store)
+        self._shortfalls = ShortfallNotifier(store)
         self._lock = Lock()
         self._fleet: Fleet | None = None
         self._handovers: Mapping[str, str] = {}
@@ -168,7 +170,9 @@ class Autoscaler:
         self._missing.note(self._table, services, inputs.columns, observation.at, fence)
         self._questions.look(self._table, inputs.columns, verdicts, observation.at, fence)
         movers, results, waiting = self._put(services, observation, inputs, verdicts, fence)
-        return self._keep(self._report(observation, inputs, verdicts, movers, results, waiting, fence), fence)
+        snapshot = TickSnapshot(self._table, inputs, verdicts, results, self._movers.cooling, waiting, observation.at)
+        self._shortfalls.note(snapshot, inputs.columns, services, fence)
+        return self._keep(self._report(snapshot, movers, fence), fence)
 
     def _taken_over(self, fence: LeaseFence) -> None:
         """Discard tracking state if the shards changed, or if another plane has held the lease and consumed samples.
@@ -180,6 +184,7 @@ class Autoscaler:
             self._rows.told = None
             self.shadowing.forget()
             self._missing.forget()
+            self._shortfalls.forget()
         self._shard, self._token = fence.shard, fence.token
 
     def _begin_windows(self, inputs: TickInputs, now: Micros) -> None:
@@ -300,16 +305,9 @@ class Autoscaler:
         return movers, results, waiting
 
     def _report(
-        self,
-        observation: Observation,
-        inputs: TickInputs,
-        verdicts: Verdicts,
-        movers: Mapping[str, ScaleCandidate],
-        puts: Mapping[str, WriteResult],
-        waiting: Collection[str],
-        fence: LeaseFence,
+        self, snapshot: TickSnapshot, movers: Mapping[str, ScaleCandidate], fence: LeaseFence
     ) -> AutoscaleEvaluation:
-        snapshot = TickSnapshot(self._table, inputs, verdicts, puts, self._movers.cooling, waiting, observation.at)
+        verdicts, puts, waiting = snapshot.verdicts, snapshot.puts, snapshot.wanting
         with self._lock:
             self._why = ""
         self._rows.note(snapshot, verdicts, fence)
@@ -320,7 +318,7 @@ class Autoscaler:
         idle = ("prevented", Reason.NO_NEWS.code)
         skipped = sum(number for code, number in reasons.items() if code.startswith("skip_") or code in idle)
         return AutoscaleEvaluation(
-            at=observation.at,
+            at=snapshot.at,
             services=len(self._table),
             evaluated=len(self._table) - skipped - unqueried,
             skipped=skipped,

@@ -16,6 +16,8 @@ rules:                                             # the most specific wins, the
   # - {kind: restart_service, target: "*", tier: auto_notify, rate_limit: {max: 3, window_s: 3600}}
   # Start declared services automatically:
   # - {kind: start_service, target: "*", group: default, tier: auto}
+  # Scale automatically, as often as a cooldown of 15 s allows:
+  # - {kind: scale_service, target: shop, tier: auto, rate_limit: {max: 240, window_s: 3600}}
   # Scale automatically, but only in a maintenance window:
   # - kind: scale_service
   #   target: "shop*"

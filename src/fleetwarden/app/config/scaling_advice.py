@@ -1,0 +1,45 @@
+"""Warnings about valid scaling blocks that do not do what their authors are likely to expect."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec
+from fleetwarden.domain.autoscaling.growth import growth_time_s
+from fleetwarden.domain.autoscaling.parser import NATIVE
+from fleetwarden.domain.fleet import Fleet, Service
+from fleetwarden.domain.signals.builtin import SUBSTRATE_CPU, with_shipped
+from fleetwarden.domain.signals.parser import SignalsDocument
+from fleetwarden.domain.specs.scaling import ScalingBlock
+
+__all__ = ["scaling_advice"]
+
+SLOW_S = 900.0
+
+
+def scaling_advice(fleet: Fleet, signals: SignalsDocument, tick_s: float) -> Iterator[tuple[str, str]]:
+    """Yield each warning with its remedy."""
+    cpu = None if "cpu" in signals.definitions else with_shipped(signals, "").definitions.get("cpu")
+    for service in fleet.services.values():
+        if (block := service.scaling) is None:
+            continue
+        found = list(_of_block(service, block, tick_s)) if block.controller_mode == NATIVE else []
+        if cpu is not None and any(target.signal == "cpu" for target in block.signals):
+            warning = f"cpu is read from the source {cpu.source} (process_cpu_seconds_total), not from the substrate"
+            found.append((warning, f"use signal: {SUBSTRATE_CPU}, or define cpu in signals.yml"))
+        yield from ((f"{service.source}: scaling of {service.name}: {text}", remedy) for text, remedy in found)
+
+
+def _of_block(service: Service, block: ScalingBlock, tick_s: float) -> Iterator[tuple[str, str]]:
+    if (seconds := growth_time_s(block, tick_s)) is not None and seconds > SLOW_S:
+        faster = f"set scale_up_step: {block.max} and cooldown_up_s: 15, without stabilization"
+        if block.behavior is not None:
+            faster = "set cooldown_s: 0, and leave out or relax behavior.scaleUp"
+        yield f"it needs {seconds / 60:,.0f} minutes to grow from {block.min} to {block.max} replicas", faster
+    if block.behavior is not None and block.raw.keys().isdisjoint(("cooldown_s", "cooldown_up_s")):
+        warning = f"behavior keeps the default cooldown of {block.cooldown_up_s:g} s, also before scaling up"
+        yield warning, "set cooldown_s: 0 to scale as an HPA does"
+    spec = service.spec
+    if isinstance(spec, KubernetesSpec) and spec.workload_kind == STATEFUL_SET and spec.quorum is None:
+        warning = "a StatefulSet without kubernetes.quorum is never scaled down"
+        yield warning, "set quorum: 0 if it needs no quorum; otherwise remove the scaling block"

@@ -1,0 +1,54 @@
+"""A lasting shortfall that a service's own limits cause is notified once."""
+
+import pytest
+
+from fleetwarden.domain.fleet import Mode
+from tests.controllers.conftest import Bench
+from tests.controllers.scaling import Scaling, scaled
+from tests.store.conftest import sqlite
+
+__all__ = ["sqlite"]  # the fixture
+SLOW_RATE = {"scaleUp": {"policies": [{"type": "Pods", "value": 1, "periodSeconds": 1800}]}}
+
+
+@pytest.fixture
+def bench(sqlite):
+    made = Bench(sqlite.open(), sqlite.clock)
+    made.substrate.boot("web", 2)
+    return made
+
+
+def after(world, minutes, load):
+    for _ in range(minutes):
+        world.load(load)
+        world.round(60)
+    return [notice for notice in world.bench.notices() if "too few replicas" in notice]
+
+
+@pytest.mark.parametrize(
+    ("fields", "cause"),
+    [
+        ({"max": 3}, "max limits it to 3; raise max"),
+        ({"max": 30, "scale_up_step": 1, "cooldown_s": 900}, "its cooldown limits it to 3"),
+        ({"max": 30, "scale_up_step": 1, "cooldown_s": 0}, "its step limits it to 9"),
+        ({"max": 30, "scale_up_step": None, "scale_down_step": None, "behavior": SLOW_RATE}, "behavior.scaleUp limits"),
+    ],
+)
+def test_each_limit_is_named_once_also_across_a_restart(bench, fields, cause):
+    world = Scaling(bench, scaled(**fields))
+    assert after(world, 4, 300) == []
+    [notice] = after(world, 3, 300)
+    assert f"for 5 minutes: the load needs 30, and {cause}" in notice
+    world.restart()
+    assert after(world, 7, 300) == [notice]
+
+
+def test_a_dip_does_not_end_a_shortfall_but_a_recovery_does(bench):
+    world = Scaling(bench, scaled(max=2))
+    for minutes, load, notices in ((7, 50, 1), (1, 20, 1), (7, 50, 1), (7, 20, 1), (7, 50, 2)):
+        assert len(after(world, minutes, load)) == notices
+
+
+@pytest.mark.parametrize("fields", [{"mode": Mode.OBSERVE}, {"mode": Mode.DRY_RUN}, {"paused": True}, {"max": 9}])
+def test_nothing_is_notified_if_no_limit_of_ours_is_the_cause(bench, fields):
+    assert after(Scaling(bench, scaled(**{"max": 2} | fields)), 7, 50) == []
