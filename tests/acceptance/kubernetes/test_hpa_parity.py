@@ -24,13 +24,13 @@ class Trial:
 
     def __init__(self, kube, plane):
         self.kube, self.plane, self.need, self.start_up = kube, plane, 0, None
-        self.history = {name: [] for name in BOTH}
+        self.history, self.changed_at = {name: [] for name in BOTH}, {name: [] for name in BOTH}
 
     def millicores(self, pod, running):
         starting = (ready_for_s(pod) or 0) < WINDOW_S - 2
         return self.start_up if self.start_up and starting else 5 * self.need / len(running)
 
-    def begin(self, replicas, maximum=6, container=CONTAINER, **pod):
+    def begin(self, replicas, maximum=6, **pod):
         self.need = replicas
         target = {"type": "Utilization", "averageUtilization": 50}
         spec = {
@@ -39,7 +39,7 @@ class Trial:
         }
         spec["behavior"] = {"scaleDown": {"stabilizationWindowSeconds": 20}}
         for name in BOTH:
-            template = workload_spec(name, replicas, container)["template"]
+            template = workload_spec(name, replicas, CONTAINER)["template"]
             template["spec"] |= {key: value(name) for key, value in pod.items()}
             self.kube.create(name, replicas, template=template)
         until(lambda: all(ready_for_s(pod) > WINDOW_S + 1 for name in BOTH for pod in self.kube.pods(name)))
@@ -56,7 +56,12 @@ class Trial:
         for name, seen in self.history.items():
             if [count := self.kube.replicas(name)] != seen[-1:]:
                 seen.append(count)
+                self.changed_at[name].append(time.monotonic())
         return tuple(seen[-1] for seen in self.history.values())
+
+    @property
+    def growth_s(self):
+        return {name: round(times[-1] - times[1], 1) for name, times in self.changed_at.items()}
 
     def reach(self, count):
         self.plane.until(lambda: self.counts() == (count, count))
@@ -77,14 +82,18 @@ def trial(kube, tmp_path):
 
 
 def test_a_surge_is_followed_while_the_new_pods_are_still_starting(trial):
-    gate = [{"name": "gate", "configMap": {"name": "gate"}}]
-    trial.kube.apply("ConfigMap", "gate")
-    trial.begin(2, maximum=16, volumes=lambda _: gate)
-    trial.kube.delete("gate", "ConfigMap")  # new pods cannot start without it
-    trial.need = 14
-    trial.reach(14)
-    trial.observe(20)
-    assert trial.history["web"] == trial.history["twin"] == [2, 6, 12, 14]
+    trial.begin(2, maximum=50)
+    node = trial.kube.pods()[0]["spec"]["nodeName"]
+    trial.kube.kubectl("cordon", node)  # so that they stay pending
+    try:
+        trial.need = 40
+        trial.reach(40)
+        trial.observe(20)
+    finally:
+        trial.kube.kubectl("delete", "deployment", *BOTH)
+        trial.kube.kubectl("uncordon", node)
+    print(f"seconds from the first step to the last: {trial.growth_s}")
+    assert trial.history["web"] == trial.history["twin"] == [2, 6, 12, 24, 40]
 
 
 def test_pods_that_wait_for_a_node_stay_while_the_load_needs_them(trial):

@@ -65,7 +65,9 @@ ONE_A_MINUTE = "{scaleUp: {policies: [{type: Pods, value: 1, periodSeconds: 60}]
     ],
 )
 def test_scaling_advice(shell, folder, entry, keys, warning):
-    (folder / "fleet.yml").write_text(f"version: 1\nservices: [{{name: a, {entry} scaling: {{signal: q, target: 1, {keys}}}}}]")
+    (folder / "fleet.yml").write_text(
+        f"version: 1\nservices: [{{name: a, {entry} scaling: {{signal: q, target: 1, {keys}}}}}]"
+    )
     ran = shell("validate")
     assert ran.code == 0
     assert (warning or "nothing is wrong") in " ".join(ran.out.split())
@@ -73,7 +75,9 @@ def test_scaling_advice(shell, folder, entry, keys, warning):
 
 @pytest.mark.parametrize(("signal", "warned"), [("cpu", True), ("substrate_cpu", False)])
 def test_a_source_that_takes_over_cpu_is_named(shell, folder, signal, warned):
-    (folder / "fleet.yml").write_text(f"version: 1\nservices: [{{name: a, scaling: {{signal: {signal}, target: 50, max: 2}}}}]")
+    (folder / "fleet.yml").write_text(
+        f"version: 1\nservices: [{{name: a, scaling: {{signal: {signal}, target: 50, max: 2}}}}]"
+    )
     assert "nothing is wrong" in shell("validate").out
     (folder / "signals.yml").write_text("sources: {main: {url: 'http://127.0.0.1:9090'}}")
     assert ("cpu is read from the source main" in shell("validate").out) == warned

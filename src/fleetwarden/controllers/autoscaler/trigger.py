@@ -76,8 +76,8 @@ class AutoscaleTrigger:
             self._done = done if self._ticks is not None and self._ticks() else None
             pace = PACE if self._pushed else max(PACE, int(LONG_TICKS_APART * tick_s * SECOND))
             woken = (self._pushed or mark != done) and now - self._woken_at >= pace
-            retry_at = self._retry_at()
-            if retry_at is not None and self._retried < retry_at <= now - int(LONG_TICKS_APART * tick_s * SECOND):
+            retry_at, rested = self._retry_at(), now - self._woken_at >= LONG_TICKS_APART * tick_s * SECOND
+            if retry_at is not None and self._retried < retry_at <= now and rested:
                 woken, self._retried = True, retry_at
             if woken:
                 self._pushed, self._woken_at = False, now
