@@ -43,3 +43,8 @@ def test_one_bad_object_is_named_and_the_others_are_printed(shell: Shell) -> Non
     assert "all.yml:44" in result.err
     result = shell("import", "hpa", "all.yml", "--json")
     assert (result.code, [len(part) for part in json.loads(result.out).values()]) == (2, [1, 1])
+
+
+def test_a_stateful_set_is_reminded_of_its_quorum(shell: Shell) -> None:
+    (shell.folder / "hpa.yml").write_text(SHOP.replace("Deployment", "StatefulSet"), encoding="utf-8")
+    assert "set kubernetes.quorum: 0" in shell("import", "hpa", "hpa.yml").out

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec
 from fleetwarden.domain.autoscaling.growth import growth_time_s
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.fleet import Fleet, Service
+from fleetwarden.domain.registry.substrates import ScalingAdvisor
 from fleetwarden.domain.signals.builtin import SUBSTRATE_CPU, with_shipped
 from fleetwarden.domain.signals.parser import SignalsDocument
 from fleetwarden.domain.specs.scaling import ScalingBlock
@@ -39,7 +39,5 @@ def _of_block(service: Service, block: ScalingBlock, tick_s: float) -> Iterator[
     if block.behavior is not None and block.raw.keys().isdisjoint(("cooldown_s", "cooldown_up_s")):
         warning = f"behavior keeps the default cooldown of {block.cooldown_up_s:g} s, also before scaling up"
         yield warning, "set cooldown_s: 0 to scale as an HPA does"
-    spec = service.spec
-    if isinstance(spec, KubernetesSpec) and spec.workload_kind == STATEFUL_SET and spec.quorum is None:
-        warning = "a StatefulSet without kubernetes.quorum is never scaled down"
-        yield warning, "set quorum: 0 if it needs no quorum; otherwise remove the scaling block"
+    if isinstance(service.spec, ScalingAdvisor):
+        yield from service.spec.scaling_advice()

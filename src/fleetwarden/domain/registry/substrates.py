@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from fleetwarden.domain.fleet import Capabilities, Service, SubstrateSpec
 from fleetwarden.domain.identifiers import host_problem
@@ -11,7 +11,7 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import text
 from fleetwarden.domain.records import Record
 
-__all__ = ["InvalidService", "ParseContext", "SubstrateParser", "read_host"]
+__all__ = ["InvalidService", "ParseContext", "ScalingAdvisor", "SubstrateParser", "read_host"]
 
 
 class ParseContext(Record):
@@ -41,6 +41,14 @@ class SubstrateParser(Protocol):
 
     def validate(self, services: Sequence[Service], /) -> Sequence[InvalidService]:
         """Check this substrate's services, given in file order, against each other."""
+
+
+@runtime_checkable
+class ScalingAdvisor(Protocol):
+    """Optional part of a `SubstrateSpec`."""
+
+    def scaling_advice(self) -> Sequence[tuple[str, str]]:
+        """What will hinder autoscaling this workload: each warning with its remedy."""
 
 
 def read_host(findings: Findings, node: Node | None) -> str:

@@ -55,6 +55,12 @@ class KubernetesSpec(Record):
             "template": "" if observed is None else observed.template,
         }
 
+    def scaling_advice(self) -> list[tuple[str, str]]:
+        if self.workload_kind != STATEFUL_SET or self.quorum is not None:
+            return []
+        warning = "a StatefulSet without kubernetes.quorum is never scaled down"
+        return [(warning, "set quorum: 0 if it needs no quorum; otherwise remove the scaling block")]
+
     def definition(self, version: str) -> str:  # noqa: ARG002 -- pods are defined outside the registry
         return ""
 
