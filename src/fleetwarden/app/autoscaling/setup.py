@@ -116,7 +116,6 @@ class Autoscaling:
             store,
             configuration,
             lambda: self._built.shadowing.seen if self._built else 0,
-            retry_at=lambda: self._built.retry_at if self._built else None,
         )
         self.views = ScalingViews(
             on=settings.fleet_autoscaler,

@@ -39,5 +39,6 @@ def _of_block(service: Service, block: ScalingBlock, tick_s: float) -> Iterator[
     if block.behavior is not None and block.raw.keys().isdisjoint(("cooldown_s", "cooldown_up_s")):
         warning = f"behavior keeps the default cooldown of {block.cooldown_up_s:g} s, also before scaling up"
         yield warning, "set cooldown_s: 0 to scale as an HPA does"
-    if isinstance(service.spec, ScalingAdvisor):
-        yield from service.spec.scaling_advice()
+    spec: object = service.spec
+    if isinstance(spec, ScalingAdvisor):
+        yield from spec.scaling_advice()
