@@ -307,6 +307,7 @@ class FleetIndex:
     def __init__(self, services: Mapping[str, Service]) -> None:
         self.dependants: dict[str, list[str]] = {}  # by dependency
         self.members: dict[str, list[str]] = {}  # by group
+        self.watched = [name for name, service in services.items() if service.watch is not None]
         for name, service in services.items():
             for dependency in service.depends_on:
                 self.dependants.setdefault(dependency, []).append(name)
@@ -342,7 +343,7 @@ class Fleet(Record, dict=True):
         return FleetIndex(self.services)
 
     def overlaid(self, changed: Mapping[str, Service]) -> Fleet:
-        """Replace some services by others with the same group and dependencies. The copy shares the index."""
+        """Replace some services by others with the same group, dependencies and watch. The copy shares the index."""
         fleet = msgspec.structs.replace(self, services={**self.services, **changed})
         vars(fleet)["index"] = self.index
         return fleet

@@ -118,7 +118,7 @@ class DeployWatches:
     def _sample(self, now: Micros) -> None:
         """Read the checked signals of all services, since a deploy may begin at any time."""
         fleet = self._configuration.current().last_good_fleet
-        blocks = [(service, service.watch) for service in fleet.services.values() if service.watch is not None]
+        blocks = [(service, service.watch) for name in fleet.index.watched if (service := fleet.services[name]).watch]
         polls = [block.poll_s for _, block in blocks if block.checks and block.poll_s is not None]
         self._sample_at = now + int(min([self._terms.poll_s, *polls]) * SECOND)
         self._baselines.record(self._values([service for service, _ in blocks], now))
