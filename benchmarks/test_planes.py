@@ -48,6 +48,7 @@ def test_planes(benchmark, figures, tmp_path, postgresql, size, actions, call_s)
             "One plane, per s": one,
             "Two planes": two,
             "Ratio": two / one,
-            "Plane CPU per action, ms (one / two)": f"{one_ms:.0f} / {two_ms:.0f}",
+            "Plane CPU per action, ms (one / two)": f"{one_ms:.1f} / {two_ms:.1f}",
+            "CPU ratio": two_ms / one_ms,
         },
     )

@@ -1,4 +1,4 @@
-"""The system clock and random source.
+"""The system clock, random source and heap.
 
 Only adapters read the time or draw random numbers. Use `monotonic` for durations. `now` may step, and is for display
 and for the store, which supplies the time that rules use.
@@ -6,15 +6,24 @@ and for the store, which supplies the time that rules use.
 
 from __future__ import annotations
 
+import ctypes
 import secrets
+import sys
 import time
 from threading import TIMEOUT_MAX, Event
 
 from fleetwarden.domain.identifiers import Micros
 
-__all__ = ["SystemClock", "SystemIds"]
+__all__ = ["SystemClock", "SystemIds", "trim_heap"]
 
 _FRACTION_BITS = 53  # as many as a float holds exactly
+_MALLOC_TRIM = getattr(ctypes.CDLL(None), "malloc_trim", None) if sys.platform == "linux" else None
+
+
+def trim_heap() -> None:
+    """Return freed memory to the system. glibc otherwise keeps what each thread used during a burst of actions."""
+    if _MALLOC_TRIM is not None:
+        _MALLOC_TRIM(ctypes.c_size_t(0))
 
 
 class SystemClock:

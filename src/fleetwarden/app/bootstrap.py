@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import structlog
 
@@ -17,7 +18,7 @@ from fleetwarden.adapters.files.checkpoints import CheckpointFile
 from fleetwarden.adapters.files.folder import ConfigurationFolder
 from fleetwarden.adapters.notifications.log import JournalNotifier
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
-from fleetwarden.adapters.system import SystemClock, SystemIds
+from fleetwarden.adapters.system import SystemClock, SystemIds, trim_heap
 from fleetwarden.app.actions.administration import Administration
 from fleetwarden.app.actions.approvals import ApprovalOperations
 from fleetwarden.app.actions.proposals import ProposalOperations
@@ -56,7 +57,7 @@ from fleetwarden.controllers.admission.gate import Gate
 from fleetwarden.controllers.approvals import WORK_KIND as APPROVED_ACTION
 from fleetwarden.controllers.approvals import ApprovalService
 from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
-from fleetwarden.controllers.cluster.publisher import published_elsewhere
+from fleetwarden.controllers.cluster.publisher import Publisher, published_elsewhere
 from fleetwarden.controllers.cluster.worker_pool import CADENCE as TOPOLOGY
 from fleetwarden.controllers.cluster.worker_pool import WorkerPoolSizer
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
@@ -98,6 +99,7 @@ from fleetwarden.store.factory import require_capabilities
 __all__ = ["Offline", "Plane", "configuration_of"]
 
 log = structlog.get_logger(__name__)
+RECOVERY_GAP_S = 0.5  # below the executor's interval, so that an idle plane recovers in every pass
 
 
 class Plane:
@@ -131,6 +133,7 @@ class Plane:
         self.notifier: Notifier = notifier or put.notifier or JournalNotifier()
         self.by_hand = self._by_hand = clock is not None
         self._ending = False
+        self._recover_at = 0.0  # monotonic
         self.clock: Clock = clock or SystemClock()
         self.ids: IdSource = ids or SystemIds()
         self.configuration = configuration or configuration_of(settings, self.clock)
@@ -386,9 +389,9 @@ class Plane:
         ]
         if self.neighbours is not None:
             publisher = self.neighbours.publisher(self.sightings, self._on_observation)
-            look_every_s = self.neighbours.interval_s
+            observe = partial(self._observe_host, publisher, self.neighbours.interval_s)
             every.append(
-                Subscription(name=HOST_OBSERVER, interval_s=look_every_s, run=lambda _: publisher.run(), leased=False)
+                Subscription(name=HOST_OBSERVER, interval_s=self.neighbours.interval_s, run=observe, leased=False)
             )
             every += self.neighbours.subscriptions()
         assigned, scaling = (None, None) if self.shards is None else (self.shards.fence, self.shards.autoscaler_fence)
@@ -419,6 +422,14 @@ class Plane:
             return sizer.run() if self.loop.states[EXECUTOR].leader else None
 
         return [Subscription(name=TOPOLOGY, interval_s=1.0, run=run, leased=False, vital=False)]
+
+    def _observe_host(self, publisher: Publisher, interval_s: float, _: LeaseFence | None) -> bool:
+        """Publish this host's services, and observe the others too unless the reconciler does so as often."""
+        state, often = self.loop.states.get(RECONCILER), self.settings.fleet_reconciler_interval <= interval_s
+        reconciling = (
+            state is not None and state.leader and not (state.error or self.configuration.current().fleet.error)
+        )
+        return publisher.run(host_only=often and reconciling)
 
     def _pausing(self) -> bool:
         return self._ending or self.stopping.pausing()
@@ -454,10 +465,17 @@ class Plane:
             self.neighbours.configuration.learn()
 
     def _execute(self, fence: LeaseFence | None) -> int:
-        """Recover unknown outcomes, then start prepared actions."""
+        """Recover unknown outcomes, then start prepared actions.
+
+        Under load each finished action wakes a pass. Recovery reads every plane's running actions, so it is throttled.
+        """
         assert fence is not None
         self.executor.only_stops = self.neighbours is not None and self.stopping.pausing()
-        return self.recovery.run(fence) + self.executor.run_prepared(fence)
+        settled, now = 0, self.clock.monotonic()
+        if self._by_hand or now >= self._recover_at:
+            settled = self.recovery.run(fence)
+            self._recover_at = now + RECOVERY_GAP_S
+        return settled + self.executor.run_prepared(fence)
 
     def _reread(self, _: LeaseFence | None) -> bool:
         self.autoscaling.sources.file.refresh()
@@ -473,9 +491,10 @@ class Plane:
         return changed
 
     def _supervise(self, _: LeaseFence | None) -> list[str]:
-        """Record configuration health, sample trends and run the watchdog, even with the reconciler off."""
+        """Record configuration health, sample trends, trim the heap and run the watchdog, in every mode."""
         self.supervision.configured(self.store.read(lambda tx: tx.now()), self.configuration.current())
         self.trends.sample()
+        trim_heap()
         return self.loop.watch_over()
 
     def _dispatch(self, job: Callable[[], None]) -> None:

@@ -319,3 +319,14 @@ def test_an_alert_reaches_the_owner_of_its_shard_by_name(planes):
 def test_shards_that_could_have_no_effect_are_refused(planes, settings, message):
     with pytest.raises(Misconfigured, match=message):
         planes.add("a", **settings)
+
+
+@pytest.mark.parametrize(("interval_s", "observed"), [("10", False), ("60", True)])
+def test_the_host_observer_leaves_the_fleet_to_a_reconciler_that_runs_as_often(planes, interval_s, observed):
+    plane = planes.add("a", FLEET_SHARDS="1", FLEET_RECONCILER_INTERVAL=interval_s)
+    planes.tick("fleet_reconciler")
+    before = plane.sightings.last_of("s0").observed_at
+    planes.clock.advance(10)
+    planes.tick("host_observer")
+    assert (plane.sightings.last_of("s0").observed_at > before) is observed
+    assert plane.store.read(lambda tx: tx.hosts.all())[0].looked_at > before

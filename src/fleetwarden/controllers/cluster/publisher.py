@@ -40,7 +40,7 @@ def published_elsewhere(host: str) -> Callable[[Tx, Sequence[Service]], Mapping[
 class Publisher:
     """Observes the fleet and publishes this host's services. `looked` receives each observation, for health.
 
-    Within `fleet_every_s` of observing the whole fleet, a pass observes only this host's services.
+    Within `fleet_every_s` of observing the whole fleet, or with `host_only`, a pass observes only this host's services.
     """
 
     def __init__(
@@ -67,17 +67,17 @@ class Publisher:
         self._fleet_every_s = fleet_every_s
         self._fleet_at = -math.inf
 
-    def run(self) -> bool:
+    def run(self, *, host_only: bool = False) -> bool:
         """Observe and publish. Return whether anything but timestamps changed. Raises StoreUnavailable."""
         self._configuration.learn()
         configuration = self._configuration.current()
         services = list(configuration.last_good_fleet.services.values())
         now = self._monotonic()
-        if now - self._fleet_at >= self._fleet_every_s:
+        if not host_only and now - self._fleet_at >= self._fleet_every_s:
             observation = self._observations.look(services)
             self._looked(services, observation)
             self._fleet_at = now
-        elif services := [service for service in services if service.host == self._host]:
+        elif (services := [service for service in services if service.host == self._host]) or host_only:
             observation = self._observations.look(services)
         else:
             return False
