@@ -156,7 +156,7 @@ class ObservedSlots:
     def __init__(self, slots: SlotFiles, steps: Steps) -> None:
         self._slots = slots
         self._steps = steps
-        self.folder = slots.folder
+        self.folder, self.cache = slots.folder, slots.cache
 
     def services(self) -> tuple[str, ...]:
         return self._slots.services()
