@@ -15,6 +15,7 @@ from pydantic.fields import FieldInfo
 
 from fleetwarden.app.settings import Settings
 from fleetwarden.cli.application import app
+from fleetwarden.domain.blocks import CAUSES
 from fleetwarden.web.application import API
 from fleetwarden.web.routes import events, external
 
@@ -107,9 +108,24 @@ def routes() -> Iterator[str]:
         yield _row(f"`{' '.join(sorted(route.methods or ()))} {route.path}`", role.removesuffix("."), description)
 
 
+def causes() -> Iterator[str]:
+    """One table row per cause of a block."""
+    yield "\n| Cause | A decided request | Ends when | Command |\n|---|---|---|---|"
+    names = {"service": "SERVICE", "kind": "KIND", "ref": "REF", "until": "UNTIL"}
+    outcomes = {"WAIT": "waits", "RETRY": "is made again", "REJECT": "is refused", "SUPERSEDE": "is withdrawn"}
+    for cause, info in CAUSES.items():
+        command = "fleetwarden freeze off …" if info.command == "{ref}" else info.command.format(**names)
+        yield _row(f"`{cause}`", outcomes[info.disposition.name], info.condition.format(**names), f"`{command}`")
+
+
 def pages() -> Iterator[tuple[Path, str]]:
     """Each generated page and its up-to-date text."""
-    for name, lines in (("cli.md", commands()), ("http.md", routes()), ("settings.md", settings())):
+    for name, lines in (
+        ("cli.md", commands()),
+        ("http.md", routes()),
+        ("settings.md", settings()),
+        ("blocks.md", causes()),
+    ):
         path = REFERENCE / name
         introduction, _ = path.read_text(encoding="utf-8").split(MARKER)
         yield path, introduction + MARKER + "\n".join(lines) + "\n"

@@ -134,7 +134,7 @@ def test_a_freeze_file_that_appears_after_the_fence_still_stops_the_call(bench: 
 
         def freeze_file(self) -> str:
             self.looks += 1
-            return "FREEZE" if self.looks > 2 else ""
+            return "FREEZE" if self.looks > 3 else ""
 
     files = Late(bench.files.current())
     bench.files = files

@@ -14,11 +14,13 @@ from unittest.mock import patch
 import msgspec
 
 from fleetwarden.controllers import approvals
-from fleetwarden.controllers.admission import gate
-from fleetwarden.controllers.execution import executor, preflight, recovery, settlement
+from fleetwarden.controllers.admission import gate, preconditions
+from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
+from fleetwarden.controllers.admission.preconditions import Stage
+from fleetwarden.controllers.execution import executor, recovery, settlement
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.reconciler import backoff
-from fleetwarden.domain.actions import ActionRequest, LeaseFence, OutboxRecord, Outcome, Tier, Verdict
+from fleetwarden.domain.actions import LeaseFence, OutboxRecord, Outcome, Tier, Verdict
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy.budgets import Use
@@ -41,6 +43,9 @@ if TYPE_CHECKING:
 __all__ = ["FAULTS", "Planted", "Through"]
 
 FAR = 1 << 60
+COMMIT_1 = Stage.START | Stage.START_INTENT
+EVERY_STAGE = ~Stage(0)
+ALLOWED = Ruling(verdict=Verdict.ALLOW, code="ok", reason="", rule="", rule_source="", policy_digest="")
 ALONE = {"alerts": False, "event_age_s": 900, "storm_least": 3, "outsiders": False, **NO_WEATHER}
 
 
@@ -84,6 +89,24 @@ class Planted:
         one.start()
         self._patches.append(one)
 
+    def change_check(self, check: Any, stages: Stage, new: Any = None) -> None:
+        """Skip a precondition in these stages, or run `new` in its place."""
+        changed = {
+            stage: tuple((new or ignore) if each is check and stage & stages else each for each in checks)
+            for stage, checks in preconditions._BY_STAGE.items()
+        }
+        assert changed != preconditions._BY_STAGE, f"{check.__name__} does not run in {stages}"
+        self.replace(preconditions, "_BY_STAGE", changed)
+
+    def policy_by(self, stages: Stage, evaluate: Callable[[PolicyContext, preconditions.Subject], Ruling]) -> None:
+        """Take the ruling of these stages from `evaluate`."""
+
+        def check(context: PolicyContext, subject: preconditions.Subject) -> Any:
+            subject.ruling = evaluate(context, subject)
+            return subject.ruling.block
+
+        self.change_check(preconditions.policy_allows, stages, check)
+
 
 class Remote(Planted):
     """Puts every service on the remote substrate, whose calls may arrive late and, if not final, twice."""
@@ -117,8 +140,7 @@ class NoPolicyAtCommit1(Planted):
     name = "policy is not asked again at commit 1"
 
     def into(self, history: History) -> None:
-        allowed = Ruling(verdict=Verdict.ALLOW, code="ok", reason="", rule="", rule_source="", policy_digest="")
-        self.replace(preflight, "_policy_again", lambda *_: allowed)
+        self.policy_by(Stage.START, lambda *_: ALLOWED)
 
 
 class PolicyOutsideCommit1(Planted):
@@ -127,7 +149,7 @@ class PolicyOutsideCommit1(Planted):
     def into(self, history: History) -> None:
         self.told: dict[str, Any] = {}
         self.history = history
-        self.replace(preflight, "evaluate_policy", lambda tx, c, f, request, **_: self.told[request.key])
+        self.policy_by(Stage.START, lambda _, subject: self.told[subject.request.key])
 
     def into_plane(self, plane: SimPlane) -> None:
         carry_out = plane.executor.execute
@@ -137,11 +159,8 @@ class PolicyOutsideCommit1(Planted):
 
             def ask(tx: Tx) -> Any:
                 approval = None if record.approval_seq is None else tx.approvals.get(record.approval_seq)
-                waives = frozenset(approval.waives if approval else ())
-                return gate.evaluate_policy(
-                    tx, files.current(), files.freeze_file(), record.request, waives=waives,
-                    exclude_decision=record.decision_seq,
-                )  # fmt: skip
+                context = PolicyInputs(files).open(tx, [record.request.target])
+                return context.evaluate(record.request, approval=approval, exclude=record.decision_seq)
 
             self.told[record.key] = plane.store.read(ask)
             return carry_out(record, *more)
@@ -153,11 +172,12 @@ class NoFreezeAtCommit1(Planted):
     name = "freezes are not read at commit 1"
 
     def into(self, history: History) -> None:
-        def blind(tx: Tx, configuration: Any, _: str, request: ActionRequest, **more: Any) -> Any:
-            unfrozen = Through(tx, freezes=Through(tx.freezes, active=tuple))
-            return gate.evaluate_policy(unfrozen, configuration, "", request, **{**more, "standing": None})
+        def blind(context: PolicyContext, subject: preconditions.Subject) -> Ruling:
+            unfrozen: Any = Through(context.tx, freezes=Through(context.tx.freezes, active=tuple))
+            context = PolicyContext(unfrozen, context.configuration, "", context.ahead)
+            return context.evaluate(subject.request, approval=subject.approval, exclude=subject.decision_seq)
 
-        self.replace(preflight, "evaluate_policy", blind)
+        self.policy_by(COMMIT_1, blind)
 
 
 class FilesOutsideTransactions(Planted):
@@ -229,15 +249,14 @@ class NotNeededAnyMore(Planted):
     bias: ClassVar[Mapping[str, Any]] = {"tier": Tier.AUTO, "world": 0.25, "stall": 0.01, "rough_steps": 400}
 
     def into(self, history: History) -> None:
-        self.replace(preflight, "still_needed", ignore)
+        self.change_check(preconditions.action_needed, Stage.START)
 
 
 class NoFreshObservation(Planted):
     name = "commit 1 goes by the last look, and nobody compares its age (two fences)"
 
     def into(self, history: History) -> None:
-        self.replace(preflight, "stale_reason", ignore)
-        self.replace(gate, "stale_reason", ignore)
+        self.change_check(preconditions.evidence_fresh, Stage.ADMIT | COMMIT_1)
         self.replace(ObservationCollector, "look_at", lambda self, service: self.last().get(service.name))
 
 
@@ -246,8 +265,7 @@ class NoHoldUntilHorizon(Remote):
     bias: ClassVar[Mapping[str, Any]] = {"tier": Tier.AUTO}
 
     def into(self, history: History) -> None:
-        self.replace(gate, "held_until", ignore)
-        self.replace(preflight, "held_until", ignore)
+        self.change_check(preconditions.last_call_settled, EVERY_STAGE)
 
 
 class NoBackoff(Planted):
@@ -271,8 +289,8 @@ class TwoOpenRecords(Planted):
 
     def into(self, history: History) -> None:
         history.engine._connection.execute("DROP INDEX outbox_open_target")
-        self.replace(gate, "busy_reason", ignore)
-        self.replace(approvals, "busy_reason", ignore)
+        self.change_check(preconditions.target_idle, Stage.ADMIT | Stage.GRANT)
+        self.change_check(preconditions.last_call_settled, Stage.ADMIT | Stage.GRANT)
 
 
 # -------------------------------------------------------------------------------------------------- the call
@@ -499,7 +517,7 @@ class RejectedRuns(Planted):
 
     def into(self, history: History) -> None:
         self.replace(approvals, "_drop_prepared", ignore)
-        self.replace(preflight, "_never", lambda record, approval, service, plan: plan.refusal)
+        self.change_check(preconditions.approval_granted, COMMIT_1)
         self.replace(StoredOutbox, "_refuse_unless_granted", ignore)
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import msgspec
 
+from fleetwarden.controllers.admission.budget_cache import BudgetCache
 from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.gate import Gate
 from fleetwarden.controllers.events.matching import EventMatcher
@@ -246,17 +247,17 @@ class BudgetWithoutPlaybooks(OnAlerts):
 
     def into(self, history: History) -> None:
         def others(uses: Callable[..., Any]) -> Callable[..., Any]:
-            def counted(standing: PolicyContext, *given: Any, **more: Any) -> Any:
-                tx = standing._tx
+            def counted(budgets: BudgetCache, *given: Any, **more: Any) -> Any:
+                tx = budgets._tx
                 theirs = Through(
                     tx, decisions=Through(tx.decisions, uses=_without(tx, "uses"), targets=_without(tx, "targets"))
                 )
-                return uses(PolicyContext(theirs, ""), *given, **more)
+                return uses(BudgetCache(theirs, ()), *given, **more)
 
             return counted
 
         for method in ("uses", "targets"):
-            self.replace(PolicyContext, method, others(getattr(PolicyContext, method)))
+            self.replace(BudgetCache, method, others(getattr(BudgetCache, method)))
 
 
 def _without(tx: Tx, method: str) -> Callable[..., Any]:

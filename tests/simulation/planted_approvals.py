@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import msgspec
 
-from fleetwarden.controllers import approvals
-from fleetwarden.controllers.admission import gate
+from fleetwarden.controllers.admission import context, gate
 from fleetwarden.controllers.approvals import ApprovalService
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, LeaseFence, Needed, Tier, Vote
@@ -79,7 +78,7 @@ class SelfApprovalCounts(OnVotes):
             options = msgspec.structs.replace(asked.policy.options, allow_self_approval=True)
             return msgspec.structs.replace(asked, policy=dataclasses.replace(asked.policy, options=options))
 
-        self.replace(approvals, "effective_configuration", lenient)
+        self.replace(context, "effective_configuration", lenient)
 
 
 class AnyTeamCounts(OnVotes):

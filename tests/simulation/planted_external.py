@@ -8,19 +8,19 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import msgspec
 import sqlalchemy as sa
 
+from fleetwarden.controllers.admission.preconditions import Stage as CheckStage
 from fleetwarden.controllers.execution.settlement import end_record
 from fleetwarden.controllers.external import claims
 from fleetwarden.controllers.external.claims import ClaimService, ExternalAction
-from fleetwarden.domain.actions import LeaseFence, OutboxRecord, Tier, Verdict
+from fleetwarden.domain.actions import LeaseFence, OutboxRecord, Tier
 from fleetwarden.domain.errors import Conflict
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import ExternalLimits, ExternalState, Stage, stage_of
 from fleetwarden.ports.stores import Tx
 from fleetwarden.store import schema
 from fleetwarden.store.repositories.actions.outbox import StoredOutbox
 from fleetwarden.store.sql.statements import Statement, param
-from tests.simulation.planted import Planted, ignore
+from tests.simulation.planted import ALLOWED, Planted, ignore
 
 if TYPE_CHECKING:
     from tests.simulation.history import History
@@ -59,8 +59,8 @@ class ClaimedTwice(OnExternalSystems):
     def into(self, history: History) -> None:
         take_up = ClaimService.take_up
 
-        def again(self: ClaimService, tx: Tx, action: ExternalAction, **how: Any) -> Any:
-            return action.record or take_up(self, tx, action, **how)
+        def again(self: ClaimService, context: Any, action: ExternalAction, **how: Any) -> Any:
+            return action.record or take_up(self, context, action, **how)
 
         self.replace(ClaimService, "take_up", again)
 
@@ -71,10 +71,10 @@ class UnknownIsHandedOut(OnExternalSystems):
     def into(self, history: History) -> None:
         take_up = ClaimService.take_up
 
-        def anew(self: ClaimService, tx: Tx, action: ExternalAction, **how: Any) -> Any:
+        def anew(self: ClaimService, context: Any, action: ExternalAction, **how: Any) -> Any:
             if action.record is not None and action.record.state is OutboxState.RECOVERY_PENDING:
                 return action.record
-            return take_up(self, tx, action, **how)
+            return take_up(self, context, action, **how)
 
         self.replace(ClaimService, "take_up", anew)
 
@@ -84,8 +84,7 @@ class NoPolicyAtTheClaim(OnExternalSystems):
     bias: ClassVar[Mapping[str, Any]] = {**OnExternalSystems.bias, "people": 0.1, "people_share": 0.3}
 
     def into(self, history: History) -> None:
-        allowed = Ruling(verdict=Verdict.ALLOW, code="ok", reason="", rule="", rule_source="", policy_digest="")
-        self.replace(ClaimService, "_ruling", lambda *_: allowed)
+        self.policy_by(CheckStage.CLAIM, lambda *_: ALLOWED)
 
 
 class ExpiredIsClaimed(OnExternalSystems):

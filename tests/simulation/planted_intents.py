@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import msgspec
 
 from fleetwarden.controllers import approvals
-from fleetwarden.controllers.admission import evaluation, gate, intent_validation
+from fleetwarden.controllers.admission import context, gate, preconditions
+from fleetwarden.controllers.admission.preconditions import Stage
 from fleetwarden.controllers.autoscaler import controller, inputs, intent_batch, intent_writer, proposals
 from fleetwarden.controllers.execution import preflight
 from fleetwarden.controllers.execution.executor import Executor
@@ -137,7 +138,7 @@ class PutOverWhatRuns(OnLoad):
 
     def weaken(self, history: History) -> None:
         self.replace(proposals, "cooldown", over)
-        self.replace(intent_batch.IntentBatch, "_busy", ignore)
+        self.change_check(preconditions.intent_replaceable, Stage.PROPOSE)
         self.replace(StoredIntents, "_refuse_if_under_way", ignore)
 
 
@@ -245,7 +246,7 @@ class NoCooldownAtCommit1(OnLoad):
 
     def weaken(self, history: History) -> None:
         self.history = history
-        self.replace(intent_validation, "cooldown", over)
+        self.change_check(preconditions.cooldown_over, Stage.DISPATCH | Stage.START_INTENT)
 
     def before(self, name: str, store: SimStore) -> None:
         """Set the count manually between the two steps."""
@@ -261,7 +262,7 @@ class NoCooldown(OnLoad):
     name = "nobody asks for the cooldown (three places)"
 
     def weaken(self, history: History) -> None:
-        for owner in (proposals, intent_batch, intent_validation):
+        for owner in (proposals, preconditions):
             self.replace(owner, "cooldown", over)
 
 
@@ -276,7 +277,7 @@ class NoBoundsAtCommit1(OnLoad):
     bias: ClassVar[Mapping[str, Any]] = {**OnLoad.bias, "rough_steps": 400}
 
     def weaken(self, history: History) -> None:
-        self.replace(intent_validation, "unit_refusal", ignore)
+        self.replace(preconditions, "unit_refusal", ignore)
 
 
 class PausedIsScaled(OnLoad):
@@ -292,7 +293,7 @@ class PausedIsScaled(OnLoad):
             return needed(request, msgspec.structs.replace(service, scaling=block), observed)
 
         self.replace(planner, "_scale_still_needed", heedless)
-        self.replace(intent_validation, "closed", ignore)
+        self.replace(preconditions, "closed", ignore)
 
     def before(self, name: str, store: SimStore) -> None:
         """Pause the service just before its intent is executed."""
@@ -317,7 +318,7 @@ class StaleGrant(Unanswered):
 
     def weaken(self, history: History) -> None:
         self.history = history
-        for owner in (approvals, intent_validation):
+        for owner in (approvals, preconditions):
             self.replace(owner, "evidence_gone", ignore)
 
     def before(self, name: str, store: SimStore) -> None:
@@ -373,7 +374,7 @@ class RefusedStaysAccepted(OnLoad):
 
     def weaken(self, history: History) -> None:
         for owner in (intent_dispatch, preflight):
-            self.replace(owner, "end_intent", ignore)
+            self.replace(owner, "end_blocked", ignore)
         self.replace(intent_writer, "_end_if_old", lambda *_: 0)
 
 
@@ -496,7 +497,7 @@ class ExternalIsStopped(OnLoad):
     bias: ClassVar[Mapping[str, Any]] = {**OnLoad.bias, "people": 0.1, "people_share": 0.5}
 
     def weaken(self, history: History) -> None:
-        for owner in (planner, evaluation):
+        for owner in (planner, context):
             self.replace(owner, "not_ours", ignore)
 
 
@@ -506,7 +507,7 @@ class ExternalIsScaled(OnLoad):
 
     def weaken(self, history: History) -> None:
         self.replace(proposals, "NATIVE", "external_hpa")
-        self.replace(evaluation, "not_ours", ignore)
+        self.replace(context, "not_ours", ignore)
         self.replace(intent_batch, "unit_refusal", ignore)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from fleetwarden.controllers.admission import drift
+from fleetwarden.controllers.admission import context, drift
 from fleetwarden.controllers.execution import executor, settlement
 from fleetwarden.controllers.reconciler import controller
 from tests.simulation.planted import Planted, ignore
@@ -26,7 +26,7 @@ class OverridesIgnored(Planted):
     name = "overrides and held changes count for nothing"
 
     def into(self, history: History) -> None:
-        for owner in (executor, controller):
+        for owner in (executor, controller, context):
             self.replace(owner, "effective_configuration", only_files)
 
 
@@ -35,7 +35,7 @@ class OwnChangeIsDrift(Planted):
 
     def into(self, history: History) -> None:
         self.replace(settlement, "record_baseline", ignore)
-        self.replace(drift, "held_until", ignore)
+        self.replace(drift, "may_still_land", ignore)
 
 
 OVERRIDES: Sequence[Callable[[], Planted]] = (OverridesIgnored, OwnChangeIsDrift)

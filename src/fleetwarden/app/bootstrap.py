@@ -577,7 +577,7 @@ class Plane:
         self.trends = Trends(self.clock, self.configuration, self.fleet, self.autoscaling.standing)
         self.versions = VersionViews(self.store, self.configuration, self.fleet)
         self.logs = ReplicaLogs(self.configuration, self._capturing, self.neighbours)
-        self.explaining = Explainer(self.store, self.configuration, self.fleet, self.restraint)
+        self.explaining = Explainer(self.store, self.configuration, self.fleet, self.reconciler)
         self.stopping = FleetShutdown(
             self.clock,
             self.ids,

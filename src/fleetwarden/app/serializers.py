@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from typing import TypeAlias, cast
 
-from fleetwarden.app.responses import core
+from fleetwarden.app.responses import core, fields
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, OutboxRecord, Vote
+from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.fleet import ObservedInstance
 from fleetwarden.domain.health import FleetHealthEvidence
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, show_id
@@ -19,6 +20,7 @@ from fleetwarden.ports.stores import Freeze, JournalEntry, StoredOverride, Store
 __all__ = [
     "Item",
     "approval",
+    "block",
     "capture_view",
     "decision",
     "execution",
@@ -189,6 +191,19 @@ def freeze(row: Freeze) -> core.Freeze:
         "until": rfc3339(row.until),
         "lifted_at": rfc3339(row.lifted_at),
         "lifted_by": row.lifted_by or None,
+    }
+
+
+def block(found: Block | None) -> fields.Block | None:
+    if found is None:
+        return None
+    return {
+        "cause": found.cause,
+        "reason": found.reason,
+        "kind": found.kind or None,
+        "until": rfc3339(found.until),
+        "remedy": found.remedy,
+        "command": found.command,
     }
 
 

@@ -14,9 +14,13 @@ from typing import TypeAlias
 import msgspec
 import structlog
 
-from fleetwarden.controllers.admission.context import PolicyContext
-from fleetwarden.controllers.admission.evaluation import evaluate_policy
-from fleetwarden.controllers.admission.gate import Gate, busy_reason, request_approval, stale_reason, withdraw
+from fleetwarden.controllers.admission.context import Lock, PolicyInputs
+from fleetwarden.controllers.admission.gate import Gate, request_approval, withdraw
+from fleetwarden.controllers.admission.preconditions import (
+    Stage,
+    Subject,
+    first_block,
+)
 from fleetwarden.controllers.execution.preflight import end_approval
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.runtime.wakeups import Wakeups
@@ -26,24 +30,24 @@ from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.controllers.state.intents import approval_ended, approval_granted, belongs_to_intent
 from fleetwarden.controllers.state.watch_start import requeue_rollback
 from fleetwarden.domain.actions import (
+    ACTUATED_KINDS,
     PROPOSALS,
     ActionApproval,
     ActionRequest,
-    Evidence,
     Kind,
     LeaseFence,
     Source,
     Verdict,
     Vote,
 )
-from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity, closed
+from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity
 from fleetwarden.domain.errors import Conflict, Refused
-from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import DesiredState, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, IntentState
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import executed_externally
-from fleetwarden.domain.reconciliation.planner import facts, still_needed, undecidable
+from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import DecisionDraft, Store, Tx, WorkDraft, WorkItem
@@ -105,19 +109,19 @@ class ApprovalService:
         """
         approval = self._store.read(lambda tx: tx.approvals.get(seq))
         seen = self._observe(approval.request)
-        freeze_file = self._configuration.freeze_file()
+        inputs = PolicyInputs(self._configuration)
 
         def run(tx: Tx) -> tuple[VoteResult, ActionApproval, str]:
-            tx.lock_admission(exclusive=True)
-            configuration = effective_configuration(tx, self._configuration.current())
-            now = self._answerable(tx, seq, by)
-            if now.request.requested_by == by and not configuration.policy.options.allow_self_approval:
+            context = inputs.open(tx, [approval.request.target], lock=Lock.EXCLUSIVE)
+            configuration = context.configuration
+            current = self._answerable(tx, seq, by)
+            if current.request.requested_by == by and not configuration.policy.options.allow_self_approval:
                 raise Refused(
-                    f"{by} requested {now.id} and cannot approve it",
+                    f"{by} requested {current.id} and cannot approve it",
                     code="self_approval",
                     hint="ask another approver, or set options.allow_self_approval in the policy",
                 )
-            self._still_wanted(tx, now)
+            self._still_wanted(tx, current)
             voted = tx.approvals.vote(seq, Vote(by=by, decision="approved", reason=reason, at=tx.now(), teams=teams))
             in_favour = sum(vote.decision == "approved" for vote in voted.votes)
             self._note(tx, voted, by, "granted", reason)
@@ -128,11 +132,13 @@ class ApprovalService:
                     (f"{in_favour} of {voted.needed.count} required approvers have granted {voted.id}"),
                 )
             granted = tx.approvals.move(seq, came_from=ApprovalState.PENDING, to=ApprovalState.GRANTED)
-            ruling = evaluate_policy(tx, configuration, freeze_file, granted.request, waives=frozenset(granted.waives))
-            if (void_reason := _void_reason(granted, ruling, seen, configuration)) is not None:
-                approval_ended(tx, granted, void_reason)
-                end_approval(tx, granted, ApprovalState.VOIDED, f"not executed: {void_reason}")
-                return VoteResult.VOIDED, tx.approvals.get(seq), void_reason
+            subject = _subject(granted, seen)
+            block, ruling = first_block(context, subject, Stage.REVIEW), subject.ruling
+            if block is not None and block.final:
+                approval_ended(tx, granted, block.reason)
+                end_approval(tx, granted, ApprovalState.VOIDED, f"not executed: {block.reason}")
+                return VoteResult.VOIDED, tx.approvals.get(seq), block.reason
+            assert ruling is not None
             tx.after_commit(self._wakes.reconciler(granted.request.target))
             next_ = "may be claimed" if executed_externally(granted.request) else "will be executed on the next pass"
             if ruling.verdict is Verdict.QUEUE_APPROVAL:
@@ -166,19 +172,19 @@ class ApprovalService:
 
         def run(tx: Tx) -> ActionApproval:
             tx.lock_admission(exclusive=True)
-            now = tx.approvals.get(seq)
-            if now.status is ApprovalState.PENDING:
-                now = self._answerable(tx, seq, by)
+            current = tx.approvals.get(seq)
+            if current.status is ApprovalState.PENDING:
+                current = self._answerable(tx, seq, by)
                 tx.approvals.vote(seq, Vote(by=by, decision="denied", reason=reason, at=tx.now(), teams=teams))
-            elif now.status is not ApprovalState.GRANTED or _begun(tx, now):
+            elif current.status is not ApprovalState.GRANTED or _begun(tx, current):
                 raise Conflict(
-                    f"{now.id} is {_describe_status(now)}: it can no longer be rejected", code="already_decided"
+                    f"{current.id} is {_describe_status(current)}: it can no longer be rejected", code="already_decided"
                 )
-            self._note(tx, now, by, "rejected", reason)
-            _drop_prepared(tx, now, f"{now.id} was rejected by {by}")
+            self._note(tx, current, by, "rejected", reason)
+            _drop_prepared(tx, current, f"{current.id} was rejected by {by}")
             note = f"rejected by {by}" + (f": {reason}" if reason else "")
-            approval_ended(tx, now, f"{now.id} was {note}")
-            return tx.approvals.move(seq, came_from=now.status, to=ApprovalState.REJECTED, note=note)
+            approval_ended(tx, current, f"{current.id} was {note}")
+            return tx.approvals.move(seq, came_from=current.status, to=ApprovalState.REJECTED, note=note)
 
         return self._store.transact("reject", run)
 
@@ -198,26 +204,26 @@ class ApprovalService:
         def run(tx: Tx) -> int:
             if fence is not None:
                 tx.leases.check(fence)
-            now = tx.approvals.get(seq)
-            if now.status not in (ApprovalState.PENDING, ApprovalState.GRANTED) or now.expires_at > tx.now():
+            current = tx.approvals.get(seq)
+            if current.status not in (ApprovalState.PENDING, ApprovalState.GRANTED) or current.expires_at > tx.now():
                 return 0
-            if _begun(tx, now):
+            if _begun(tx, current):
                 return 0
-            _drop_prepared(tx, now, f"{now.id} expired")
+            _drop_prepared(tx, current, f"{current.id} expired")
             note = (
                 "not approved or rejected in time"
-                if now.status is ApprovalState.PENDING
+                if current.status is ApprovalState.PENDING
                 else "granted, but not started in time"
             )
-            approval_ended(tx, now, f"{now.id} expired: {note}")
-            tx.approvals.move(seq, came_from=now.status, to=ApprovalState.EXPIRED, note=note)
+            approval_ended(tx, current, f"{current.id} expired: {note}")
+            tx.approvals.move(seq, came_from=current.status, to=ApprovalState.EXPIRED, note=note)
             tx.journal.write(
                 topic="notice",
                 actor="gate",
-                subject=now.request.target,
+                subject=current.request.target,
                 severity="warning",
-                summary=f"approval {now.id} ({now.request.kind} {now.request.target}) expired: {note}",
-                detail={"approval": now.id},
+                summary=f"approval {current.id} ({current.request.kind} {current.request.target}) expired: {note}",
+                detail={"approval": current.id},
             )
             return 1
 
@@ -231,21 +237,31 @@ class ApprovalService:
         only: Container[str] | None = None,
     ) -> None:
         """Decide pending approvals again, and withdraw those that policy or the fleet has made obsolete."""
-        freeze_file, covered = configuration.freeze_file, covered_by(fence) if only is None else only.__contains__
+        inputs, fleet = PolicyInputs(self._configuration), configuration.fleet
+        covered = covered_by(fence) if only is None else only.__contains__
 
         def obsolete(tx: Tx) -> list[tuple[ActionApproval, str, bool]]:
-            context, found = PolicyContext(tx, freeze_file), []
-            for approval in tx.approvals.in_state(ApprovalState.PENDING):
+            pending = [
+                approval
+                for approval in tx.approvals.in_state(ApprovalState.PENDING)
+                if approval.request.kind in ACTUATED_KINDS
+                and approval.created_at <= observation.at
+                and approval.request.target not in fleet.rejected  # an invalid entry may be corrected
+                and covered(approval.request.target)
+            ]
+            if not pending:
+                return []
+            context, found = inputs.open(tx, [approval.request.target for approval in pending]), []
+            for approval in pending:
                 request = approval.request
-                if request.kind in PROPOSALS or executed_externally(request) or approval.created_at > observation.at:
-                    continue
-                if not covered(request.target):
-                    continue
-                ruling = evaluate_policy(tx, configuration, freeze_file, request, standing=context)
-                if ruling.allows and request.source in (Source.AUTOSCALER, Source.DEPLOY_WATCH):
+                service = fleet.services.get(request.target)
+                subject = _subject(approval, (service, _conclusive(request, service, observation.of(request.target))))
+                subject.approval = None  # nothing is waived yet
+                block = first_block(context, subject, Stage.REVIEW)
+                if block is None and request.source in (Source.AUTOSCALER, Source.DEPLOY_WATCH):
                     found.append((approval, "policy now allows it without approval", True))
-                elif (reason := _obsolete(approval, ruling, observation, configuration)) is not None:
-                    found.append((approval, reason, False))
+                elif block is not None and block.final:
+                    found.append((approval, block.reason, False))
             return found
 
         def run(tx: Tx) -> None:
@@ -302,14 +318,14 @@ class ApprovalService:
 
     def _accept_intent(self, tx: Tx, seq: int) -> int:
         """Accept a granted scale intent. The reconciler executes it, so it needs no work item."""
-        now = tx.approvals.get(seq)
-        if now.status is not ApprovalState.GRANTED:
+        current = tx.approvals.get(seq)
+        if current.status is not ApprovalState.GRANTED:
             return 0
         row = tx.intents.by_approval(seq)
         if row is not None and row.state in (IntentState.INTENT_ACCEPTED, IntentState.RECOVERY_PENDING):
             return 0
-        if approval_granted(tx, now) is None:
-            end_approval(tx, now, ApprovalState.VOIDED, "not executed: the recommended count has changed")
+        if approval_granted(tx, current) is None:
+            end_approval(tx, current, ApprovalState.VOIDED, "not executed: the recommended count has changed")
             return 0
         return 1
 
@@ -320,40 +336,36 @@ class ApprovalService:
         if approval.status is not ApprovalState.GRANTED:
             return Step.done(f"{approval.id} is {_describe_status(approval)}")
         seen = self._observe(approval.request)
-        freeze_file = self._configuration.freeze_file()
+        inputs = PolicyInputs(self._configuration)
 
         def run(tx: Tx) -> Step:
-            tx.lock_admission(exclusive=True)
-            configuration = effective_configuration(tx, self._configuration.current(), [approval.request.target])
-            now = tx.approvals.get(seq)
+            context = inputs.open(tx, [approval.request.target], lock=Lock.EXCLUSIVE)
+            current = tx.approvals.get(seq)
             require_claim(tx, item)
-            if now.status is not ApprovalState.GRANTED:
-                return Step.done(f"{now.id} is {_describe_status(now)}")
-            self._gate.texts.keep(tx, configuration)
-            if now.request.kind in PROPOSALS:  # nothing to execute: the grant is an acknowledgement
+            if current.status is not ApprovalState.GRANTED:
+                return Step.done(f"{current.id} is {_describe_status(current)}")
+            self._gate.texts.keep(tx, context.configuration)
+            if current.request.kind in PROPOSALS:  # nothing to execute: the grant is an acknowledgement
                 tx.approvals.move(
-                    seq, came_from=now.status, to=ApprovalState.CLOSED, note="acknowledged by an approver"
+                    seq, came_from=current.status, to=ApprovalState.CLOSED, note="acknowledged by an approver"
                 )
-                return Step.done(f"{now.id} is acknowledged by an approver")
+                return Step.done(f"{current.id} is acknowledged by an approver")
             if tx.outbox.by_approval(seq) is not None:
                 return Step.later(RETRY_S, "started; the approval closes with its outcome")
-            request = msgspec.structs.replace(now.request, evidence=_evidence(now, seen[1]))
-            ruling = evaluate_policy(tx, configuration, freeze_file, request, waives=frozenset(now.waives))
-            if (reason := _void_reason(now, ruling, seen, configuration)) is not None:
-                end_approval(tx, now, ApprovalState.VOIDED, f"not executed: {reason}")
-                return Step.done(reason)
-            if (reason := _block_reason(tx, now, seen, configuration)) is not None:
-                return Step.later(RETRY_S, reason)
-            return self._admit_again(tx, now, ruling, seen)
+            subject = _subject(current, seen)
+            block, ruling = first_block(context, subject, Stage.GRANT), subject.ruling
+            if block is not None and block.final:
+                end_approval(tx, current, ApprovalState.VOIDED, f"not executed: {block.reason}")
+                return Step.done(block.reason)
+            if ruling is None or ruling.verdict is Verdict.DENY:
+                assert block is not None
+                return Step.later(RETRY_S, block.reason)
+            return self._admit_again(tx, current, subject.request, ruling)
 
         return self._store.transact("admit_grant", run)
 
-    def _admit_again(self, tx: Tx, approval: ActionApproval, ruling: Ruling, seen: _Seen) -> Step:
-        if ruling.verdict is Verdict.DENY:
-            return Step.later(RETRY_S, ruling.reason)
-        request = msgspec.structs.replace(
-            approval.request, key=f"{approval.request.key}.{self._ids.new()}", evidence=_evidence(approval, seen[1])
-        )
+    def _admit_again(self, tx: Tx, approval: ActionApproval, request: ActionRequest, ruling: Ruling) -> Step:
+        request = msgspec.structs.replace(request, key=f"{request.key}.{self._ids.new()}")
         decision = tx.decisions.append(
             DecisionDraft(
                 request=request,
@@ -389,20 +401,20 @@ class ApprovalService:
         return Step.done(f"requested again as {new.id}: {ruling.reason}")
 
     def _answerable(self, tx: Tx, seq: int, by: str) -> ActionApproval:
-        now = tx.approvals.get(seq)
-        if now.status is not ApprovalState.PENDING:
-            raise Conflict(f"{now.id} is {_describe_status(now)}", code="already_decided")
-        if now.expires_at <= tx.now():
-            raise Conflict(f"{now.id} expired at {rfc3339(now.expires_at)}", code="expired")
-        if any(vote.by == by for vote in now.votes):
-            in_favour = sum(vote.decision == "approved" for vote in now.votes)
+        current = tx.approvals.get(seq)
+        if current.status is not ApprovalState.PENDING:
+            raise Conflict(f"{current.id} is {_describe_status(current)}", code="already_decided")
+        if current.expires_at <= tx.now():
+            raise Conflict(f"{current.id} expired at {rfc3339(current.expires_at)}", code="expired")
+        if any(vote.by == by for vote in current.votes):
+            in_favour = sum(vote.decision == "approved" for vote in current.votes)
             raise Conflict(
-                f"{by} has already voted on {now.id}: {in_favour} of {now.needed.count} required approvers have "
-                "granted it",
+                f"{by} has already voted on {current.id}: {in_favour} of {current.needed.count} required approvers "
+                "have granted it",
                 code="already_voted",
                 hint="another approver must vote",
             )
-        return now
+        return current
 
     @staticmethod
     def _note(tx: Tx, approval: ActionApproval, by: str, what: str, reason: str) -> None:
@@ -423,46 +435,18 @@ class ApprovalService:
         return service, None if service is None else self._observations.look_at(service)
 
 
-def _void_reason(approval: ActionApproval, ruling: Ruling, seen: _Seen, configuration: Configuration) -> str | None:
-    """Return why a grant is permanently void: its target is gone, or the action is unnecessary or forbidden.
+def _subject(approval: ActionApproval, seen: _Seen) -> Subject:
+    service, observed = seen if approval.request.kind in ACTUATED_KINDS else (seen[0], None)
+    return Subject(with_evidence(approval.request, observed), declared=service, observed=observed, approval=approval)
 
-    An unreadable registry or an unobserved service never voids it.
-    """
-    if ruling.permanent:
-        return ruling.reason
-    if configuration.fleet.error or approval.request.kind in PROPOSALS or executed_externally(approval.request):
+
+def _conclusive(
+    request: ActionRequest, service: Service | None, observed: ObservedService | None
+) -> ObservedService | None:
+    """The observation by which a pending request may be withdrawn. An outage of a running service may still pass."""
+    if request.source != Source.RECONCILER or service is None or observed is None:
         return None
-    service = configuration.fleet.services.get(approval.request.target)
-    if service is None:
-        return f"{approval.request.target} is no longer in the registry"
-    if belongs_to_intent(approval) and (reason := closed(service)) is not None:
-        return reason
-    if service != seen[0] or undecidable(approval.request, seen[1]) is not None:
-        return None
-    return still_needed(approval.request, service, seen[1])
-
-
-def _obsolete(
-    approval: ActionApproval, ruling: Ruling, observation: Observation, configuration: Configuration
-) -> str | None:
-    """Why a pending approval can be withdrawn.  An outage or a rejected registry entry may pass, and is no reason."""
-    request, fleet = approval.request, configuration.fleet
-    if request.target in fleet.rejected:
-        return None
-    observed = observation.of(request.target)
-    if request.source != Source.RECONCILER or (observed is not None and observed.status is not ServiceStatus.UP):
-        observed = None  # only the policy and the registry are checked
-    return _void_reason(approval, ruling, (fleet.services.get(request.target), observed), configuration)
-
-
-def _block_reason(tx: Tx, approval: ActionApproval, seen: _Seen, configuration: Configuration) -> str | None:
-    """Return the reason for a temporary block, or None."""
-    request = msgspec.structs.replace(approval.request, evidence=_evidence(approval, seen[1]))
-    if configuration.fleet.error:
-        return f"the registry cannot be read: {configuration.fleet.error}"
-    if configuration.fleet.services.get(request.target) != seen[0]:
-        return f"{request.target} was just changed in the registry"
-    return undecidable(request, seen[1]) or busy_reason(tx, request) or stale_reason(tx, request)
+    return observed if observed.status is ServiceStatus.UP or service.desired is DesiredState.STOPPED else None
 
 
 def _begun(tx: Tx, approval: ActionApproval) -> bool:
@@ -474,12 +458,6 @@ def _drop_prepared(tx: Tx, approval: ActionApproval, why: str) -> None:
     record = tx.outbox.by_approval(approval.seq)
     if record is not None and record.started_at is None:
         tx.outbox.abandon(record.seq, why)
-
-
-def _evidence(approval: ActionApproval, observed: ObservedService | None) -> Evidence:
-    if observed is None:
-        return approval.request.evidence
-    return Evidence(observed_at=observed.observed_at, reason=approval.request.evidence.reason, facts=facts(observed))
 
 
 def _describe_status(approval: ActionApproval) -> str:

@@ -58,11 +58,30 @@ def test_status_and_explain_report_a_backoff_its_end_and_how_to_clear_it(world: 
     assert "failed once" in item["reason"]
     explanation = world.plane.explaining.explain(local_admin(), "db")
     assert (explanation["verdict"], explanation["reason"]) == ("nothing", item["reason"])
-    assert explanation["would_change_if"] == [
-        f"the time is after {item['retry_at']}",
-        "db is declared differently (now: fleet.yml:3)",
-        "an operator proposes it (fleetwarden action propose restart_service db --reason …)",
-    ]
+    assert explanation["block"] == item["block"]
+    assert item["block"]["command"] == "fleetwarden action propose restart_service db --reason …"
+    assert item["retry_at"] in explanation["would_change_if"][0]
+
+
+def test_the_remedy_of_a_freeze_does_not_depend_on_its_reason(world):
+    world.plane.administration.freeze(local_admin(), reason="CODE FREEZE", for_s=None)
+    world.fake.crash("db", 0)
+    world.round()
+    block = world.plane.fleet.service(local_admin(), "db")["block"]
+    assert (block["cause"], block["command"]) == ("freeze", "fleetwarden freeze off")
+    assert world.plane.explaining.explain(local_admin(), "db")["block"] == block
+    assert [step["block"] for step in world.plane.planning.plan(local_admin())["steps"]] == [block]
+
+
+def test_explain_agrees_with_status_about_an_unknown_outcome(world):
+    world.fake._deliver = lambda _: Delivery(lands=False)
+    world.fake.crash("db", 0)
+    world.round()
+    world.round()
+    block = world.plane.fleet.service(local_admin(), "db")["block"]
+    explanation = world.plane.explaining.explain(local_admin(), "db")
+    assert (block["cause"], explanation["block"], explanation["verdict"]) == ("unknown_outcome", block, "nothing")
+    assert "recover settle X-1" in explanation["would_change_if"][0]
 
 
 def test_status_and_explain_name_what_a_service_waits_for(world: World) -> None:
@@ -75,7 +94,7 @@ def test_status_and_explain_name_what_a_service_waits_for(world: World) -> None:
     explanation = world.plane.explaining.explain(local_admin(), "web")
     assert explanation["verdict"] == "nothing"
     assert "it depends on db, which is down" in str(explanation["reason"])
-    assert explanation["would_change_if"] == ["its dependency is ready (fleetwarden explain db)"]
+    assert explanation["would_change_if"] == ["its dependency db is ready (fleetwarden explain db)"]
     assert "failed once" in world.plane.explaining.explain(local_admin(), "db")["reason"]
 
 

@@ -60,9 +60,9 @@ class Race:
             if name != "commit_1":
                 return fn(tx)
             [result] = fn(self.view(tx))
-            if result.fate is PreflightResult.EXCLUSIVE:
+            if result.result is PreflightResult.EXCLUSIVE:
                 self._both_shared.wait()  # upgrading the lock now would deadlock
-            elif result.fate is PreflightResult.RUNNING:
+            elif result.result is PreflightResult.RUNNING:
                 self.meet()
             return [result]
 

@@ -82,7 +82,9 @@ def execute_all(bench, store, actuator=None):
     executor, fence = executor_on(bench, store, actuator, wait=store.wait), lease(bench)
     with ThreadPoolExecutor(len(NAMES)) as pool:
         futures = {record.request.target: pool.submit(executor.execute, record, fence) for record in bench.records()}
-    return {name: type(done.exception()) if done.exception() else done.result().fate for name, done in futures.items()}
+    return {
+        name: type(done.exception()) if done.exception() else done.result().result for name, done in futures.items()
+    }
 
 
 def states(bench):

@@ -173,5 +173,5 @@ def test_a_record_that_somebody_else_has_is_left_alone(prepared: Bench) -> None:
     [record] = prepared.records()
     fence = prepared.fence("action_executor")
     prepared.act()
-    assert prepared.executor.execute(record, fence).fate is PreflightResult.GONE
+    assert prepared.executor.execute(record, fence).result is PreflightResult.GONE
     assert prepared.calls() == 1

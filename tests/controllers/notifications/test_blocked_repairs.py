@@ -124,7 +124,7 @@ def test_a_restart_and_another_leader_neither_repeat_nor_forget_it(sqlite: Datab
         ("forbidden", "fleetwarden policy explain restart_service web"),
         ("frozen", "fleetwarden freeze off"),
         ("frozen service", "fleetwarden freeze off --service web"),
-        ("frozen twice", "fleetwarden freeze status"),
+        ("frozen twice", "fleetwarden freeze off --service web && fleetwarden freeze off --kind restart_service"),
         ("frozen by a file", "remove the FREEZE file"),
         ("rejected", "fleetwarden action propose restart_service web --reason …"),
         ("storm", "fleetwarden storm clear --reason …"),

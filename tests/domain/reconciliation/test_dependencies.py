@@ -129,7 +129,8 @@ def held(
     db: ObservedService | None, *, kind: str = Kind.RESTART, direction: str = "", service: Service = DB
 ) -> str | None:
     request = a_request(WEB, kind=kind, direction=direction)
-    return holds_up(WEB, request, {"db": service, "web": WEB}, {} if db is None else {"db": db}, {})
+    block = holds_up(WEB, request, {"db": service, "web": WEB}, {} if db is None else {"db": db}, {})
+    return block and block.reason
 
 
 UP, DOWN, STARTING = InstanceStatus.UP, InstanceStatus.DOWN, InstanceStatus.STARTING
@@ -176,7 +177,7 @@ def test_a_dependency_that_is_declared_stopped_or_rejected_is_named() -> None:
     assert "declared stopped (fleet.yml:3)" in str(held(seen(), service=stopped))
     found = holds_up(WEB, a_request(WEB), {"web": WEB}, {}, {})
     assert found is not None
-    assert "rejected" in found
+    assert "rejected" in found.reason
 
 
 def test_zero_replicas_on_purpose_hold_nobody_up() -> None:
@@ -199,4 +200,4 @@ def test_what_is_under_repair_is_waited_for(kind: str) -> None:
     )
     found = holds_up(WEB, a_request(WEB), {"db": DB, "web": WEB}, {"db": seen(UP, UP)}, repairs([record]))
     assert (found is None) is (kind == Kind.SCALE)
-    assert found is None or "under repair (X-4" in found
+    assert found is None or "under repair (X-4" in found.reason

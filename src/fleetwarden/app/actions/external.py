@@ -14,8 +14,11 @@ from fleetwarden.app import serializers
 from fleetwarden.app.actions.idempotency import check_request_fields, key_of, other_body
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
 from fleetwarden.app.context import Component, ComponentContext
-from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult
+from fleetwarden.controllers.admission.preconditions import (
+    postponed,
+)
 from fleetwarden.controllers.external.claims import ClaimService, ExternalAction, read_external
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import ActionDecision, ActionRequest, Evidence, Outcome, Source, Verdict
@@ -23,7 +26,7 @@ from fleetwarden.domain.errors import Conflict, Misconfigured, Refused
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, parse_id, rfc3339
 from fleetwarden.domain.policy import validation
-from fleetwarden.domain.policy.external import LASTING, ExternalLimits, ExternalState, kind_problem
+from fleetwarden.domain.policy.external import POSTPONED, ExternalLimits, ExternalState, kind_problem
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["DETAIL_MAX", "ExternalOperations", "limits_of", "request_of"]
@@ -139,7 +142,7 @@ class ExternalOperations(Component):
         if (then.digest(), then.reason, then.break_glass) != (now.digest(), now.reason, now.break_glass):
             raise other_body(then)
         newest, key = self._newest(caller, before)
-        if newest.verdict is Verdict.DENY and newest.code in LASTING and not self._held_still(request):
+        if newest.verdict is Verdict.DENY and newest.code in POSTPONED and not self._postponed(request):
             again = msgspec.structs.replace(request, key=key)
             [admission] = self._parts.gate.admit([again], fence=None)
             return self._proposed(self._shown(_decided(admission)))
@@ -159,12 +162,10 @@ class ExternalOperations(Component):
 
         return self._parts.store.read(read)
 
-    def _held_still(self, request: ActionRequest) -> bool:
+    def _postponed(self, request: ActionRequest) -> bool:
         """Whether a freeze or storm would still deny the request, in which case a retry records nothing."""
-        configuration = self._parts.configuration
-        files, file = configuration.current(), configuration.freeze_file()
-        ruling = self._parts.store.read(lambda tx: evaluate_policy(tx, files, file, request))
-        return ruling.verdict is Verdict.DENY and ruling.code in LASTING
+        inputs = PolicyInputs(self._parts.configuration)
+        return self._parts.store.read(lambda tx: postponed(inputs.open(tx, [request.target]), request)) is not None
 
     def show(self, caller: Caller, action_id: str) -> dict[str, JsonValue]:
         """Get an external action by its own, approval (`A-…`) or record (`X-…`) id. Raises Forbidden or NotFound."""
@@ -220,7 +221,7 @@ class ExternalOperations(Component):
             "decision_id": decision.id,
             "approval_id": view["approval_id"],
             "action_id": None if denied else decision.id,
-            "state": ExternalState.HELD.value if denied and decision.code in LASTING else view["state"],
+            "state": ExternalState.HELD.value if denied and decision.code in POSTPONED else view["state"],
             "reason": decision.reason if fresh else view["reason"],
             "requested_by": decision.request.requested_by,
             "dry_run": False,

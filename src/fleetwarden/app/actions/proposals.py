@@ -15,7 +15,7 @@ from fleetwarden.app import serializers
 from fleetwarden.app.actions.idempotency import check_request_fields, key_of, other_body
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
 from fleetwarden.app.plugins.substrates import check_count
-from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
@@ -27,6 +27,7 @@ from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.policy.effects import IMPLIED_KIND
+from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.planner import PlannedAction, start_count
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.rollback import way_back
@@ -114,8 +115,7 @@ class ProposalOperations:
         _check(kind)
         service, key = self._service(target), self._ids.new()
         request = self._request(caller, service, kind, self._completed(kind, params, service), "preview", key, False)
-        files, freeze_file = self._configuration.current(), self._configuration.freeze_file()
-        ruling = self._store.read(lambda tx: evaluate_policy(tx, files, freeze_file, request))
+        ruling = self._ruling(request)
         return {
             "kind": kind,
             "target": target,
@@ -131,6 +131,10 @@ class ProposalOperations:
             "rule_source": ruling.rule_source,
             "numbers": dict(ruling.numbers),
         }
+
+    def _ruling(self, request: ActionRequest) -> Ruling:
+        inputs = PolicyInputs(self._configuration)
+        return self._store.read(lambda tx: inputs.open(tx, [request.target]).evaluate(request))
 
     def _completed(self, kind: str, params: Mapping[str, JsonValue], service: Service) -> Mapping[str, JsonValue]:
         """Fill in defaults: the desired replica count for a start, the last verified version for a rollback."""
@@ -186,7 +190,7 @@ class ProposalOperations:
 
     def _service(self, target: str) -> Service:
         """Return the service's desired state, including overrides."""
-        fleet = self._store.read(lambda tx: effective_configuration(tx, self._configuration.current())).fleet
+        fleet = self._store.read(lambda tx: effective_configuration(tx, self._configuration.current(), [target])).fleet
         if fleet.error:
             raise Retryable(f"the registry cannot be read: {fleet.error}", hint="nothing was proposed")
         service = fleet.services.get(target)
@@ -233,8 +237,7 @@ class ProposalOperations:
         if (refusal := self._refusal(request, service)) is not None:
             raise Refused(f"nothing was proposed: {refusal}", code="not_served")
         if kind in _OTHER_KIND:
-            files, freeze_file = self._configuration.current(), self._configuration.freeze_file()
-            ruling = self._store.read(lambda tx: evaluate_policy(tx, files, freeze_file, request))
+            ruling = self._ruling(request)
             other, hint = _OTHER_KIND[kind]
             if ruling.numbers.get(IMPLIED_KIND) == other:
                 raise Refused(

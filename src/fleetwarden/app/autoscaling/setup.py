@@ -15,7 +15,7 @@ from fleetwarden.app.autoscaling.shadow import ShadowReports
 from fleetwarden.app.autoscaling.signals import Signals
 from fleetwarden.app.autoscaling.status import ScalingViews
 from fleetwarden.app.settings import Settings
-from fleetwarden.controllers.admission.intent_validation import IntentLimits
+from fleetwarden.controllers.admission.preconditions import IntentLimits
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.autoscaler.report import AutoscaleEvaluation, ServiceEvaluation
 from fleetwarden.controllers.autoscaler.trigger import AUTOSCALER, AutoscaleTrigger

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
+from fleetwarden.controllers.admission.context import Lock, PolicyInputs
 from fleetwarden.controllers.admission.escalation import escalate_for_approval
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source
 from fleetwarden.domain.errors import Misconfigured, NotFound
@@ -41,8 +42,8 @@ def escalate_repeated_failure(plane: Parts, service: str, *, failures: int, reas
         return None
     if not reason.strip() or not source.strip():
         raise Misconfigured("a repeated failure needs a reason and a source")
-    configuration, file = plane.configuration.current(), plane.configuration.freeze_file()
-    declared = configuration.last_good_fleet.services.get(service)
+    inputs = PolicyInputs(plane.configuration)
+    declared = plane.configuration.current().last_good_fleet.services.get(service)
     if declared is None:
         raise NotFound(f"no service {service!r} in the registry")
     request = ActionRequest(
@@ -57,7 +58,7 @@ def escalate_repeated_failure(plane: Parts, service: str, *, failures: int, reas
     )
 
     def run(tx: Tx) -> str:
-        tx.lock_admission(exclusive=True)
-        return escalate_for_approval(tx, configuration, plane.gate.texts, file, request, request.reason).approval
+        context = inputs.open(tx, [service], lock=Lock.EXCLUSIVE)
+        return escalate_for_approval(context, plane.gate.texts, request, request.reason).approval
 
     return plane.store.transact("repeated_failure", run) or None

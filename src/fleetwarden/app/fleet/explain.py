@@ -1,7 +1,7 @@
 """Explain a service's state: the rule, numbers and evidence behind it, and what would unblock an action.
 
-It evaluates the gate's rules on the last observation in a read-only transaction, and shows the last decision from the
-ledger.  Every refusal ends with its remedy.
+It runs the reconciler's and the gate's checks on the last observation without writing, and shows the last decision
+from the ledger. Every block comes with its remedy.
 """
 
 from __future__ import annotations
@@ -11,11 +11,9 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.fleet.status import FleetViews
 from fleetwarden.app.ledger.rule_texts import rule_text
 from fleetwarden.app.responses import core
-from fleetwarden.controllers.admission.evaluation import evaluate_policy
-from fleetwarden.controllers.reconciler.backoff import Deferral, ProposalFilter
-from fleetwarden.controllers.reconciler.controller import request_for
+from fleetwarden.controllers.reconciler.controller import Reconciler
 from fleetwarden.controllers.state.desired import effective_configuration
-from fleetwarden.domain.actions import ActionDecision, ActionRequest, Kind, Source, Verdict
+from fleetwarden.domain.actions import ActionDecision, Kind, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
@@ -24,30 +22,16 @@ from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge
 from fleetwarden.domain.specs.scaling import PolicyType, Rules, ScalingBlock, Select, Step
 from fleetwarden.ports.configuration import ConfigurationSource
-from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.ports.stores import Store
 
-__all__ = ["Explainer", "unblocked_by"]
-
-
-def unblocked_by(held: Deferral, service: Service) -> list[str]:
-    """Describe the conditions that would unblock a deferred action, with a time or command where possible."""
-    if held.code == "waits_for" and held.kind == Kind.STOP:
-        return ["the services that depend on it have stopped"]
-    if held.code == "waits_for":
-        return [f"its dependency is ready (fleetwarden explain {name})" for name in service.depends_on]
-    conditions = [] if held.until is None else [f"the time is after {rfc3339(held.until)}"]
-    return [
-        *conditions,
-        f"{service.name} is declared differently (now: {service.source})",
-        f"an operator proposes it (fleetwarden action propose {held.kind} {service.name} --reason …)",
-    ]
+__all__ = ["Explainer"]
 
 
 class Explainer:
     def __init__(
-        self, store: Store, configuration: ConfigurationSource, fleet: FleetViews, deferrals: ProposalFilter
+        self, store: Store, configuration: ConfigurationSource, fleet: FleetViews, reconciler: Reconciler
     ) -> None:
-        self._deferrals = deferrals
+        self._reconciler = reconciler
         self._store = store
         self._configuration = configuration
         self._fleet = fleet
@@ -57,13 +41,18 @@ class Explainer:
         require(caller, Role.VIEWER)
         item = self._fleet.service(caller, name)
         files = self._configuration.current()
-        service = self._store.read(lambda tx: effective_configuration(tx, files)).last_good_fleet.services.get(name)
+        fleet = self._store.read(lambda tx: effective_configuration(tx, files, [name])).last_good_fleet
+        service = fleet.services.get(name)
         if service is None:
             raise NotFound(f"no service {name!r} in the registry")
-        seen = self._fleet.seen(name, self._store.read(lambda tx: tx.now()))
-        need = converge(service, seen)
-        file = self._configuration.freeze_file()
-        ruling, last, standing_decision = self._store.read(lambda tx: self._ask(tx, service, seen, need, file))
+        now, last = self._store.read(lambda tx: (tx.now(), tx.decisions.latest_by_target([name]).get(name)))
+        related = self._reconciler.related([name])
+        around = {other: observed for other in related if (observed := self._fleet.seen(other, now)) is not None}
+        seen, forecast = around.get(name), self._reconciler.forecast(name, around)
+        request, ruling = forecast.request, forecast.ruling
+        block = serializers.block(forecast.block)
+        if block is None and request is None and item["reason_code"] in ("not_ready", "intent_waits"):
+            block = item["block"]  # only a pass knows these
         off = [] if self._fleet.facts.reconciler_on else ["the reconciler is on (FLEET_RECONCILER=1)"]
         explanation: core.Explanation = {
             "service": name,
@@ -76,7 +65,8 @@ class Explainer:
             "reason": item["reason"],
             "proposed": None,
             "limits": [],
-            "would_change_if": [],
+            "block": block,
+            "would_change_if": [] if block is None else [block["remedy"]],
             "evidence": _evidence(seen, last),
             "decision": self._decision_with_rule(last),
             "signals": _signals(item),
@@ -89,32 +79,15 @@ class Explainer:
             "foreign": item["foreign"],
             "notes": [*item["notes"], *filter(None, [item.get("scaling_warning")])],
         }
-        deferral = self._store.read(lambda tx: self._deferral(tx, service, seen, need))
-        if deferral is not None:
-            return {
-                **explanation,
-                "reason": deferral.reason,
-                "would_change_if": unblocked_by(deferral, service),
-            }
-        # An unready plane has stopped observing, so its last observation is stale.
-        unready = item["reason_code"] == "not_ready"
-        if unready or ruling is None or not isinstance(need, PlannedAction):
-            scaled = item["scaling"] is not None and not isinstance(need, PlannedAction)
-            reason = item["reason"] if unready or scaled or isinstance(need, PlannedAction) else need.reason
-            if off and not unready and isinstance(need, NoAction):
-                reason = f"{need.reason}; the reconciler is off, so it is only observed"
-            return {
-                **explanation,
-                "reason": reason,
-                "limits": _scaling_limits(service) if scaled else [],
-                "would_change_if": _scaling_would_change(item, service) if scaled else [],
-            }
+        if request is None or ruling is None:
+            return _without_ruling(explanation, item, service, converge(service, seen), observed_only=bool(off))
+        decision = self._store.read(lambda tx: tx.decisions.latest(request.kind, name, Source.RECONCILER))
         return {
             **explanation,
             "verdict": ruling.verdict.value,
             "reason": ruling.reason,
-            "proposed": {"kind": need.kind.value, "params": dict(need.params), "reason": need.reason},
-            "decision": self._decision_with_rule(standing_decision or last),
+            "proposed": {"kind": str(request.kind), "params": dict(request.params), "reason": request.reason},
+            "decision": self._decision_with_rule(decision or last),
             "now": {
                 "code": ruling.code,
                 "rule": ruling.rule,
@@ -122,18 +95,8 @@ class Explainer:
                 "numbers": ruling.numbers,
             },
             "limits": _limits(ruling),
-            "would_change_if": [*off, *_would_change(ruling, item, name, need.kind.value)],
+            "would_change_if": [*off, *explanation["would_change_if"]],
         }
-
-    def _deferral(self, tx: Tx, service: Service, seen: ObservedService | None, need: object) -> Deferral | None:
-        """Return why a pass would defer the planned action, or None."""
-        if not isinstance(need, PlannedAction) or seen is None:
-            return None
-        fleet = effective_configuration(tx, self._configuration.current()).last_good_fleet.services
-        around = {name: self._fleet.seen(name, tx.now()) for name in service.depends_on}
-        known = {name: observed for name, observed in around.items() if observed is not None}
-        request = self._request(need, service, seen)
-        return self._deferrals.one(tx, request, fleet, known)
 
     def _decision_with_rule(self, decision: ActionDecision | None) -> JsonValue:
         """A decision, with the text of its rule as it was then."""
@@ -141,26 +104,28 @@ class Explainer:
             return None
         return {**_decision(decision), "rule_text": self._store.read(lambda tx: rule_text(tx, decision))}
 
-    def _request(self, need: PlannedAction, service: Service, seen: ObservedService) -> ActionRequest:
-        return request_for(
-            need,
-            service,
-            seen,
-            key="explain",
-            source=Source.RECONCILER,
-            by="reconciler",
-            acting=self._fleet.facts.acting,
-        )
 
-    def _ask(
-        self, tx: Tx, service: Service, seen: ObservedService | None, need: object, freeze_file: str
-    ) -> tuple[Ruling | None, ActionDecision | None, ActionDecision | None]:
-        last = tx.decisions.latest_by_target([service.name]).get(service.name)
-        if not isinstance(need, PlannedAction) or seen is None:
-            return None, last, None
-        request = self._request(need, service, seen)
-        ruling = evaluate_policy(tx, self._configuration.current(), freeze_file, request)
-        return ruling, last, tx.decisions.latest(need.kind, service.name, Source.RECONCILER)
+def _without_ruling(
+    explanation: core.Explanation,
+    item: core.Service,
+    service: Service,
+    need: PlannedAction | NoAction,
+    *,
+    observed_only: bool,
+) -> core.Explanation:
+    """Complete the explanation of a service that is blocked before policy is evaluated, or that needs nothing."""
+    if explanation["block"] is not None:
+        return {**explanation, "reason": explanation["block"]["reason"]}
+    if isinstance(need, PlannedAction):
+        return explanation
+    scaled = item["scaling"] is not None
+    reason = item["reason"] if scaled else need.reason
+    return {
+        **explanation,
+        "reason": f"{need.reason}; the reconciler is off, so it is only observed" if observed_only else reason,
+        "limits": _scaling_limits(service) if scaled else [],
+        "would_change_if": _scaling_would_change(item, service) if scaled else [],
+    }
 
 
 def _evidence(seen: ObservedService | None, last: ActionDecision | None) -> list[JsonValue]:
@@ -192,29 +157,6 @@ def _decision(decision: ActionDecision) -> serializers.Item:
 
 def _limits(ruling: Ruling) -> list[JsonValue]:
     return [{"limit": name, "numbers": value} for name, value in ruling.numbers.items() if name != IMPLIED_KIND]
-
-
-def _would_change(ruling: Ruling, item: core.Service, name: str, kind: str) -> list[str]:
-    """Describe what would lift a refusal, with a command or time."""
-    if ruling.verdict in (Verdict.ALLOW, Verdict.ALLOW_NOTIFY):
-        return []
-    conditions = {
-        "freeze": [
-            (
-                "the freeze ends (fleetwarden freeze off, with --group, --service or --kind for a partial freeze; or "
-                "the FREEZE file is removed)"
-            )
-        ],
-        "tier": [f"a rule in the policy gives {ruling.numbers.get(IMPLIED_KIND, kind)} on {name} another tier"],
-        "rate": [f"the time is after {_next_slot(ruling)}"],
-        "window": [f"the maintenance window is open (next at {_number(ruling, 'window', 'opens_at')})"],
-        "storm": ["the storm ends (after 5 stable minutes, or: fleetwarden storm clear --reason …)"],
-        "structure": ["the request is well-formed"],
-        "error": ["the policy overrides can be read again (fleetwarden status names the problem)"],
-    }.get(ruling.code, [])
-    if ruling.verdict is Verdict.QUEUE_APPROVAL:
-        conditions = [_a_grant(item, kind), *conditions]
-    return conditions
 
 
 def _a_grant(item: core.Service, kind: str) -> str:
@@ -309,12 +251,3 @@ def _slack(block: ScalingBlock) -> str:
         return f"{block.deadband:.0%}"
     up, down = block.behavior.up.tolerance, block.behavior.down.tolerance
     return f"{up:.0%}" if up == down else f"{up:.0%} upwards or {down:.0%} downwards"
-
-
-def _number(ruling: Ruling, block: str, key: str) -> JsonValue:
-    found = ruling.numbers.get(block)
-    return found.get(key) if isinstance(found, dict) else None
-
-
-def _next_slot(ruling: Ruling) -> str:
-    return str(_number(ruling, "rate", "next_slot_at") or "the limit is raised: it allows none")

@@ -5,6 +5,7 @@ Its records are never committed, so no ids are shown.
 
 from __future__ import annotations
 
+from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import overrides as responses
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult
@@ -53,6 +54,7 @@ class PlanOperations:
                 "reason": status.reason,
                 "why": "",
                 "dry_run": False,
+                "block": serializers.block(status.block),
             }
             for name, status in sorted(deferred.items())
         ]
@@ -90,4 +92,5 @@ def _step(admission: Admission) -> responses.Step:
         "reason": admission.reason,
         "why": request.reason,
         "dry_run": request.dry_run,
+        "block": serializers.block(admission.block),
     }

@@ -173,7 +173,7 @@ class FleetViews:
     def _service(self, service: Service, rows: _Rows) -> core.Service:
         seen = self.seen(service.name, rows.now)
         decision, execution = rows.decisions.get(service.name), rows.executions.get(service.name)
-        reconcile_status = self._standing(service, seen)
+        reconcile_status = self._reconcile_status(service, seen)
         opened, approvals = rows.open.get(service.name), rows.waiting.get(service.name, [])
         waiting = _foremost(approvals, reconcile_status)
         status = ServiceStatus.UNKNOWN if seen is None else seen.status
@@ -207,6 +207,7 @@ class FleetViews:
             "retry_at": None
             if reconcile_status is None or reconcile_status.until is None
             else rfc3339(reconcile_status.until),
+            "block": None if reconcile_status is None else serializers.block(reconcile_status.block),
             "depends_on": list(service.depends_on),
             "overrides": rows.overrides.get(service.name),
             "foreign": rows.foreign.get(service.name, []),
@@ -228,7 +229,7 @@ class FleetViews:
         item["notes"] += _also_waiting(service, [approval for approval in approvals if approval is not waiting])
         return item
 
-    def _standing(self, service: Service, seen: ObservedService | None) -> ReconcileStatus | None:
+    def _reconcile_status(self, service: Service, seen: ObservedService | None) -> ReconcileStatus | None:
         """Return the service's status after the last pass, or on a standby plane derive it from observations."""
         host = service.host or ""
         observer_tick = self._ticks.get(HOST_OBSERVER)
@@ -451,9 +452,9 @@ def _counts(decision: ActionDecision | None, execution: ActionExecution | None) 
     return counts if decision.request.kind == Kind.SCALE and None not in counts else None
 
 
-def _foremost(asked: Sequence[ActionApproval], standing: ReconcileStatus | None) -> ActionApproval | None:
+def _foremost(asked: Sequence[ActionApproval], status: ReconcileStatus | None) -> ActionApproval | None:
     """The approval to show first: a rollback, else one for the action that is needed now, else the newest."""
-    needed = "" if standing is None else standing.kind
+    needed = "" if status is None else status.kind
     return max(
         asked,
         key=lambda approval: (approval.request.kind == Kind.ROLLBACK, approval.request.kind == needed, approval.seq),
@@ -508,7 +509,7 @@ def _observed(seen: ObservedService | None) -> core.Observed | None:
     }
 
 
-def _reason(standing: ReconcileStatus | None, reconciler_on: bool) -> str:
-    if standing is not None:
-        return standing.reason
+def _reason(status: ReconcileStatus | None, reconciler_on: bool) -> str:
+    if status is not None:
+        return status.reason
     return "no pass has evaluated it yet" if reconciler_on else "the reconciler is off"

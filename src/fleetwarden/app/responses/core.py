@@ -7,7 +7,7 @@ from typing import Any, Generic, Literal, NotRequired, TypeVar
 from typing_extensions import TypedDict
 
 from fleetwarden.app.responses.autoscaling import Evaluation, Intent
-from fleetwarden.app.responses.fields import Json, Time
+from fleetwarden.app.responses.fields import Block, Json, Time
 from fleetwarden.app.responses.overrides import ForeignChange, ServiceOverride
 from fleetwarden.domain.actions import ExecutionState, Tier, Verdict
 from fleetwarden.domain.fleet import DesiredState, InstanceStatus, Mode, Presence, ServiceStatus
@@ -349,6 +349,7 @@ class Service(TypedDict):
     reason: str
     reason_code: str
     retry_at: Time | None
+    block: Block | None
     depends_on: list[str]
     overrides: ServiceOverride | None
     foreign: list[ForeignChange]
@@ -377,6 +378,7 @@ class Explanation(TypedDict):
     decision: Json | None
     signals: list[Json]
     limits: list[Json]
+    block: Block | None
     would_change_if: list[str]
     overrides: ServiceOverride | None
     foreign: list[ForeignChange]

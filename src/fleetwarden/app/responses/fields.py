@@ -5,7 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Annotated, Any, TypeAlias
 
-__all__ = ["Json", "Time"]
+from typing_extensions import TypedDict
+
+from fleetwarden.domain.blocks import Cause
+
+__all__ = ["Block", "Json", "Time"]
 
 
 class _DateTime:
@@ -17,3 +21,14 @@ class _DateTime:
 
 Json: TypeAlias = dict[str, Any]
 Time: TypeAlias = Annotated[str, _DateTime()]
+
+
+class Block(TypedDict):
+    """Why an action does not go ahead. `remedy` is the condition that ends it, with `command`."""
+
+    cause: Cause
+    reason: str
+    kind: str | None
+    until: Time | None
+    remedy: str
+    command: str

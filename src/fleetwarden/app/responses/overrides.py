@@ -6,7 +6,7 @@ from typing import Literal
 
 from typing_extensions import TypedDict
 
-from fleetwarden.app.responses.fields import Json, Time
+from fleetwarden.app.responses.fields import Block, Json, Time
 from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.reconciliation.overrides import ForeignField, ForeignState
 
@@ -96,6 +96,7 @@ class Step(TypedDict):
     reason: str
     why: str
     dry_run: bool
+    block: Block | None
 
 
 class Grant(TypedDict):

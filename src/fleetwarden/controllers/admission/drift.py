@@ -13,7 +13,6 @@ from functools import partial
 import msgspec
 import structlog
 
-from fleetwarden.controllers.admission.gate import held_until
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.handovers import drop_outdated, outdated
 from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
@@ -34,6 +33,7 @@ from fleetwarden.domain.reconciliation.overrides import (
     left_by,
 )
 from fleetwarden.domain.reconciliation.ownership import not_ours
+from fleetwarden.domain.reconciliation.recovery import may_still_land
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.domain.specs.scaling import ScalingBlock
@@ -188,7 +188,7 @@ class DriftDetector:
             if before is not None and _as_left(before, observed):
                 continue
             finding = _compare(service, observed, before)
-            if finding is not None and tx.outbox.open_of(name) is None and held_until(tx, name) is None:
+            if finding is not None and _settled(tx, name):
                 found.append(finding)
         return found
 
@@ -216,6 +216,12 @@ class DriftDetector:
                 )
             )
             _notify(tx, recorded, autoscaled=finding.service.scaling is not None and finding.service.count_wish is None)
+
+
+def _settled(tx: Tx, name: str) -> bool:
+    """Whether none of our actions is open or may still take effect."""
+    last = tx.outbox.last_called(name)
+    return tx.outbox.open_of(name) is None and not (last is not None and may_still_land(last, tx.now()))
 
 
 def _as_left(before: Baseline, observed: ObservedService) -> bool:

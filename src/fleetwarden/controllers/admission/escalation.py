@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.gate import draft_of, request_approval
 from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Verdict
@@ -18,7 +18,6 @@ from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.records import Record
-from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["Escalated", "escalate_failure_gap", "escalate_for_approval"]
@@ -35,10 +34,8 @@ class Escalated(Record):
 
 
 def escalate_for_approval(
-    tx: Tx,
-    configuration: Configuration,
+    context: PolicyContext,
     texts: ConfigSnapshots,
-    freeze_file: str,
     request: ActionRequest,
     reason: str,
 ) -> Escalated:
@@ -46,10 +43,11 @@ def escalate_for_approval(
 
     Runs in the caller's transaction, under the exclusive admission lock.
     """
+    tx, configuration = context.tx, context.configuration
     for known in tx.approvals.open_of(request.target, request.kind):
         if known.status in (ApprovalState.PENDING, ApprovalState.GRANTED):
             return Escalated(approval=known.id, reason=f"{known.id} already covers it")
-    ruling = evaluate_policy(tx, configuration, freeze_file, request)
+    ruling = context.evaluate(request)
     if ruling.permanent:
         _notify(tx, request, f"{reason}; approval cannot be requested: {ruling.reason}")
         return Escalated(approval="", reason=ruling.reason)
@@ -75,10 +73,8 @@ def _notify(tx: Tx, request: ActionRequest, summary: str) -> None:
 
 
 def escalate_failure_gap(
-    tx: Tx,
-    configuration: Configuration,
+    context: PolicyContext,
     texts: ConfigSnapshots,
-    freeze_file: str,
     event: StoredEvent,
     outages: Sequence[StoredEvent],
 ) -> str:
@@ -98,4 +94,4 @@ def escalate_failure_gap(
         key=f"failure_gap:{event.id}",
         evidence=Evidence(reason=reason, facts={"events": names}),
     )
-    return escalate_for_approval(tx, configuration, texts, freeze_file, request, reason).approval
+    return escalate_for_approval(context, texts, request, reason).approval

@@ -13,8 +13,12 @@ from enum import StrEnum
 
 import msgspec
 
-from fleetwarden.controllers.admission.context import PolicyContext
-from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.context import Lock, PolicyContext, PolicyInputs
+from fleetwarden.controllers.admission.preconditions import (
+    Stage,
+    Subject,
+    first_block,
+)
 from fleetwarden.controllers.admission.read_ahead import ReadAhead
 from fleetwarden.controllers.runtime.preview import preview_transaction
 from fleetwarden.controllers.runtime.wakeups import Wakeups
@@ -31,8 +35,9 @@ from fleetwarden.domain.actions import (
     Source,
     Verdict,
 )
+from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.errors import OutboxConflict
-from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest, seconds
+from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, needed_for
@@ -49,10 +54,9 @@ __all__ = [
     "Admission",
     "AdmissionResult",
     "Gate",
-    "busy_with",
     "charge",
     "draft_of",
-    "held_until",
+    "precheck",
     "repeated_denial",
     "request_approval",
 ]
@@ -85,6 +89,7 @@ class Admission(Record):
     decision: ActionDecision | None = None
     approval: ActionApproval | None = None
     record: OutboxRecord | None = None
+    block: Block | None = None  # why it does not go ahead
 
 
 class Gate:
@@ -142,19 +147,15 @@ class Gate:
         most: int | None,
         still: Callable[[Tx], object] | None = None,
     ) -> Callable[[Tx], list[Admission]]:
-        freeze_file = self._configuration.freeze_file()
+        inputs = PolicyInputs(self._configuration)
+        targets, keys = [request.target for request in requests], [request.key for request in requests]
 
         def run(tx: Tx) -> list[Admission]:
-            tx.lock_admission(exclusive=True)
-            configuration = self._configuration.current()  # read here, so that the latest rules apply
-            if fence is not None:
-                tx.leases.check(fence)
+            context = inputs.open(tx, targets, keys=keys, lock=Lock.EXCLUSIVE, fence=fence)
             if still is not None:
                 still(tx)
-            tx.executions.rebuild((item.target for item in requests), tx.now() - REBUILD_SPAN)
-            self.texts.keep(tx, configuration)
-            ahead = ReadAhead(tx, requests)
-            context = PolicyContext(tx, freeze_file, ahead.targets)
+            tx.executions.rebuild(targets, tx.now() - REBUILD_SPAN)
+            self.texts.keep(tx, context.configuration)
             spent, admissions = 0, []
             for request in requests:
                 if most is not None and spent >= most:
@@ -166,43 +167,39 @@ class Gate:
                         )
                     )
                     continue
-                admission = self._admit_one(tx, configuration, freeze_file, request, context, ahead)
+                admission = self._admit_one(context, request)
                 spent += admission.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED)
                 admissions.append(admission)
             return admissions
 
         return run
 
-    def _admit_one(
-        self,
-        tx: Tx,
-        configuration: Configuration,
-        freeze_file: str,
-        request: ActionRequest,
-        standing: PolicyContext,
-        ahead: ReadAhead,
-    ) -> Admission:
-        before = ahead.decision(request.key)
-        if before is not None:
+    def _admit_one(self, context: PolicyContext, request: ActionRequest) -> Admission:
+        tx, configuration = context.tx, context.configuration
+        if (before := context.ahead.decision(request.key)) is not None:
             return self._redelivered(tx, before, request)
-        if (busy := busy_reason(tx, request, ahead)) is not None:
-            return Admission(request=request, answer=AdmissionResult.BUSY, reason=busy)
-        if (stale := stale_reason(tx, request, ahead)) is not None:
-            return Admission(request=request, answer=AdmissionResult.STALE, reason=stale)
+        subject, block = precheck(context, request)
+        request, ruling = subject.request, subject.ruling
+        if ruling is None:
+            assert block is not None
+            result = AdmissionResult.STALE if block.cause is Cause.STALE else AdmissionResult.BUSY
+            return Admission(request=request, answer=result, reason=block.reason, block=block)
         if (done := simulated_already(tx, configuration, request)) is not None:
             return Admission(request=request, answer=AdmissionResult.REPEATED, reason=done)
-        ruling = evaluate_policy(tx, configuration, freeze_file, request, standing=standing)
-        waiting = _open_approvals(tx, request, ahead)
+        waiting = _open_approvals(tx, request, context.ahead)
         if ruling.verdict is Verdict.DENY:
             return self._deny(tx, request, ruling)
         if ruling.verdict is Verdict.QUEUE_APPROVAL and waiting and not _replaces(request, waiting[-1]):
             reason = f"waiting for approval {waiting[-1].id}"
-            return Admission(request=request, answer=AdmissionResult.WAITING, reason=reason, approval=waiting[-1])
+            return Admission(
+                request=request, answer=AdmissionResult.WAITING, reason=reason, approval=waiting[-1], block=block
+            )
         if self._claim is not None and (moved := self._claim(tx, request)) is not None:
-            return Admission(request=request, answer=AdmissionResult.STALE, reason=moved)
+            block = subject.blocked(Cause.STALE, moved)
+            return Admission(request=request, answer=AdmissionResult.STALE, reason=moved, block=block)
         draft = draft_of(request, ruling)
         decision = tx.decisions.append(draft)
-        standing.note(draft)
+        context.budgets.note(draft)
         _notify_break_glass(tx, decision)
         if ruling.verdict is Verdict.QUEUE_APPROVAL:
             return self._queue(tx, configuration, decision, ruling, waiting)
@@ -229,11 +226,11 @@ class Gate:
         )
 
     def _deny(self, tx: Tx, request: ActionRequest, ruling: policies.Ruling) -> Admission:
-        if (last := repeated_denial(tx, request, ruling)) is not None:
-            return Admission(request=request, answer=AdmissionResult.REPEATED, reason=ruling.reason, decision=last)
-        decision = tx.decisions.append(draft_of(request, ruling))
-        _notify_break_glass(tx, decision)
-        return Admission(request=request, answer=AdmissionResult.DENIED, reason=ruling.reason, decision=decision)
+        result, decision = AdmissionResult.REPEATED, repeated_denial(tx, request, ruling)
+        if decision is None:
+            result, decision = AdmissionResult.DENIED, tx.decisions.append(draft_of(request, ruling))
+            _notify_break_glass(tx, decision)
+        return Admission(request=request, answer=result, reason=ruling.reason, decision=decision, block=ruling.block)
 
     def _queue(
         self,
@@ -255,6 +252,7 @@ class Gate:
             reason=ruling.reason,
             decision=decision,
             approval=approval,
+            block=ruling.block and msgspec.structs.replace(ruling.block, ref=approval.id),
         )
 
     def prepare(self, tx: Tx, decision: ActionDecision, approval: ActionApproval | None) -> Admission:
@@ -282,6 +280,14 @@ class Gate:
         )
 
 
+def precheck(context: PolicyContext, request: ActionRequest) -> tuple[Subject, Block | None]:
+    """The gate's checks of a request, which write nothing. The subject has a ruling if they reached policy."""
+    subject = Subject(request)
+    return subject, first_block(
+        context, subject, Stage.ADMIT if request.kind in ACTUATED_KINDS else Stage.ADMIT_EXTERNAL
+    )
+
+
 def repeated_denial(tx: Tx, request: ActionRequest, ruling: policies.Ruling) -> ActionDecision | None:
     """The recent decision that already records this denial of a controller's request."""
     last = None if request.is_manual else tx.decisions.latest(request.kind, request.target, request.source)
@@ -306,42 +312,6 @@ def simulated_already(tx: Tx, configuration: Configuration, request: ActionReque
     record = tx.outbox.get(last.action_seq)
     same = canonical_json(record.request.evidence.facts) == canonical_json(request.evidence.facts)
     return f"already simulated ({record.id})" if same and record.state is OutboxState.SIMULATED else None
-
-
-def busy_reason(tx: Tx, request: ActionRequest, ahead: ReadAhead | None = None) -> str | None:
-    """Return why the target is busy (an open record, or a call that may still take effect), or None."""
-    if request.kind not in ACTUATED_KINDS:
-        return None  # external kinds are checked when they are claimed
-    if (record := (ahead.open_record if ahead else tx.outbox.open_of)(request.target)) is not None:
-        return busy_with(record)
-    return held_until(tx, request.target, ahead)
-
-
-def busy_with(record: OutboxRecord) -> str:
-    """Describe an open record as the reason why its target is busy."""
-    return f"{record.id} ({record.request.kind}) of {record.request.target} is {_describe_state(record)}"
-
-
-def held_until(tx: Tx, target: str, ahead: ReadAhead | None = None) -> str | None:
-    """Return a reason if the last call is within its horizon and had no final acknowledgement, else None."""
-    last = (ahead.last_called if ahead else tx.outbox.last_called)(target)
-    if last is None or last.horizon_at is None or tx.now() > last.horizon_at:
-        return None
-    acknowledged = last.outcome is not None and not last.outcome.unknown_outcome and not last.settled_by
-    if last.final_if_acknowledged and acknowledged:
-        return None
-    left = seconds(last.horizon_at - tx.now())
-    return f"the effect of {last.id} on {target} may still land for {left:.1f} s"
-
-
-def stale_reason(tx: Tx, request: ActionRequest, ahead: ReadAhead | None = None) -> str | None:
-    """Return a reason if the request's evidence predates the target's last settled action, else None."""
-    seen = request.evidence.observed_at
-    latest = ahead.last_execution if ahead else tx.executions.latest_of_target
-    last = None if seen is None else latest(request.target)
-    if seen is None or last is None or last.at <= seen:
-        return None
-    return f"the evidence is older than the last action of {request.target} ({last.id})"
 
 
 def withdraw(tx: Tx, approval: ActionApproval, note: str, by: int | None) -> ActionApproval:
@@ -468,7 +438,3 @@ def _notify_break_glass(tx: Tx, decision: ActionDecision) -> None:
             f"({decision.verdict.value}): {request.reason}",
             detail={"decision": decision.id, "passes": ["freeze", "window"]},
         )
-
-
-def _describe_state(record: OutboxRecord) -> str:
-    return {"recovery_pending": "outcome unknown", "prepared": "about to begin"}.get(record.state, record.state.value)

@@ -10,7 +10,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Generic, TypeVar
 
-from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["ReadAhead"]
@@ -41,15 +40,17 @@ class _Lookup(Generic[Row]):
 class ReadAhead:
     """Lookups by target, and `decision` by idempotency key. `targets` are those that are read ahead."""
 
-    def __init__(self, tx: Tx, requests: Sequence[ActionRequest]) -> None:
-        targets = _unique(request.target for request in requests)
-        keys = _unique(request.key for request in requests)
+    def __init__(self, tx: Tx, names: Iterable[str], request_keys: Iterable[str] = ()) -> None:
+        targets, keys = _unique(names), _unique(request_keys)
         self.targets = sorted(targets)
         self.decision = _Lookup(keys, tx.decisions.by_keys, tx.decisions.by_key)
         self.open_record = _Lookup(targets, tx.outbox.open_of_each, tx.outbox.open_of)
         self.open_approvals = _Lookup(targets, tx.approvals.open_of_each, tx.approvals.open_of)
         self.last_called = _Lookup(targets, tx.outbox.last_called_of_each, tx.outbox.last_called)
         self.last_execution = _Lookup(targets, tx.executions.latest_by_target, tx.executions.latest_of_target)
+        self.last_scale = _Lookup(
+            targets, tx.cooldowns.last_scales, lambda one: tx.cooldowns.last_scales([one]).get(one)
+        )
 
 
 def _unique(names: Iterable[str]) -> frozenset[str]:

@@ -12,26 +12,29 @@ from enum import StrEnum
 import msgspec
 
 from fleetwarden.controllers.admission.context import PolicyContext
-from fleetwarden.controllers.admission.evaluation import evaluate_policy
 from fleetwarden.controllers.admission.gate import draft_of, repeated_denial, request_approval
-from fleetwarden.controllers.state.capacity import CapacityCache, unit_refusal
+from fleetwarden.controllers.admission.preconditions import (
+    IntentLimits,
+    Stage,
+    Subject,
+    first_block,
+)
+from fleetwarden.controllers.state.capacity import unit_refusal
 from fleetwarden.controllers.state.intent_approvals import rate_limited_until
 from fleetwarden.controllers.state.intent_chain import with_revision
-from fleetwarden.controllers.state.intents import supersede, under_way
+from fleetwarden.controllers.state.intents import supersede
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionRequest, LeaseFence, Verdict
-from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity
-from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown
 from fleetwarden.domain.autoscaling.parser import NATIVE
+from fleetwarden.domain.blocks import Cause
 from fleetwarden.domain.contract.capacity import UnitRefusal
 from fleetwarden.domain.contract.lifecycle import IntentOperation, ScaleIntent, SignalSummaryRef, intent_id
-from fleetwarden.domain.fleet import DesiredState, Service
+from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros, seconds
-from fleetwarden.domain.lifecycles import OPEN_APPROVALS, IntentState, OutboxState
+from fleetwarden.domain.lifecycles import OPEN_APPROVALS, IntentState
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.records import Record
-from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.intents import IntentRow, NextRevision
-from fleetwarden.ports.stores import DecisionDraft, Tx
+from fleetwarden.ports.stores import DecisionDraft
 
 __all__ = ["IntentBatch", "ScaleProposal", "WriteResult", "WriteStatus"]
 
@@ -52,6 +55,15 @@ class WriteStatus(StrEnum):
     UNIT = "unit"  # the scaling contract
     SUSPENDED = "suspended"  # an override or stop pins the count
     DEFERRED = "deferred"  # this pass reached its action limit
+
+
+_STATUS = {
+    Cause.PINNED: WriteStatus.SUSPENDED,
+    Cause.BUSY: WriteStatus.BUSY,
+    Cause.UNKNOWN_OUTCOME: WriteStatus.BUSY,
+    Cause.COOLDOWN: WriteStatus.COOLDOWN,
+    Cause.COOLDOWN_UNKNOWN: WriteStatus.UNKNOWN_COOLDOWN,
+}
 
 
 class ScaleProposal(Record):
@@ -100,28 +112,15 @@ class IntentBatch:
     """
 
     def __init__(
-        self,
-        tx: Tx,
-        configuration: Configuration,
-        freeze_file: str,
-        fence: LeaseFence,
-        proposals: Sequence[ScaleProposal],
-        *,
-        skew_s: float,
-        patience: ApprovalValidity,
+        self, context: PolicyContext, fence: LeaseFence, proposals: Sequence[ScaleProposal], limits: IntentLimits
     ) -> None:
-        names = [proposal.service.name for proposal in proposals]
-        self._tx = tx
-        self._configuration = configuration
-        self._freeze_file = freeze_file
-        self._standing = PolicyContext(tx, freeze_file, names)
+        self._context = context
+        self._tx = tx = context.tx
+        self._configuration = context.configuration
         self._fence = fence
-        self._skew_s = skew_s
-        self._validity = patience
-        self._room = CapacityCache(tx, configuration.fleet)
-        self._latest = tx.intents.latest_of(names)
-        self._last_scales = tx.cooldowns.last_scales(names)
-        self._records = tx.outbox.open_of_each(names)
+        self._limits = limits
+        self._validity = limits.patience
+        self._latest = tx.intents.latest_of([proposal.service.name for proposal in proposals])
         self._approvals: dict[tuple[str, str], ActionApproval] = {
             (approval.request.kind, approval.request.target): approval
             for approval in tx.approvals.in_state(*OPEN_APPROVALS)
@@ -171,40 +170,23 @@ class IntentBatch:
 
     def _evaluate(self, proposal: ScaleProposal) -> WriteResult:
         latest = self._latest.get(proposal.service.name)
-        blocked = (
-            self._check_declaration(proposal)
-            or self._other_revision(proposal, latest)
-            or self._said_already(proposal, latest)
-            or self._busy(proposal, latest)
-            or self._cooling(proposal)
-        )
-        if blocked is not None:
-            return blocked
+        if (known := self._other_revision(proposal, latest) or self._said_already(proposal, latest)) is not None:
+            return known
+        subject = Subject(proposal.request, declared=proposal.service, intent=latest, limits=self._limits)
+        if (block := first_block(self._context, subject, Stage.PROPOSE)) is not None:
+            return _answer(proposal, _STATUS.get(block.cause, WriteStatus.STALE), block.reason, until=block.until)
         request = msgspec.structs.replace(
             with_revision(proposal.request, proposal.expected_revision + 1, self._fence),
             key=intent_id(
                 proposal.service.name, NATIVE, proposal.expected_revision, proposal.operation.value, proposal.desired
             ),
         )
-        refused = unit_refusal(self._tx, self._configuration.fleet, request, current=proposal.observed, room=self._room)
+        refused = unit_refusal(
+            self._tx, self._configuration.fleet, request, current=proposal.observed, room=self._context.room
+        )
         if refused is not None and refused.queues_until is None:
             return WriteResult(service=proposal.service.name, answer=WriteStatus.UNIT, reason=refused.reason)
         return self._decide(proposal, request, latest, refused)
-
-    def _check_declaration(self, proposal: ScaleProposal) -> WriteResult | None:
-        now = self._configuration.fleet.services.get(proposal.service.name)
-        if self._configuration.fleet.error or now is None or now.scaling is None:
-            return _answer(proposal, WriteStatus.STALE, "its declaration was just removed or became unreadable")
-        if now.count_wish is not None or now.desired is DesiredState.STOPPED:
-            reason = (
-                ("its desired state is stopped")
-                if now.count_wish is None
-                else (f"its count is pinned by {now.count_wish.words}")
-            )
-            return _answer(proposal, WriteStatus.SUSPENDED, reason)
-        if now != proposal.service:
-            return _answer(proposal, WriteStatus.STALE, "its declaration has just changed")
-        return None
 
     def _other_revision(self, proposal: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
         newest = 0 if latest is None else latest.intent.revision
@@ -253,29 +235,11 @@ class IntentBatch:
         assert block is not None
         return not block.min <= latest.intent.desired_replicas <= block.max
 
-    def _busy(self, proposal: ScaleProposal, latest: IntentRow | None) -> WriteResult | None:
-        record = self._records.get(proposal.service.name)
-        ours = record is not None and latest is not None and latest.action_seq == record.seq
-        if record is not None and not (ours and record.state is OutboxState.PREPARED):
-            return _answer(proposal, WriteStatus.BUSY, f"{record.id} ({record.request.kind}) is in progress")
-        if latest is not None and under_way(self._tx, latest):
-            return _answer(proposal, WriteStatus.BUSY, f"the outcome of {latest.id} is unknown")
-        return None
-
-    def _cooling(self, proposal: ScaleProposal) -> WriteResult | None:
-        name = proposal.service.name
-        found = cooldown(self._last_scales.get(name), self._tx.now(), proposal.cooldown_s, skew_s=self._skew_s)
-        if found.state is CooldownState.OVER:
-            return None
-        running = found.state is CooldownState.RUNNING
-        status = WriteStatus.COOLDOWN if running else WriteStatus.UNKNOWN_COOLDOWN
-        return _answer(proposal, status, found.reason, until=found.until)
-
     def _decide(
         self, proposal: ScaleProposal, request: ActionRequest, latest: IntentRow | None, refused: UnitRefusal | None
     ) -> WriteResult:
         tx = self._tx
-        ruling = evaluate_policy(tx, self._configuration, self._freeze_file, request, standing=self._standing)
+        ruling = self._context.evaluate(request)
         if ruling.verdict is Verdict.DENY:
             return self._deny(proposal, request, ruling)
         open_one = self._approvals.get((request.kind, request.target))
@@ -291,13 +255,13 @@ class IntentBatch:
         draft = draft_of(request, ruling)
         replaces = latest is not None and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
         if not (needs_approval or replaces or refused is not None):
-            self._standing.note(draft)
+            self._context.budgets.note(draft)
             name, place = proposal.service.name, len(self._answers)
             self._plain[name] = _Plain(place=place, proposal=proposal, draft=draft, latest=latest)
             return _answer(proposal, WriteStatus.ACCEPTED, ruling.reason)
         self._write()
         decision = tx.decisions.append(draft)
-        self._standing.note(draft)
+        self._context.budgets.note(draft)
         if latest is not None and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED):
             latest = supersede(tx, latest, f"{proposal.desired} is now recommended ({decision.id})")
         approval = None

@@ -9,7 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from fleetwarden.controllers.admission.context import Lock, PolicyInputs
 from fleetwarden.controllers.admission.gate import REBUILD_SPAN
+from fleetwarden.controllers.admission.preconditions import (
+    IntentLimits,
+)
 from fleetwarden.controllers.autoscaler.evidence import QuerySnapshots
 from fleetwarden.controllers.autoscaler.intent_batch import IntentBatch, ScaleProposal, WriteResult, WriteStatus
 from fleetwarden.controllers.runtime.wakeups import Wakeups
@@ -67,25 +71,21 @@ class IntentWriter:
         """
         if not proposals:
             return []
-        freeze_file = self._configuration.freeze_file()
+        inputs = PolicyInputs(self._configuration)
         names = [proposal.service.name for proposal in proposals]
 
         def run(tx: Tx) -> list[WriteResult]:
-            tx.lock_admission(exclusive=True)
-            configuration = effective_configuration(tx, self._configuration.current(), names)
-            tx.leases.check(fence)
+            context = inputs.open(tx, names, lock=Lock.EXCLUSIVE, fence=fence)
             tx.executions.rebuild(names, tx.now() - REBUILD_SPAN)
-            self._texts.keep(tx, configuration)
-            one_by_one = IntentBatch(
-                tx, configuration, freeze_file, fence, proposals, skew_s=self._skew_s, patience=self.patience
-            )
+            self._texts.keep(tx, context.configuration)
+            batch = IntentBatch(context, fence, proposals, IntentLimits(skew_s=self._skew_s, patience=self.patience))
             spent = 0
             for proposal in proposals:
                 if most is not None and spent >= most:
-                    one_by_one.defer(proposal, "deferred: this pass reached its action limit")
+                    batch.defer(proposal, "deferred: this pass reached its action limit")
                     continue
-                spent += one_by_one.put(proposal) in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED)
-            results = one_by_one.answers()
+                spent += batch.put(proposal) in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED)
+            results = batch.answers()
             decided = [
                 proposal.query_text
                 for proposal, result in zip(proposals, results, strict=True)

@@ -18,8 +18,10 @@ from threading import Event, Lock
 import msgspec
 import structlog
 
-from fleetwarden.controllers.admission.dependencies import dependencies_of
-from fleetwarden.controllers.admission.intent_validation import IntentLimits
+from fleetwarden.controllers.admission.context import PolicyInputs
+from fleetwarden.controllers.admission.preconditions import (
+    IntentLimits,
+)
 from fleetwarden.controllers.execution.batching import ROW_WAIT_S, Batcher, Wait
 from fleetwarden.controllers.execution.preflight import (
     CallPlan,
@@ -39,6 +41,7 @@ from fleetwarden.domain.errors import Conflict, Fenced, FleetError, NotCalled, O
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
+from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -198,7 +201,7 @@ class Executor:
         """Execute a record, isolating its errors from other records."""
         waits = True
         try:
-            waits = self.execute(record, fence, fleet).fate is PreflightResult.WAITS
+            waits = self.execute(record, fence, fleet).result is PreflightResult.WAITS
         except Fenced as error:
             self._lost_token = max(self._lost_token, fence.token)
             log.warning("lease lost", action=record.id, error=str(error))
@@ -235,14 +238,14 @@ class Executor:
             dependencies={} if service is None else self._observe_dependencies(service, fleet.services),
             observed=None if service is None else self._observations.look_at(service),
             captured=self._capturing.before(record, service),
-            freeze_file=self._configuration.freeze_file(),  # and once more right before the call
+            inputs=PolicyInputs(self._configuration),  # the FREEZE file is looked for again right before the call
             sent=self._clock.monotonic(),
         )
         checked = None if needs_exclusive(record, fleet) else self._fencing.commit(fence, candidate)
-        if checked is None or checked.fate is PreflightResult.EXCLUSIVE:
+        if checked is None or checked.result is PreflightResult.EXCLUSIVE:
             [checked] = self._store.transact("commit_1", lambda tx: self._fence(tx, fence, [candidate], exclusive=True))
-        if checked.fate is not PreflightResult.RUNNING:
-            log.info("action not started", action=record.id, fate=checked.fate.value, reason=checked.reason)
+        if checked.result is not PreflightResult.RUNNING:
+            log.info("action not started", action=record.id, result=checked.result.value, reason=checked.reason)
             return checked
         assert checked.record is not None
         assert service is not None
@@ -257,17 +260,8 @@ class Executor:
     def _fence(
         self, tx: Tx, fence: LeaseFence, candidates: Sequence[Candidate], *, exclusive: bool = False
     ) -> Sequence[Preflight]:
-        tx.lock_admission(exclusive=exclusive)  # lock first, so that all earlier operator changes are seen
-        targets = [candidate.record.request.target for candidate in candidates]
-        return commit_one(
-            tx,
-            candidates,
-            fence=fence,
-            configuration=effective_configuration(tx, self._configuration.current(), targets),
-            limits=self._limits.intents,
-            exclusive=exclusive,
-            too_late=self._too_late,
-        )
+        limits = self._limits.intents
+        return commit_one(tx, candidates, fence=fence, limits=limits, exclusive=exclusive, too_late=self._too_late)
 
     def _too_late(self, candidate: Candidate, fenced: Sequence[Candidate]) -> str | None:
         """Return why to defer a record: once fenced, it would miss its start window or endanger that of another."""

@@ -1,8 +1,8 @@
 """Commit 1: the preflight checks and the fence, in one transaction.
 
-Under the admission lock and the locked lease, it rechecks state, expiry, declaration, need, the last call's horizon,
-policy, freezes, budgets and the grant against the latest observation. The record then becomes `running`, is abandoned
-or waits. The side effect starts only after the commit. A refusal uses no budget and states its effect on the approval.
+Under the admission lock and the locked lease, it runs the preconditions against the latest observation. The record then
+becomes `running`, is abandoned or waits. The side effect starts only after the commit. A refusal uses no budget and
+states its effect on the approval.
 
 Most records are fenced in batches under the shared admission lock, since starting one changes nothing that another's
 checks read. The others need the exclusive lock and a transaction of their own: grants and implied kinds use a budget
@@ -16,40 +16,34 @@ from enum import StrEnum
 
 import msgspec
 
-from fleetwarden.controllers.admission.context import PolicyContext
-from fleetwarden.controllers.admission.dependencies import dependency_wait
-from fleetwarden.controllers.admission.drift import drift_reason
-from fleetwarden.controllers.admission.evaluation import evaluate_policy
-from fleetwarden.controllers.admission.gate import charge, held_until, stale_reason
-from fleetwarden.controllers.admission.intent_validation import (
+from fleetwarden.controllers.admission.context import Lock, PolicyContext, PolicyInputs
+from fleetwarden.controllers.admission.gate import charge
+from fleetwarden.controllers.admission.preconditions import (
     IntentLimits,
-    ValidationResult,
-    end_intent,
-    validate_intent,
+    Stage,
+    Subject,
+    first_block,
 )
-from fleetwarden.controllers.admission.read_ahead import ReadAhead
 from fleetwarden.controllers.execution.batching import ROW_WAIT_S
 from fleetwarden.controllers.observation.capture import keep
 from fleetwarden.controllers.state.capacity import competes
 from fleetwarden.controllers.state.intent_chain import report_inconsistency
-from fleetwarden.controllers.state.intents import reject
+from fleetwarden.controllers.state.intents import end_blocked
 from fleetwarden.controllers.state.overrides import may_pin, pin_override
 from fleetwarden.controllers.state.watch_start import retry_follow_up
 from fleetwarden.domain.actions import (
     ActionApproval,
-    ActionRequest,
     LeaseFence,
     OutboxRecord,
     Verdict,
     stands_for_intent,
 )
+from fleetwarden.domain.blocks import Block, Cause, Disposition
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
-from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState
-from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.reconciliation.planner import facts, still_needed, undecidable
+from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
-from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["CallPlan", "Candidate", "Preflight", "PreflightResult", "commit_one", "end_approval", "needs_exclusive"]
@@ -76,7 +70,7 @@ class CallPlan(Record):
 
 
 class Preflight(Record):
-    fate: PreflightResult
+    result: PreflightResult
     reason: str = ""
     record: OutboxRecord | None = None
 
@@ -90,18 +84,8 @@ class Candidate(Record):
     dependencies: Mapping[str, ObservedService]
     captured: Mapping[str, JsonValue] | None
     plan: CallPlan
-    freeze_file: str
+    inputs: PolicyInputs
     sent: float
-
-
-class _Batch(Record):
-    """The inputs that the records of one transaction share."""
-
-    fence: LeaseFence
-    configuration: Configuration
-    limits: IntentLimits
-    exclusive: bool
-    ahead: ReadAhead
 
 
 def needs_exclusive(record: OutboxRecord, fleet: Fleet) -> bool:
@@ -114,104 +98,89 @@ def commit_one(
     candidates: Sequence[Candidate],
     *,
     fence: LeaseFence,
-    configuration: Configuration,
     limits: IntentLimits,
     exclusive: bool,
     too_late: Callable[[Candidate, Sequence[Candidate]], str | None],
 ) -> list[Preflight]:
     """Recheck prepared records and fence them. Raises Fenced if the lease is lost.
 
-    The caller takes the admission lock, `exclusive` only for a single candidate, and then reads `configuration`, so
-    every change made before commit 1 applies. `too_late` defers a candidate, given those already fenced here.
+    The lock is `exclusive` only for a single candidate. `too_late` defers a candidate, given those already fenced here.
     """
+    inputs = max(candidates, key=lambda candidate: candidate.sent).inputs
+    targets = [candidate.record.request.target for candidate in candidates]
+    context = inputs.open(tx, targets, lock=Lock.EXCLUSIVE if exclusive else Lock.SHARED)
     if not _outlives_the_calls(tx, fence, [candidate.plan for candidate in candidates]):
         # Not raised: the new token has to be committed, or a late heartbeat could revive the one that was given up.
-        return [Preflight(fate=PreflightResult.WAITS, reason=f"the {fence.cadence} lease had expired")] * len(
-            candidates
-        )
+        return [Preflight(result=PreflightResult.WAITS, reason=f"the {fence.cadence} lease had expired")] * len(targets)
     if len(candidates) > 1:
         tx.limit_lock_waits(ROW_WAIT_S)
     tx.outbox.lock([candidate.record.seq for candidate in candidates])
-    ahead = ReadAhead(tx, [candidate.record.request for candidate in candidates])
-    batch = _Batch(fence=fence, configuration=configuration, limits=limits, exclusive=exclusive, ahead=ahead)
-    contexts = {text: PolicyContext(tx, text, ahead.targets) for text in {each.freeze_file for each in candidates}}
-    results: list[Preflight] = []
+    checked: list[Preflight] = []
     fenced: list[Candidate] = []
     for candidate in candidates:
-        result = _check(tx, batch, candidate, contexts[candidate.freeze_file], too_late(candidate, fenced))
-        results.append(result)
-        if result.fate is PreflightResult.RUNNING:
+        checked.append(_fence(context, candidate, fence, limits, too_late(candidate, fenced), exclusive=exclusive))
+        if checked[-1].result is PreflightResult.RUNNING:
             keep(tx, candidate.record.seq, candidate.captured)
             fenced.append(candidate)
-        elif result.fate is PreflightResult.ENDED:  # its budget slot is free again
-            for context in contexts.values():
-                context.forget_uses()
-    return results
+        elif checked[-1].result is PreflightResult.ENDED:  # its budget slot is free again
+            context.budgets.forget_uses()
+    return checked
 
 
-def _check(tx: Tx, batch: _Batch, candidate: Candidate, context: PolicyContext, late: str | None) -> Preflight:
-    service, observed, plan = candidate.service, candidate.observed, candidate.plan
+def _fence(
+    context: PolicyContext,
+    candidate: Candidate,
+    fence: LeaseFence,
+    limits: IntentLimits,
+    late: str | None,
+    *,
+    exclusive: bool,
+) -> Preflight:
+    tx, plan = context.tx, candidate.plan
     record = tx.outbox.get(candidate.record.seq)
     if record.state is not OutboxState.PREPARED:
-        return Preflight(fate=PreflightResult.GONE, reason=f"{record.id} is {record.state.value}", record=record)
-    if not batch.exclusive and needs_exclusive(record, batch.configuration.last_good_fleet):
-        return Preflight(fate=PreflightResult.EXCLUSIVE, record=record)
-    approval = None if record.approval_seq is None else tx.approvals.get(record.approval_seq)
-    if tx.now() > record.expires_at:
-        return _end(tx, record, approval, "the authorisation expired before the action started", void=False)
-    if (reason := _declaration_changed(record.request, service, batch.configuration)) is not None:
-        return Preflight(fate=PreflightResult.WAITS, reason=reason, record=record)
-    if (reason := _never(record, approval, service, plan)) is not None:
-        return _void(tx, record, approval, reason)
-    assert service is not None
-    request = record.request if observed is None else _with_evidence(record.request, observed)
-    reason = (
-        late
-        or plan.unready
-        or undecidable(record.request, observed)
-        or held_until(tx, request.target, batch.ahead)
-        or stale_reason(tx, request, batch.ahead)
-        or dependency_wait(tx, record.request, service, batch.configuration.fleet.services, candidate.dependencies)
+        return Preflight(result=PreflightResult.GONE, reason=f"{record.id} is {record.state.value}", record=record)
+    if not exclusive and needs_exclusive(record, context.configuration.last_good_fleet):
+        return Preflight(result=PreflightResult.EXCLUSIVE, record=record)
+    for_intent = stands_for_intent(record.request)
+    subject = Subject(
+        with_evidence(record.request, candidate.observed),
+        declared=candidate.service,
+        observed=candidate.observed,
+        dependencies=candidate.dependencies,
+        approval=None if record.approval_seq is None else tx.approvals.get(record.approval_seq),
+        intent=tx.intents.by_action(record.seq) if for_intent else None,
+        record=record,
+        decision_seq=record.decision_seq,
+        limits=limits,
+        refusal=plan.refusal,
+        unready=late or plan.unready,
     )
-    if reason is not None:
-        return Preflight(fate=PreflightResult.WAITS, reason=reason, record=record)
-    if stands_for_intent(request):
-        return _intent_again(tx, batch, candidate, record, request, context)
-    return _request_again(tx, batch, candidate, record, approval, request, context)
-
-
-def _request_again(
-    tx: Tx,
-    batch: _Batch,
-    candidate: Candidate,
-    record: OutboxRecord,
-    approval: ActionApproval | None,
-    request: ActionRequest,
-    context: PolicyContext,
-) -> Preflight:
-    """Recheck drift, need and policy for a request without an intent."""
-    service, observed = candidate.service, candidate.observed
-    assert service is not None
-    if not request.is_manual and observed is not None and (reason := drift_reason(tx, service, observed)) is not None:
-        return _end(tx, record, approval, reason, void=False)
-    if (reason := still_needed(record.request, service, observed)) is not None:
-        return _end(tx, record, approval, reason, void=True)
-    ruling = _policy_again(tx, record, request, approval, batch.configuration, candidate.freeze_file, context)
-    if not ruling.allows:
-        return _end(tx, record, approval, f"refused by the preflight check: {ruling.reason}", void=ruling.permanent)
-    if ruling.implied and not batch.exclusive:
-        return Preflight(fate=PreflightResult.EXCLUSIVE, record=record)
-    started = _start(tx, record, request, candidate.plan, batch.fence)
-    _charge_implied(tx, record, ruling)
-    pin_override(tx, request, service)
+    block = first_block(context, subject, Stage.START_INTENT if for_intent else Stage.START)
+    if block is None and subject.intent is not None:
+        problem = report_inconsistency(tx, subject.intent, tx.decisions.get(record.decision_seq), record)
+        block = subject.blocked(Cause.INVALID, problem or None)
+    if block is not None:
+        return _blocked(tx, record, subject, block)
+    request, ruling = subject.request, subject.ruling
+    assert ruling is not None
+    assert candidate.service is not None
+    if ruling.implied and not exclusive:
+        return Preflight(result=PreflightResult.EXCLUSIVE, record=record)
+    started = tx.outbox.start(
+        record.seq,
+        fence=fence,
+        horizon_at=tx.now() + plan.gap_us + plan.deadline_us + (plan.lateness_us or 0),
+        final_if_acknowledged=plan.final_if_acknowledged,
+        negatives_by_person=plan.lateness_us is None,
+        request=request,
+    )
+    for implied, basis in ruling.implied:
+        charge(tx, implied, basis, f"{record.id} ({request.kind}) has that effect")
+    pin_override(tx, request, candidate.service)
     if ruling.verdict is Verdict.ALLOW_NOTIFY:
         _notify(tx, started)
-    return Preflight(fate=PreflightResult.RUNNING, record=started)
-
-
-def _charge_implied(tx: Tx, record: OutboxRecord, ruling: Ruling) -> None:
-    for request, basis in ruling.implied:
-        charge(tx, request, basis, f"{record.id} ({record.request.kind}) has that effect")
+    return Preflight(result=PreflightResult.RUNNING, record=started)
 
 
 def _outlives_the_calls(tx: Tx, fence: LeaseFence, plans: Sequence[CallPlan]) -> bool:
@@ -222,88 +191,6 @@ def _outlives_the_calls(tx: Tx, fence: LeaseFence, plans: Sequence[CallPlan]) ->
         return True
     ttl_us = max(needed, *(plan.lease_us for plan in plans))
     return tx.leases.acquire(fence.cadence, fence.shard, fence.holder, ttl_us) == fence
-
-
-def _start(tx: Tx, record: OutboxRecord, request: ActionRequest, plan: CallPlan, fence: LeaseFence) -> OutboxRecord:
-    return tx.outbox.start(
-        record.seq,
-        fence=fence,
-        horizon_at=tx.now() + plan.gap_us + plan.deadline_us + (plan.lateness_us or 0),
-        final_if_acknowledged=plan.final_if_acknowledged,
-        negatives_by_person=plan.lateness_us is None,
-        request=request,
-    )
-
-
-def _intent_again(
-    tx: Tx, batch: _Batch, candidate: Candidate, record: OutboxRecord, request: ActionRequest, context: PolicyContext
-) -> Preflight:
-    """Revalidate the intent behind a native scale: it must still be the latest, accepted and applicable."""
-    row = tx.intents.by_action(record.seq)
-    if row is None:
-        return _end(tx, record, None, "it has no matching scale intent", void=False)
-    found = validate_intent(
-        tx,
-        row,
-        request,
-        service=candidate.service,
-        observed=candidate.observed,
-        configuration=batch.configuration,
-        freeze_file=candidate.freeze_file,
-        limits=batch.limits,
-        standing=context,
-    )
-    if found.fate is ValidationResult.PROCEED:
-        decision = tx.decisions.get(record.decision_seq)
-        if reason := report_inconsistency(tx, row, decision, record):
-            return _void(tx, record, None, reason)
-        started = _start(tx, record, request, candidate.plan, batch.fence)
-        if decision.verdict is Verdict.ALLOW_NOTIFY:
-            _notify(tx, started)
-        return Preflight(fate=PreflightResult.RUNNING, record=started)
-    if found.fate is ValidationResult.WAIT:
-        return Preflight(fate=PreflightResult.WAITS, reason=found.reason, record=record)
-    if found.fate is ValidationResult.GONE:
-        return _end(tx, record, None, found.reason, void=False)
-    end_intent(tx, row, found)
-    return Preflight(fate=PreflightResult.ENDED, reason=found.reason, record=tx.outbox.get(record.seq))
-
-
-def _declaration_changed(request: ActionRequest, service: Service | None, configuration: Configuration) -> str | None:
-    """Return a reason if the declaration changed since the observation or is unreadable, else None."""
-    if configuration.fleet.error:
-        return f"the registry cannot be read: {configuration.fleet.error}"
-    if configuration.fleet.services.get(request.target) != service:
-        return f"{request.target} was just changed in the registry"
-    return None
-
-
-def _never(
-    record: OutboxRecord, approval: ActionApproval | None, service: Service | None, plan: CallPlan
-) -> str | None:
-    """Return the reason for a permanent refusal, or None."""
-    if service is None:
-        return f"{record.request.target} is no longer in the registry"
-    if record.request.digest() != record.request_digest:
-        return "the stored request does not match its digest"
-    if approval is not None and approval.status is not ApprovalState.GRANTED:
-        return f"approval {approval.id} is {approval.status.value}"
-    return plan.refusal
-
-
-def _policy_again(
-    tx: Tx,
-    record: OutboxRecord,
-    request: ActionRequest,
-    approval: ActionApproval | None,
-    configuration: Configuration,
-    freeze_file: str,
-    context: PolicyContext,
-) -> Ruling:
-    waives = frozenset(approval.waives) if approval is not None else frozenset[str]()
-    return evaluate_policy(
-        tx, configuration, freeze_file, request, waives=waives, exclude_decision=record.decision_seq, standing=context
-    )
 
 
 def _notify(tx: Tx, record: OutboxRecord) -> None:
@@ -319,20 +206,24 @@ def _notify(tx: Tx, record: OutboxRecord) -> None:
     )
 
 
-def _void(tx: Tx, record: OutboxRecord, approval: ActionApproval | None, why: str) -> Preflight:
-    if (row := tx.intents.by_action(record.seq)) is not None and row.state is IntentState.INTENT_ACCEPTED:
-        reject(tx, row, why)
-        return Preflight(fate=PreflightResult.ENDED, reason=why, record=tx.outbox.get(record.seq))
-    return _end(tx, record, approval, why, void=True)
+def _blocked(tx: Tx, record: OutboxRecord, subject: Subject, block: Block) -> Preflight:
+    """Leave the record waiting, or abandon it.
 
-
-def _end(tx: Tx, record: OutboxRecord, approval: ActionApproval | None, why: str, *, void: bool) -> Preflight:
-    ended = tx.outbox.abandon(record.seq, why)
-    if not void:
+    A request that policy now holds back gives up its authorisation, so that its target is free. An intent keeps it.
+    """
+    by_policy = subject.ruling is not None and not subject.ruling.allows
+    reason = f"refused by the preflight check: {block.reason}" if by_policy else block.reason
+    intent, approval = subject.intent, subject.approval
+    if intent is not None and end_blocked(tx, intent, msgspec.structs.replace(block, reason=reason)) is not None:
+        return Preflight(result=PreflightResult.ENDED, reason=reason, record=tx.outbox.get(record.seq))
+    if block.info.disposition is Disposition.WAIT and (intent is not None or not by_policy):
+        return Preflight(result=PreflightResult.WAITS, reason=reason, record=record)
+    ended = tx.outbox.abandon(record.seq, reason)
+    if not block.final:
         retry_follow_up(tx, ended)
-    if void and approval is not None and approval.status is ApprovalState.GRANTED:
-        end_approval(tx, approval, ApprovalState.VOIDED, f"not executed: {why}")
-    return Preflight(fate=PreflightResult.ENDED, reason=why, record=ended)
+    elif approval is not None and approval.status is ApprovalState.GRANTED:
+        end_approval(tx, approval, ApprovalState.VOIDED, f"not executed: {reason}")
+    return Preflight(result=PreflightResult.ENDED, reason=reason, record=ended)
 
 
 def end_approval(tx: Tx, approval: ActionApproval, to: ApprovalState, note: str) -> None:
@@ -347,12 +238,3 @@ def end_approval(tx: Tx, approval: ActionApproval, to: ApprovalState, note: str)
             summary=f"approval {approval.id} ({approval.request.kind} {approval.request.target}) was {note}",
             detail={"approval": approval.id},
         )
-
-
-def _with_evidence(request: ActionRequest, observed: ObservedService) -> ActionRequest:
-    """Return the request with commit 1's observation as its evidence."""
-    kept = {name: value for name, value in request.evidence.facts.items() if name == "scaling"}
-    evidence = type(request.evidence)(
-        observed_at=observed.observed_at, reason=request.evidence.reason, facts={**facts(observed), **kept}
-    )
-    return msgspec.structs.replace(request, evidence=evidence)

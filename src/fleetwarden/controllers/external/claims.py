@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import msgspec
 
-from fleetwarden.controllers.admission.evaluation import evaluate_policy
-from fleetwarden.controllers.admission.gate import draft_of, held_until
+from fleetwarden.controllers.admission import preconditions
+from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
+from fleetwarden.controllers.admission.gate import draft_of
 from fleetwarden.controllers.execution.preflight import end_approval
 from fleetwarden.controllers.execution.settlement import end_record, outbox_end
 from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
-from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import (
     ActionApproval,
     ActionDecision,
@@ -24,6 +24,7 @@ from fleetwarden.domain.actions import (
     Outcome,
     Verdict,
 )
+from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.errors import Conflict, FleetError, NotFound, Refused
 from fleetwarden.domain.identifiers import rfc3339, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
@@ -42,7 +43,6 @@ from fleetwarden.ports.stores import DecisionDraft, OutboxDraft, Store, Tx
 
 __all__ = ["ClaimService", "ExternalAction", "read_external"]
 
-_ALLOWED = frozenset({Verdict.ALLOW, Verdict.ALLOW_NOTIFY})
 _OPEN = frozenset({ExternalState.RUNNING, ExternalState.RECOVERY_PENDING})
 
 
@@ -90,19 +90,16 @@ class ClaimService:
 
         Raises NotFound or StoreUnavailable.
         """
-        freeze_file = self._configuration.freeze_file()
+        inputs = PolicyInputs(self._configuration)
 
         def run(tx: Tx) -> ExternalAction:
             action = read_external(tx, decision_seq, self.limits)
             if action.stage.state is not ExternalState.AUTHORISED:
                 return action
-            reason = _busy_with(tx, action.request)
-            if reason is None:
-                ruling = self._ruling(tx, action, freeze_file)
-                reason = None if ruling.verdict in _ALLOWED else ruling.reason
-            if reason is None:
+            _, block = _check(inputs.open(tx, [action.request.target]), action)
+            if block is None:
                 return action
-            blocked_stage = Stage(state=ExternalState.HELD, reason=reason, until=action.stage.until)
+            blocked_stage = Stage(state=ExternalState.HELD, reason=block.reason, until=action.stage.until)
             return msgspec.structs.replace(action, stage=blocked_stage)
 
         return self._store.read(run)
@@ -113,12 +110,12 @@ class ClaimService:
         Raises NotFound, Conflict (`not_authorised` if pending, ended or already claimed; `target_busy`) or Refused
         (`claim_refused` if policy now denies it).
         """
-        freeze_file = self._configuration.freeze_file()
+        inputs = PolicyInputs(self._configuration)
 
         def run(tx: Tx) -> ExternalAction | FleetError:
             tx.lock_admission(exclusive=True)
             action = read_external(tx, decision_seq, self.limits)
-            if isinstance(refused := self.take_up(tx, action, by=by, freeze_file=freeze_file), FleetError):
+            if isinstance(refused := self.take_up(inputs.open(tx, [action.request.target]), action, by=by), FleetError):
                 return refused
             return read_external(tx, decision_seq, self.limits)
 
@@ -127,33 +124,21 @@ class ClaimService:
             raise claimed
         return claimed
 
-    def take_up(self, tx: Tx, action: ExternalAction, *, by: str, freeze_file: str) -> OutboxRecord | FleetError:
+    def take_up(self, context: PolicyContext, action: ExternalAction, *, by: str) -> OutboxRecord | FleetError:
         """Fence the action in the caller's transaction, under the exclusive admission lock, or return the error.
 
         A grant that policy now permanently denies is voided.
         """
         if (refused := _not_authorised(action)) is not None:
             return refused
-        if (busy := _busy(tx, action.request)) is not None:
-            return busy
-        ruling = self._ruling(tx, action, freeze_file)
-        if ruling.verdict not in _ALLOWED:
-            return _refused(tx, action, ruling)
+        tx, (ruling, block) = context.tx, _check(context, action)
+        if block is not None:
+            return _busy(block) if ruling is None else _refused(tx, action, ruling)
+        assert ruling is not None
         record = self._begin(tx, action, ruling, by)
         if ruling.verdict is Verdict.ALLOW_NOTIFY:
             _notify(tx, record, by)
         return record
-
-    def _ruling(self, tx: Tx, action: ExternalAction, freeze_file: str) -> Ruling:
-        """Re-evaluate policy, waiving the checks that were approved."""
-        return evaluate_policy(
-            tx,
-            effective_configuration(tx, self._configuration.current()),
-            freeze_file,
-            action.request,
-            waives=frozenset() if action.approval is None else frozenset(action.approval.waives),
-            exclude_decision=action.decision.seq,
-        )
 
     def _begin(self, tx: Tx, action: ExternalAction, ruling: Ruling | None, by: str) -> OutboxRecord:
         """Prepare and start the record in one transaction, so that it is never visible as prepared."""
@@ -217,6 +202,8 @@ class ClaimService:
         NotFound, Conflict (`already_reported`, `not_authorised`, `target_busy`) or Refused (`claimed_by_another`).
         """
 
+        inputs = PolicyInputs(self._configuration)
+
         def run(tx: Tx) -> ExternalAction:
             tx.lock_admission(exclusive=True)
             action = read_external(tx, decision_seq, self.limits)
@@ -224,8 +211,9 @@ class ClaimService:
             if record is None or action.stage.state not in _OPEN:
                 if (refused := _not_authorised(action, reporting=True)) is not None:
                     raise refused
-                if (busy := _busy(tx, action.request)) is not None:
-                    raise busy
+                ruling, block = _check(inputs.open(tx, [action.request.target]), action)
+                if block is not None and ruling is None:
+                    raise _busy(block)
                 record = self._begin(tx, action, None, by)
             self.end(tx, record, outcome, by=by)
             return read_external(tx, decision_seq, self.limits)
@@ -291,17 +279,15 @@ def _not_authorised(action: ExternalAction, *, reporting: bool = False) -> Confl
     return Conflict(f"{decision.id} is {state.value}: {action.stage.reason}", code="not_authorised")
 
 
-def _busy_with(tx: Tx, request: ActionRequest) -> str | None:
-    """Return why the target is busy, or None. It has one action at a time, internal or external."""
-    if (record := tx.outbox.open_of(request.target)) is not None:
-        return f"{record.id} ({record.request.kind}) of {request.target} is {record.state.value}"
-    return held_until(tx, request.target)
+def _check(context: PolicyContext, action: ExternalAction) -> tuple[Ruling | None, Block | None]:
+    """The preconditions of a claim. There is no ruling if the target is busy with another action."""
+    subject = preconditions.Subject(action.request, approval=action.approval, decision_seq=action.decision.seq)
+    block = preconditions.first_block(context, subject, preconditions.Stage.CLAIM)
+    return subject.ruling, block
 
 
-def _busy(tx: Tx, request: ActionRequest) -> Conflict | None:
-    if (reason := _busy_with(tx, request)) is None:
-        return None
-    return Conflict(f"nothing was claimed: {reason}", code="target_busy", hint="try again later")
+def _busy(block: Block) -> Conflict:
+    return Conflict(f"nothing was claimed: {block.reason}", code="target_busy", hint="try again later")
 
 
 def _notify(tx: Tx, record: OutboxRecord, by: str) -> None:

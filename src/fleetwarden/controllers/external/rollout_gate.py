@@ -9,10 +9,9 @@ from __future__ import annotations
 
 import msgspec
 
-from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.context import Lock, PolicyContext, PolicyInputs
 from fleetwarden.controllers.admission.gate import REPEAT_AFTER, AdmissionResult, Gate
 from fleetwarden.controllers.external.claims import ClaimService, read_external
-from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import (
     ActionApproval,
     ActionDecision,
@@ -25,7 +24,6 @@ from fleetwarden.domain.actions import (
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest, rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, OutboxState
-from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
@@ -69,8 +67,8 @@ class RolloutGate:
 
     def ask(self, request: ActionRequest) -> GateAnswer:
         """Return the verdict for this revision. Raises StoreUnavailable, which counts as closed."""
-        freeze_file = self._configuration.freeze_file()
-        known = self._store.transact("gate", lambda tx: self._known(tx, request, freeze_file) or _key(tx, request))
+        inputs = PolicyInputs(self._configuration)
+        known = self._store.transact("gate", lambda tx: self._known(tx, request, inputs) or _key(tx, request))
         if isinstance(known, GateAnswer):
             return known
         request = msgspec.structs.replace(request, key=known)
@@ -79,7 +77,7 @@ class RolloutGate:
             AdmissionResult.QUEUED,
             AdmissionResult.DENIED,
         ):  # claim it now, so that nobody else can
-            used = self._store.transact("gate", lambda tx: self._known(tx, request, freeze_file))
+            used = self._store.transact("gate", lambda tx: self._known(tx, request, inputs))
             if used is not None:
                 return used
         if admission.answer is AdmissionResult.ALLOWED:
@@ -88,25 +86,25 @@ class RolloutGate:
             go=False, reason=admission.reason, decision=admission.decision, approval=admission.approval, fresh=True
         )
 
-    def _known(self, tx: Tx, request: ActionRequest, freeze_file: str) -> GateAnswer | None:
+    def _known(self, tx: Tx, request: ActionRequest, inputs: PolicyInputs) -> GateAnswer | None:
         """Derive the verdict from this revision's last decision, or return None if a new one is needed."""
-        tx.lock_admission(exclusive=True)
+        context = inputs.open(tx, [request.target], lock=Lock.EXCLUSIVE)
         last = _last(tx, request)
         if last is None:
             return _of_another(tx, request)
         if last.verdict is Verdict.DENY:
-            return self._denied_still(tx, request, freeze_file, last)
+            return self._denied_still(context, request, last)
         if last.approval_seq is None:
-            return self._allowed(tx, request, freeze_file, last) if last.verdict in _YES else None
+            return self._allowed(context, request, last) if last.verdict in _YES else None
         approval = tx.approvals.get(last.approval_seq)
         if approval.status is ApprovalState.PENDING and tx.now() < approval.expires_at:
             message = f"{approval.id} is pending: {approval.reason}"
             return GateAnswer(go=False, reason=message, decision=last, approval=approval)
         if approval.status is ApprovalState.GRANTED and tx.now() < approval.expires_at:
-            return self._use(tx, last, request, freeze_file)
+            return self._use(context, last, request)
         if approval.status is ApprovalState.CLOSED and approval.ended_at is not None:
             record = tx.outbox.by_approval(approval.seq)
-            return self._open_still(tx, request, freeze_file, last, record, approval)
+            return self._open_still(context, request, last, record, approval)
         if approval.status is ApprovalState.REJECTED and approval.ended_at is not None:
             until = approval.ended_at + self._rejected
             if tx.now() < until:
@@ -116,33 +114,19 @@ class RolloutGate:
                 return GateAnswer(go=False, reason=message, decision=last, approval=approval)
         return _of_another(tx, request)
 
-    def _allowed(self, tx: Tx, request: ActionRequest, freeze_file: str, last: ActionDecision) -> GateAnswer | None:
+    def _allowed(self, context: PolicyContext, request: ActionRequest, last: ActionDecision) -> GateAnswer | None:
         """Handle a decision that needed no approval, using it now if it is still unused."""
-        record = tx.outbox.by_key(last.request.key)
+        record = context.tx.outbox.by_key(last.request.key)
         if record is not None:
-            return self._open_still(tx, request, freeze_file, last, record)
-        if tx.now() < last.at + self._claims.limits.start_us:
-            return self._use(tx, last, request, freeze_file)
+            return self._open_still(context, request, last, record)
+        if context.tx.now() < last.at + self._claims.limits.start_us:
+            return self._use(context, last, request)
         return None
 
-    def _ruling(
-        self, tx: Tx, request: ActionRequest, freeze_file: str, last: ActionDecision, approval: ActionApproval | None
-    ) -> Ruling:
-        return evaluate_policy(
-            tx,
-            effective_configuration(tx, self._configuration.current()),
-            freeze_file,
-            request,
-            waives=frozenset() if approval is None else frozenset(approval.waives),
-            exclude_decision=last.seq,
-        )
-
-    def _denied_still(
-        self, tx: Tx, request: ActionRequest, freeze_file: str, last: ActionDecision
-    ) -> GateAnswer | None:
-        if tx.now() - last.at >= REPEAT_AFTER:
+    def _denied_still(self, context: PolicyContext, request: ActionRequest, last: ActionDecision) -> GateAnswer | None:
+        if context.tx.now() - last.at >= REPEAT_AFTER:
             return None
-        now = self._ruling(tx, request, freeze_file, last, None)
+        now = context.evaluate(request, exclude=last.seq)
         same = (now.verdict, now.code, now.rule, now.rule_source, now.policy_digest)
         if same != (last.verdict, last.code, last.rule, last.rule_source, last.policy_digest):
             return None
@@ -150,9 +134,8 @@ class RolloutGate:
 
     def _open_still(
         self,
-        tx: Tx,
+        context: PolicyContext,
         request: ActionRequest,
-        freeze_file: str,
         last: ActionDecision,
         record: OutboxRecord | None,
         approval: ActionApproval | None = None,
@@ -163,11 +146,11 @@ class RolloutGate:
             return GateAnswer(go=False, reason=message, decision=last, approval=approval)
         if record is None or record.state is not OutboxState.SUCCEEDED or record.finished_at is None:
             return None  # it ended without having been used for this
-        if tx.now() - record.finished_at >= self._pass or not request.params.get(REVISION):
+        if context.tx.now() - record.finished_at >= self._pass or not request.params.get(REVISION):
             return None  # without a revision it opens only once, since the next poll may be for another
         if not _names_its_revision(request) or not _names_its_revision(last.request):
             return None
-        now = self._ruling(tx, request, freeze_file, last, approval)
+        now = context.evaluate(request, approval=approval, exclude=last.seq)
         if now.verdict in _YES:
             message = f"open since {rfc3339(record.finished_at)} ({last.id})"
             return GateAnswer(go=True, reason=message, decision=last, approval=approval)
@@ -175,11 +158,12 @@ class RolloutGate:
             return GateAnswer(go=False, reason=now.reason, decision=last, approval=approval)  # temporary
         return None
 
-    def _use(self, tx: Tx, last: ActionDecision, request: ActionRequest, freeze_file: str) -> GateAnswer:
+    def _use(self, context: PolicyContext, last: ActionDecision, request: ActionRequest) -> GateAnswer:
         """Open the gate, claiming and completing the authorised action."""
+        tx = context.tx
         action = read_external(tx, last.seq, self._claims.limits)
         by = request.requested_by
-        taken = self._claims.take_up(tx, action, by=by, freeze_file=freeze_file)
+        taken = self._claims.take_up(context, action, by=by)
         if isinstance(taken, FleetError):
             return GateAnswer(go=False, reason=taken.message, decision=action.decision, approval=action.approval)
         basis = "allowed" if action.approval is None else f"granted with {action.approval.id}"

@@ -13,15 +13,12 @@ from typing import Final
 
 import msgspec
 
-from fleetwarden.controllers.admission.gate import AdmissionResult
 from fleetwarden.controllers.observation.outages import page_severity
-from fleetwarden.controllers.reconciler.backoff import BACKING_OFF, REJECTED
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
 from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
-from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.policy.freezes import covers
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.notices import BlockedRow
@@ -34,22 +31,6 @@ INCIDENT = "blocked_repair"
 AGAIN_AFTER: Final[Micros] = 4 * 3600 * SECOND
 SINGLY_MAX = 5  # more than these at once are one notice
 NAMED_MAX = 20
-_HELD_UP = frozenset(
-    {
-        AdmissionResult.DENIED.value,
-        AdmissionResult.REPEATED.value,
-        AdmissionResult.QUEUED.value,
-        AdmissionResult.WAITING.value,
-        BACKING_OFF,
-        REJECTED,
-        "version_quarantined",
-        "waits_for",
-        "refused",
-        "not_ready",
-        "foreign_held",
-        "foreign_paused",
-    }
-)
 
 
 class _Due(msgspec.Struct, frozen=True):
@@ -79,7 +60,7 @@ class BlockedRepairs:
     ) -> None:
         self._store = store
         self._configuration = configuration
-        self._standings = standings
+        self._statuses = standings
         self._seen = seen
         self._lease = lease
         self._after = after
@@ -90,30 +71,29 @@ class BlockedRepairs:
         configuration = self._configuration.current()
         if fence is None or configuration.fleet.error:
             return 0
-        services, standings, seen = configuration.fleet.services, self._standings(), self._seen()
-        due = self._store.read(lambda tx: self._due(tx, services, standings, seen, covered_by(fence)))
+        services, statuses, seen = configuration.fleet.services, self._statuses(), self._seen()
+        due = self._store.read(lambda tx: self._due(tx, services, statuses, seen, covered_by(fence)))
         if not (due.rows or due.over):
             return 0
-        return self._store.transact("blocked_repairs", partial(_write, fence, due, standings, services))
+        return self._store.transact("blocked_repairs", partial(_write, fence, due, statuses, services))
 
     def _due(
         self,
         tx: Tx,
         services: Mapping[str, Service],
-        standings: Mapping[str, ReconcileStatus],
+        statuses: Mapping[str, ReconcileStatus],
         seen: Mapping[str, ObservedService],
         covered: Callable[[str], bool],
     ) -> _Due:
         now, known = tx.now(), tx.blocked.all()
-        unknown = {record.request.target: record.id for record in tx.outbox.in_state(OutboxState.RECOVERY_PENDING)}
         rows, to_notify, over = list[BlockedRow](), list[BlockedRow](), list[BlockedRow]()
         for name in filter(covered, services):
             service = services[name]
-            row, observed, status = known.get(name), seen.get(name), standings.get(name)
+            row, observed, status = known.get(name), seen.get(name), statuses.get(name)
             down = observed is not None and observed.status is ServiceStatus.DOWN
             if not _ours(service) or (observed is not None and observed.status is ServiceStatus.UP):
                 over += [] if row is None else [row]
-            elif down and status is not None and _is_blocked(status, name in unknown):
+            elif down and status is not None and status.block is not None and status.block.info.needs_person:
                 fresh = self._judged(row, name, status, now)
                 rows += [] if fresh == row else [fresh]
                 to_notify += [fresh] if fresh.told_at == now else []
@@ -122,15 +102,13 @@ class BlockedRepairs:
         over += [row for name, row in known.items() if name not in services and covered(name)]
         return _Due(rows=tuple(rows), told=tuple(to_notify), over=tuple(over))
 
-    def _judged(self, row: BlockedRow | None, name: str, standing: ReconcileStatus, now: Micros) -> BlockedRow:
+    def _judged(self, row: BlockedRow | None, name: str, status: ReconcileStatus, now: Micros) -> BlockedRow:
         if row is None:
-            row = BlockedRow(service=name, since=min(standing.at or now, now), code=standing.code, reason="")
+            row = BlockedRow(service=name, since=min(status.at or now, now), code=status.code, reason="")
         late = now - row.since >= self._after if row.told_at is None else now - row.told_at >= AGAIN_AFTER
         if not late:
             return row
-        return msgspec.structs.replace(
-            row, code=standing.code, reason=standing.reason, told_at=now, times=row.times + 1
-        )
+        return msgspec.structs.replace(row, code=status.code, reason=status.reason, told_at=now, times=row.times + 1)
 
 
 def _ours(service: Service) -> bool:
@@ -138,12 +116,8 @@ def _ours(service: Service) -> bool:
     return service.desired is DesiredState.RUNNING and service.mode is not Mode.OBSERVE
 
 
-def _is_blocked(standing: ReconcileStatus, unknown: bool) -> bool:
-    return standing.code in _HELD_UP or (unknown and standing.code == AdmissionResult.BUSY.value)
-
-
 def _write(
-    fence: LeaseFence, due: _Due, standings: Mapping[str, ReconcileStatus], services: Mapping[str, Service], tx: Tx
+    fence: LeaseFence, due: _Due, statuses: Mapping[str, ReconcileStatus], services: Mapping[str, Service], tx: Tx
 ) -> int:
     tx.leases.check(fence)
     now = tx.now()
@@ -152,28 +126,29 @@ def _write(
         tx.blocked.put(row if row not in due.told else msgspec.structs.replace(row, told_at=now))
     tx.blocked.forget([entry.service for entry in due.over])
     ended = [entry for entry in due.over if entry.told_at is not None]
-    singly = due.told if len(due.told) <= SINGLY_MAX else ()
-    commands = [_release(tx, row, standings[row.service], services[row.service].group) for row in singly]
-    return _notify(tx, due.told, commands, now, services) + _close(tx, ended, now)
+    blocks = {row.service: block for row in due.told if (block := statuses[row.service].block) is not None}
+    return _notify(tx, due.told, blocks, now, services) + _close(tx, ended, now)
 
 
 def _notify(
-    tx: Tx, told: Sequence[BlockedRow], commands: Sequence[str], now: Micros, services: Mapping[str, Service]
+    tx: Tx, rows: Sequence[BlockedRow], blocks: Mapping[str, Block], now: Micros, services: Mapping[str, Service]
 ) -> int:
-    if len(told) <= SINGLY_MAX:
-        for row, command in sorted(zip(told, commands, strict=True), key=lambda pair: pair[0].code == "waits_for"):
+    if len(rows) <= SINGLY_MAX:
+        for row in sorted(rows, key=lambda row: blocks[row.service].cause is Cause.DEPENDENCY):
+            block = blocks[row.service]
             text = (
                 f"{row.service} is down and its repair has been blocked for {_minutes(now - row.since)}: "
-                f"{row.reason}. To unblock it: {command}"
+                f"{row.reason}. To unblock it: {block.command}"
             )
-            causes = services[row.service].depends_on if row.code == "waits_for" else ()
-            _notice(tx, page_severity(tx, row.service, causes=causes), row.service, text, [row], command=command)
-        return len(told)
+            causes = services[row.service].depends_on if block.cause is Cause.DEPENDENCY else ()
+            severity = page_severity(tx, row.service, causes=causes)
+            _notice(tx, severity, row.service, text, [row], command=block.command, cause=block.cause)
+        return len(rows)
     text = (
-        f"{len(told)} services are down and their repair is blocked: {_names(told)}. For the cause and the fix: "
+        f"{len(rows)} services are down and their repair is blocked: {_names(rows)}. For the cause and the fix: "
         "fleetwarden status; fleetwarden explain SERVICE"
     )
-    _notice(tx, "critical", "", text, told, command="fleetwarden status")
+    _notice(tx, "critical", "", text, rows, command="fleetwarden status", cause="several")
     return 1
 
 
@@ -196,6 +171,7 @@ def _notice(
     rows: Sequence[BlockedRow],
     *,
     command: str = "",
+    cause: str = "",
     closed: bool = False,
 ) -> None:
     tx.journal.write(
@@ -211,50 +187,10 @@ def _notice(
             "since": rfc3339(min(row.since for row in rows)),
             "times": max(row.times for row in rows),
             "code": rows[0].code if len(rows) == 1 else "several",
+            "cause": cause,
             "command": command,
         },
     )
-
-
-def _release(tx: Tx, row: BlockedRow, standing: ReconcileStatus, group: str) -> str:
-    """Return the most specific command that unblocks the repair."""
-    name, code = row.service, row.code
-    waiting = [approval for approval in tx.approvals.open_of(name) if approval.status is ApprovalState.PENDING]
-    if code in (AdmissionResult.QUEUED.value, AdmissionResult.WAITING.value) and waiting:
-        return f"fleetwarden approvals grant {waiting[0].id}"
-    if "FREEZE" in standing.reason:
-        return "remove the FREEZE file"
-    if "frozen" in standing.reason:
-        return _unfreeze_command(tx, name, group, standing.kind)
-    if "a storm since" in standing.reason:
-        return "fleetwarden storm clear --reason …"
-    if code == "version_quarantined":
-        return f"fleetwarden quarantine clear {name} --reason …"
-    if code == AdmissionResult.BUSY.value:
-        record = tx.outbox.open_of(name)
-        return "fleetwarden recover list" if record is None else f"fleetwarden recover settle {record.id} --as …"
-    if code == "not_ready":
-        return "fleetwarden doctor"
-    if "forbidden" in standing.reason:
-        return f"fleetwarden policy explain {standing.kind} {name}"
-    if code in (AdmissionResult.DENIED.value, AdmissionResult.REPEATED.value, BACKING_OFF, REJECTED) and standing.kind:
-        return f"fleetwarden action propose {standing.kind} {name} --reason …"
-    return f"fleetwarden explain {name}"
-
-
-def _unfreeze_command(tx: Tx, service: str, group: str, kind: str) -> str:
-    """Return the command that lifts only the blocking freeze, or that lists freezes if several block it."""
-    active = tx.freezes.active()
-    blocking = [
-        freeze for freeze in active if covers(freeze.scope, freeze.value, kind=kind, target=service, group=group)
-    ]
-    restored = {epoch.freeze_seq for epoch in tx.epochs.holding()}
-    if any(freeze.seq in restored for freeze in blocking):
-        return "fleetwarden db release --reason …"
-    if len(blocking) > 1:
-        return "fleetwarden freeze status"
-    scoped = [f" --{freeze.scope} {freeze.value}" for freeze in blocking if freeze.value]
-    return f"fleetwarden freeze off{''.join(scoped)}"
 
 
 def _names(rows: Sequence[BlockedRow]) -> str:

@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 import structlog
 
+from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.escalation import escalate_failure_gap
 from fleetwarden.controllers.admission.gate import Gate
 from fleetwarden.controllers.observation.circuit_breaker import severity_in
@@ -206,7 +207,7 @@ class PlaybookRunner:
         return self._store.transact("playbook_step", run)
 
     def _end(self, item: WorkItem, event: StoredEvent, name: str, end: End) -> StoredEvent:
-        files, file = self._configuration.current(), self._configuration.freeze_file()
+        inputs = PolicyInputs(self._configuration)
 
         def run(tx: Tx) -> StoredEvent:
             if end.status in _NOT_WELL:
@@ -219,7 +220,8 @@ class PlaybookRunner:
                 known = tx.events.down_events(event.event.service, 0, limit=OUTAGES_READ)
                 failed = failures_in_a_row(known)[:FAILURES_MAX]
                 if len(failed) == FAILURES_MAX:
-                    line["failure_gap"] = escalate_failure_gap(tx, files, self._gate.texts, file, event, failed)
+                    context = inputs.open(tx, [event.event.service])
+                    line["failure_gap"] = escalate_failure_gap(context, self._gate.texts, event, failed)
             return tx.events.append_log(event.seq, line, status=end.status)
 
         return self._store.transact("playbook_end", run)

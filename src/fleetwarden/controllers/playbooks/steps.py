@@ -10,22 +10,25 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from fleetwarden.controllers.admission.dependencies import dependencies_of
+from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.escalation import escalate_for_approval
-from fleetwarden.controllers.admission.evaluation import evaluate_policy
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
+from fleetwarden.controllers.admission.preconditions import (
+    postponed,
+)
 from fleetwarden.controllers.observation.circuit_breaker import severity_in
 from fleetwarden.controllers.observation.collector import ObservationCollector
-from fleetwarden.controllers.reconciler.backoff import REJECTED, ProposalFilter
+from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Verdict
+from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, parse_id, rfc3339, show_id
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
 from fleetwarden.domain.playbooks.model import End, PlaybookStep, StepKind
-from fleetwarden.domain.policy.external import LASTING
+from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge, facts, identity
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.watch import WatchStatus
@@ -217,24 +220,22 @@ class PlaybookSteps:
 
     def _deferral(self, request: ActionRequest, service: Service, seen: ObservedService) -> Wait | End | None:
         """Apply the reconciler's deferrals: dependencies, backoff, recent rejections and freezes."""
-        files, file = self._configuration.current(), self._configuration.freeze_file()
-        needed = dependencies_of(service, files.last_good_fleet.services)
+        needed = dependencies_of(service, self._configuration.current().last_good_fleet.services)
         around = self._observations.look(needed).seen if needed else {}
+        inputs = PolicyInputs(self._configuration)
 
-        def read(tx: Tx) -> Wait | End | None:
-            configuration = effective_configuration(tx, files)
-            fleet = configuration.last_good_fleet.services
+        def read(tx: Tx) -> Block | None:
+            context = inputs.open(tx, [request.target])
+            fleet = context.configuration.last_good_fleet.services
             deferral = self._deferrals.one(tx, request, fleet, {**around, request.target: seen})
-            if deferral is not None and deferral.code == REJECTED:
-                return End(status="left_alone", reason=deferral.reason)
-            if deferral is not None:
-                return Wait(seconds=POLL_S, reason=deferral.reason)
-            ruling = evaluate_policy(tx, configuration, file, request)
-            if ruling.verdict is Verdict.DENY and ruling.code in LASTING:
-                return Wait(seconds=2 * POLL_S, reason=ruling.reason)
-            return None
+            return postponed(context, request) if deferral is None else deferral.block
 
-        return self._store.read(read)
+        block = self._store.read(read)
+        if block is None:
+            return None
+        if block.cause is Cause.REJECTED:
+            return End(status="left_alone", reason=block.reason)
+        return Wait(seconds=2 * POLL_S if block.info.postpones else POLL_S, reason=block.reason)
 
     def _act(self, doing: PlaybookRun) -> StepOutcome | Wait | End:
         action = doing.found(StepKind.DECIDE, "action")
@@ -286,7 +287,7 @@ class PlaybookSteps:
         return StepOutcome(word="told", write=write)
 
     def _escalate(self, doing: PlaybookRun, step: PlaybookStep) -> StepOutcome | End:
-        configuration, service, seen = self._now(doing.service)
+        _, service, seen = self._now(doing.service)
         if service is None:
             return End(status="left_alone", reason=f"{doing.service} is no longer in the registry")
         reason = step.text or _why(doing)
@@ -309,10 +310,10 @@ class PlaybookSteps:
                 facts={} if seen is None else facts(seen),
             ),
         )
-        file = self._configuration.freeze_file()
+        inputs = PolicyInputs(self._configuration)
 
         def write(tx: Tx) -> Mapping[str, JsonValue]:
-            done = escalate_for_approval(tx, configuration, self._gate.texts, file, request, reason)
+            done = escalate_for_approval(inputs.open(tx, [service.name]), self._gate.texts, request, reason)
             return {"approval": done.approval, "reason": done.reason}
 
         return StepOutcome(word="escalated for approval", write=write)

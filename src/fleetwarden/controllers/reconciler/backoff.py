@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from fleetwarden.controllers.state.watch_finish import PENDING
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
+from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS
@@ -19,10 +20,9 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.stores import Page, Store, Tx
 
-__all__ = ["BACKING_OFF", "REJECTED", "Deferral", "ProposalFilter"]
+__all__ = ["Deferral", "ProposalFilter"]
 
-BACKING_OFF = "backing_off"
-REJECTED = "rejected"
+_CODES = {Cause.BACKOFF: "backing_off", Cause.REJECTED: "rejected"}
 ROLLBACK_FIRST: Micros = 30 * SECOND  # the longest that a rollback which is not yet decided delays a repair
 
 
@@ -36,6 +36,12 @@ class Deferral(Record):
     reason: str
     kind: str
     until: Micros | None = None
+    block: Block | None = None
+
+    @classmethod
+    def of(cls, block: Block) -> Deferral:
+        code = _CODES.get(block.cause, "waits_for")
+        return cls(code=code, reason=block.reason, kind=block.kind, until=block.until, block=block)
 
 
 class ProposalFilter:
@@ -61,21 +67,21 @@ class ProposalFilter:
         stops = any(request.kind == Kind.STOP for request in requests)
         dependants = dependants_to_stop(fleet, seen) if stops else {}
         for request in requests:
-            deferral = self._why(request, fleet, seen, known)
-            if request.kind == Kind.STOP and request.target in dependants:
-                reason = f"{dependants[request.target]} depends on it and stops first"
-                deferral = Deferral(code="waits_for", reason=reason, kind=request.kind)
-            if deferral is None:
+            block = self._why(request, fleet, seen, known)
+            if request.kind == Kind.STOP and (dependant := dependants.get(request.target)) is not None:
+                block = _block(request, Cause.DEPENDANT, f"{dependant} depends on it and stops first", ref=dependant)
+            if block is None:
                 kept.append(request)
             else:
-                deferrals[request.target] = deferral
+                deferrals[request.target] = Deferral.of(block)
         return kept, deferrals
 
     def one(
         self, tx: Tx, request: ActionRequest, fleet: Mapping[str, Service], seen: Mapping[str, ObservedService]
     ) -> Deferral | None:
         """Return one request's deferral, or None."""
-        return self._why(request, fleet, seen, self._read(tx, [request]))
+        block = self._why(request, fleet, seen, self._read(tx, [request]))
+        return None if block is None else Deferral.of(block)
 
     def _read(self, tx: Tx, requests: Sequence[ActionRequest]) -> _Known:
         now, targets = tx.now(), [request.target for request in requests]
@@ -99,17 +105,17 @@ class ProposalFilter:
         fleet: Mapping[str, Service],
         seen: Mapping[str, ObservedService],
         known: _Known,
-    ) -> Deferral | None:
+    ) -> Block | None:
         service = fleet.get(request.target)
         waits = None if service is None else holds_up(service, request, fleet, seen, known.repaired)
         if waits is not None:
-            return Deferral(code="waits_for", reason=waits, kind=request.kind)
+            return waits
         if request.kind == Kind.RESTART and (until := known.rollbacks.get(request.target)) is not None:
             reason = "its version failed, and the rollback takes precedence over a repair"
-            return Deferral(code="waits_for", reason=reason, kind=request.kind, until=until)
+            return _block(request, Cause.ROLLBACK, reason, until)
         return self._rejected(request, known) or self._failing(request, known)
 
-    def _rejected(self, request: ActionRequest, known: _Known) -> Deferral | None:
+    def _rejected(self, request: ActionRequest, known: _Known) -> Block | None:
         """Defer a request that an approver recently rejected."""
         refused = known.rejected.get(request.digest())
         if refused is None or refused.ended_at is None:
@@ -119,9 +125,9 @@ class ProposalFilter:
             return None
         by = ", ".join(vote.by for vote in refused.votes if vote.decision != "approved")
         reason = f"{refused.id} was rejected{(f' by {by}' if by else '')}: not proposed again before {rfc3339(at)}"
-        return Deferral(code=REJECTED, reason=reason, kind=request.kind, until=at)
+        return _block(request, Cause.REJECTED, reason, at, refused.id)
 
-    def _failing(self, request: ActionRequest, known: _Known) -> Deferral | None:
+    def _failing(self, request: ActionRequest, known: _Known) -> Block | None:
         streak = streak_of(request, known.streaks.get(request.target, ()))
         if (repaired_at := known.watched_repairs.get(request.digest())) is not None:
             # The same repair is needed within its watch: it has failed, although the watch has not recorded that yet.
@@ -135,7 +141,7 @@ class ProposalFilter:
             )
         if streak is None or known.now >= (until := next_try_at(streak, self._interval_s)):
             return None
-        return Deferral(code=BACKING_OFF, reason=held_reason(streak, self._interval_s), kind=request.kind, until=until)
+        return _block(request, Cause.BACKOFF, held_reason(streak, self._interval_s), until)
 
     def restart_failed(self, target: str) -> bool:
         """For a service that needs a repair: whether its last start or repair failed to keep it up."""
@@ -157,6 +163,10 @@ class _Known(Record):
     rejected: Mapping[str, ActionApproval]  # by the digest of the request
     watched_repairs: Mapping[str, Micros]  # by digest: when it was executed
     rollbacks: Mapping[str, Micros]  # by service: until when repairs wait
+
+
+def _block(request: ActionRequest, cause: Cause, reason: str, until: Micros | None = None, ref: str = "") -> Block:
+    return Block(cause=cause, reason=reason, service=request.target, kind=request.kind, until=until, ref=ref)
 
 
 def _watched_repairs(tx: Tx, targets: Iterable[str]) -> dict[str, Micros]:

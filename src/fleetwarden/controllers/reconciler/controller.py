@@ -19,23 +19,26 @@ from typing import NamedTuple
 import msgspec
 import structlog
 
+from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.drift import DriftDetector
-from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
+from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate, precheck
 from fleetwarden.controllers.approvals import ApprovalService
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.observation.conditions import Condition
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor, HealthSnapshot
-from fleetwarden.controllers.reconciler.backoff import BACKING_OFF, Deferral, ProposalFilter
+from fleetwarden.controllers.reconciler.backoff import Deferral, ProposalFilter
 from fleetwarden.controllers.reconciler.intent_dispatch import DispatchResult, IntentDispatcher
 from fleetwarden.controllers.reconciler.intent_verification import IntentVerifier
 from fleetwarden.controllers.runtime.preview import preview_transaction
 from fleetwarden.controllers.runtime.reports import keep_report
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Evidence, Kind, LeaseFence, Source
+from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import DesiredState, Fleet, Mode, ObservedService, Service
 from fleetwarden.domain.health import trouble
 from fleetwarden.domain.identifiers import JsonValue, Micros, plain
 from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.planner import (
     NoAction,
     PlannedAction,
@@ -52,7 +55,7 @@ from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
 
-__all__ = ["CADENCE", "Plan", "ReconcileReport", "ReconcileStatus", "Reconciler", "request_for"]
+__all__ = ["CADENCE", "Forecast", "Plan", "ReconcileReport", "ReconcileStatus", "Reconciler", "request_for"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "fleet_reconciler"
@@ -62,6 +65,13 @@ INTENT_CODES = {
     "waits": "intent_waits",
     "rejected": "intent_rejected",
     "superseded": "follows_load",
+}
+_CAUSES = {  # the statuses without a request that can leave a service down
+    "not_ready": Cause.NOT_READY,
+    "refused": Cause.UNSUPPORTED,
+    "version_quarantined": Cause.QUARANTINE,
+    "foreign_held": Cause.DRIFT,
+    "foreign_paused": Cause.DRIFT,
 }
 
 
@@ -73,6 +83,15 @@ class ReconcileStatus(Record, gc=False):
     kind: str = ""
     at: Micros = 0
     until: Micros | None = None  # when a time-based deferral ends
+    block: Block | None = None  # why the action that it needs does not go ahead
+
+
+class Forecast(Record):
+    """What a pass would do about one service. `ruling` is None if no request would reach policy."""
+
+    request: ActionRequest | None = None
+    ruling: Ruling | None = None
+    block: Block | None = None
 
 
 class ReconcileReport(Record):
@@ -191,14 +210,17 @@ class Reconciler:
                 del self._retry_at[name]
         return due
 
+    def related(self, names: Collection[str]) -> set[str]:
+        """These services with their dependencies and dependants."""
+        fleet = self._configuration.current().fleet
+        return {*names, *_dependencies(fleet, names), *_dependants(fleet, names)}
+
     def affected_by(self, names: Collection[str], fence: LeaseFence) -> set[str]:
         """Return the fence's services that a change to these may unblock.
 
         Those are the services themselves, their dependants and dependencies, and any that an action limit left out.
         """
-        fleet = self._configuration.current().fleet
-        related = {*names, *_dependencies(fleet, names), *_dependants(fleet, names)}
-        affected = set(filter(covered_by(fence), related))
+        affected = set(filter(covered_by(fence), self.related(names)))
         with self._lock:
             return affected | self._over_limit if affected else affected
 
@@ -305,6 +327,48 @@ class Reconciler:
                 self._over_limit.difference_update(done.statuses)
             self._over_limit.update(name for name, status in done.statuses.items() if status.code == _OVER_LIMIT)
 
+    def forecast(self, name: str, seen: Mapping[str, ObservedService]) -> Forecast:
+        """Predict a pass over one service from these observations, without writing. Raises StoreUnavailable."""
+        files = self._configuration.current()
+        at, (_, scope) = self._store.read(lambda tx: (tx.now(), _desired_state(tx, files, [name])))
+        if name not in scope:
+            return Forecast()
+        unready = _unready([scope[name]], self._health.envelopes())
+        requests, statuses, _ = self._requests([scope[name]], scope, Observation(at, seen, {}), unready)
+        inputs = PolicyInputs(self._configuration)
+
+        def read(tx: Tx) -> Forecast:
+            context, shown = inputs.open(tx, [name]), Forecast(block=statuses[name].block if statuses else None)
+            for request in requests:
+                subject, block = precheck(context, request)
+                shown = Forecast(request=subject.request, ruling=subject.ruling, block=block)
+                if block is None or subject.ruling is None:  # the others would find the target busy
+                    break
+            return shown
+
+        return self._store.read(read)
+
+    def _requests(
+        self,
+        services: Sequence[Service],
+        fleet: Mapping[str, Service],
+        observation: Observation,
+        unready: Mapping[str, str],
+    ) -> tuple[list[ActionRequest], dict[str, ReconcileStatus], Mapping[str, Deferral]]:
+        """The requests for the gate, the statuses that are known without it, and the deferrals."""
+        needs, statuses = self._needs(services, observation, unready)
+        requests, deferrals = self._deferrals.sift(needs, fleet, observation.seen)
+        for name, deferral in deferrals.items():
+            statuses[name] = ReconcileStatus(
+                code=deferral.code,
+                reason=deferral.reason,
+                kind=deferral.kind,
+                at=observation.at,
+                until=deferral.until,
+                block=deferral.block,
+            )
+        return [*requests, *self._around(needs, deferrals, fleet, observation)], statuses, deferrals
+
     def _propose(
         self,
         services: Sequence[Service],
@@ -320,13 +384,7 @@ class Reconciler:
         `fleet` also contains those that they may wait for. Without a fence this is a preview: nothing is written and
         the round-robin cursor does not move.
         """
-        needs, statuses = self._needs(services, observation, unready)
-        requests, deferrals = self._deferrals.sift(needs, fleet, observation.seen)
-        for name, deferral in deferrals.items():
-            statuses[name] = ReconcileStatus(
-                code=deferral.code, reason=deferral.reason, kind=deferral.kind, at=observation.at, until=deferral.until
-            )
-        requests += self._around(needs, deferrals, fleet, observation)
+        requests, statuses, deferrals = self._requests(services, fleet, observation, unready)
         if fence is None:
             admissions = self._gate.rehearse(requests, most=most)
         else:
@@ -338,7 +396,11 @@ class Reconciler:
                 continue  # the second request of a service whose first one goes ahead
             handled.add(name)
             statuses[name] = ReconcileStatus(
-                code=admission.answer.value, reason=admission.reason, kind=admission.request.kind, at=observation.at
+                code=admission.answer.value,
+                reason=admission.reason,
+                kind=admission.request.kind,
+                at=observation.at,
+                block=admission.block,
             )
             if fence is not None and admission.answer in (AdmissionResult.PREPARED, AdmissionResult.QUEUED):
                 self._after = name
@@ -359,6 +421,7 @@ class Reconciler:
                     kind=Kind.SCALE,
                     at=observation.at,
                     until=dispatched.until,
+                    block=dispatched.block,
                 )
         retry_at = {name: deferral.until for name, deferral in deferrals.items() if deferral.until}
         retry_at |= {dispatched.service: dispatched.until for dispatched in scaled if dispatched.until}
@@ -373,19 +436,17 @@ class Reconciler:
         ordered = sorted(services, key=lambda entry: (entry.name <= self._after, entry.name))
         for service in ordered:
             if (blind := unready.get(service.substrate)) is not None:
-                statuses[service.name] = ReconcileStatus(code="not_ready", reason=blind, at=observation.at)
+                statuses[service.name] = _status(service.name, "not_ready", blind, observation.at)
                 continue
             observed = observation.of(service.name)
             now = converge(service, observed)
             if isinstance(now, NoAction):
-                statuses[service.name] = ReconcileStatus(code=now.code, reason=now.reason, at=observation.at)
+                statuses[service.name] = _status(service.name, now.code, now.reason, observation.at)
                 continue
             assert observed is not None
             request = self._request(now, service, observed)
             if (refusal := self._refusal(request, service)) is not None:
-                statuses[service.name] = ReconcileStatus(
-                    code="refused", reason=refusal, kind=now.kind, at=observation.at
-                )
+                statuses[service.name] = _status(service.name, "refused", refusal, observation.at, now.kind)
                 if now.kind is Kind.SCALE:  # a substrate that cannot scale can still repair
                     needs += self._fallback_request(now, service, observed)
                 continue
@@ -407,7 +468,7 @@ class Reconciler:
         stuck = [
             need
             for need in needs
-            if need.target in held and held[need.target].code == BACKING_OFF and need.target in observation.seen
+            if need.target in held and held[need.target].code == "backing_off" and need.target in observation.seen
         ]
         others = [
             self._request(need, fleet[blocked.target], observation.seen[blocked.target])
@@ -444,9 +505,7 @@ class Reconciler:
         reason = "this plane is stopping" if self.paused else ""
         with self._lock:
             self._statuses = {
-                name: ReconcileStatus(
-                    code="not_ready", reason=reason or trouble(envelopes.of(service.substrate)), at=at
-                )
+                name: _status(name, "not_ready", reason or trouble(envelopes.of(service.substrate)), at)
                 for name, service in configuration.last_good_fleet.services.items()
             }
         return ReconcileReport(
@@ -543,6 +602,12 @@ def _dependencies(fleet: Fleet, names: Collection[str]) -> list[str]:
 
 def _dependants(fleet: Fleet, names: Collection[str]) -> list[str]:
     return [dependant for name in names for dependant in fleet.index.dependants.get(name, ())]
+
+
+def _status(service: str, code: str, reason: str, at: Micros, kind: str = "") -> ReconcileStatus:
+    cause = _CAUSES.get(code)
+    block = None if cause is None else Block(cause=cause, reason=reason, service=service, kind=kind)
+    return ReconcileStatus(code=code, reason=reason, kind=kind, at=at, block=block)
 
 
 def _covered(seen: Mapping[str, ObservedService], fence: LeaseFence) -> Mapping[str, ObservedService]:

@@ -11,26 +11,26 @@ from functools import partial
 
 import msgspec
 
-from fleetwarden.controllers.admission.context import PolicyContext
-from fleetwarden.controllers.admission.gate import Gate, busy_reason, busy_with, stale_reason
-from fleetwarden.controllers.admission.intent_validation import (
+from fleetwarden.controllers.admission.context import Lock, PolicyContext, PolicyInputs
+from fleetwarden.controllers.admission.gate import Gate
+from fleetwarden.controllers.admission.preconditions import (
     IntentLimits,
-    ValidationResult,
-    end_intent,
-    validate_intent,
+    Stage,
+    Subject,
+    busy_with,
+    first_block,
 )
 from fleetwarden.controllers.runtime.preview import preview_transaction
-from fleetwarden.controllers.state.capacity import CapacityCache
-from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.intent_chain import chain_of, report_inconsistency
-from fleetwarden.controllers.state.intents import reject
-from fleetwarden.domain.actions import ActionDecision, ActionRequest, Evidence, LeaseFence, OutboxRecord
+from fleetwarden.controllers.state.intents import end_blocked, reject
+from fleetwarden.domain.actions import ActionDecision, Kind, LeaseFence, OutboxRecord
+from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, IntentState
-from fleetwarden.domain.reconciliation.planner import facts
+from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
-from fleetwarden.ports.configuration import Configuration, ConfigurationSource
+from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Store, Tx
 
@@ -40,7 +40,10 @@ LIST_MAX = 200  # intents in one transaction: commit 1 waits behind it, and its 
 
 
 class DispatchResult(Record):
-    """The result of dispatching an intent. `record` is None if it was deferred or has ended."""
+    """The result of dispatching an intent. `record` is None if it was deferred or has ended.
+
+    `fate` is goes, waits, deferred, gone, rejected or superseded.
+    """
 
     service: str
     fate: str
@@ -48,6 +51,7 @@ class DispatchResult(Record):
     row: IntentRow
     record: OutboxRecord | None = None
     until: Micros | None = None
+    block: Block | None = None
 
 
 class IntentDispatcher:
@@ -76,16 +80,15 @@ class IntentDispatcher:
         busy, chosen = self._store.read(lambda tx: _accepted(tx, services))
         if not chosen:
             return busy
-        freeze_file = self._configuration.freeze_file()
+        inputs = PolicyInputs(self._configuration)
 
         def run(some: Sequence[IntentRow], left: int, tx: Tx) -> list[DispatchResult]:
-            tx.lock_admission(exclusive=True)
-            if fence is not None:
-                tx.leases.check(fence)
-            configuration = effective_configuration(
-                tx, self._configuration.current(), [row.intent.service for row in some]
-            )
-            return self._all(tx, configuration, freeze_file, some, seen, left)
+            context = inputs.open(tx, [row.intent.service for row in some], lock=Lock.EXCLUSIVE, fence=fence)
+            done: list[DispatchResult] = []
+            for row in some:
+                done.append(self._dispatch(context, row, seen.get(row.intent.service)) if left > 0 else _deferred(row))
+                left -= done[-1].record is not None
+            return done
 
         if fence is None:
             return busy + preview_transaction(self._store, partial(run, chosen, most))
@@ -96,60 +99,30 @@ class IntentDispatcher:
             done += results
         return [*busy, *done, *map(_deferred, chosen[len(done) :])]
 
-    def _all(
-        self,
-        tx: Tx,
-        configuration: Configuration,
-        freeze_file: str,
-        chosen: Sequence[IntentRow],
-        seen: Mapping[str, ObservedService],
-        most: int,
-    ) -> list[DispatchResult]:
-        done: list[DispatchResult] = []
-        room, context, authorised = CapacityCache(tx, configuration.fleet), PolicyContext(tx, freeze_file), 0
-        for row in chosen:
-            if authorised >= most:
-                done.append(_deferred(row))
-                continue
-            name = row.intent.service
-            decision = None if row.decision_seq is None else tx.decisions.get(row.decision_seq)
-            if decision is None or chain_of(row, decision, None).problems:
-                done.append(_inconsistent(tx, row, decision))
-                continue
-            observed = seen.get(name)
-            request = _seen_now(decision.request, observed)
-            if (reason := busy_reason(tx, request) or stale_reason(tx, request)) is not None:
-                done.append(_answer(row, ValidationResult.WAIT, reason))
-                continue
-            found = validate_intent(
-                tx,
-                row,
-                request,
-                service=configuration.fleet.services.get(name),
-                observed=observed,
-                configuration=configuration,
-                freeze_file=freeze_file,
-                limits=self._limits,
-                room=room,
-                standing=context,
-            )
-            if found.fate is not ValidationResult.PROCEED:
-                end_intent(tx, row, found)
-                done.append(_answer(row, found.fate, found.reason, until=found.until))
-                continue
-            done.append(self._authorise(tx, row, decision, request))
-            authorised += 1
-            if decision.action_seq is not None:
-                context.forget_uses()
-        return done
-
-    def _authorise(self, tx: Tx, row: IntentRow, decision: ActionDecision, request: ActionRequest) -> DispatchResult:
-        approval = None if row.approval_seq is None else tx.approvals.get(row.approval_seq)
-        fresh = msgspec.structs.replace(decision, request=request)
-        admitted = self._gate.prepare(tx, fresh, approval)
-        assert admitted.record is not None
-        tx.intents.link(row, action_seq=admitted.record.seq)
-        return _answer(row, ValidationResult.PROCEED, decision.reason, record=admitted.record)
+    def _dispatch(self, context: PolicyContext, row: IntentRow, observed: ObservedService | None) -> DispatchResult:
+        tx = context.tx
+        decision = None if row.decision_seq is None else tx.decisions.get(row.decision_seq)
+        if decision is None or chain_of(row, decision, None).problems:
+            return _inconsistent(tx, row, decision)
+        subject = Subject(
+            with_evidence(decision.request, observed),
+            observed=observed,
+            approval=None if row.approval_seq is None else tx.approvals.get(row.approval_seq),
+            intent=row,
+            decision_seq=decision.seq,
+            limits=self._limits,
+        )
+        if (block := first_block(context, subject, Stage.DISPATCH)) is not None:
+            waits = "gone" if block.cause is Cause.OUTDATED else "waits"
+            return _answer(row, end_blocked(tx, row, block) or waits, block.reason, block=block)
+        record = self._gate.prepare(
+            tx, msgspec.structs.replace(decision, request=subject.request), subject.approval
+        ).record
+        assert record is not None
+        tx.intents.link(row, action_seq=record.seq)
+        if decision.action_seq is not None:
+            context.budgets.forget_uses()
+        return _answer(row, "goes", decision.reason, record=record)
 
 
 def _accepted(tx: Tx, services: Mapping[str, Service]) -> tuple[list[DispatchResult], list[IntentRow]]:
@@ -159,9 +132,13 @@ def _accepted(tx: Tx, services: Mapping[str, Service]) -> tuple[list[DispatchRes
     rest of a wave is already authorised.
     """
     rows = [row for row in tx.intents.in_state(IntentState.INTENT_ACCEPTED) if row.intent.service in services]
-    busy = {record.request.target: busy_with(record) for record in tx.outbox.in_state(*OPEN_RECORDS)} if rows else {}
+    busy = (
+        {record.request.target: busy_with(record, Kind.SCALE) for record in tx.outbox.in_state(*OPEN_RECORDS)}
+        if rows
+        else {}
+    )
     return (
-        [_answer(row, ValidationResult.WAIT, busy[row.intent.service]) for row in rows if row.intent.service in busy],
+        [_answer(row, "waits", block.reason, block=block) for row in rows if (block := busy.get(row.intent.service))],
         [row for row in rows if row.intent.service not in busy],
     )
 
@@ -169,10 +146,10 @@ def _accepted(tx: Tx, services: Mapping[str, Service]) -> tuple[list[DispatchRes
 def _inconsistent(tx: Tx, row: IntentRow, decision: ActionDecision | None) -> DispatchResult:
     """Reject an intent that disagrees with its decision, unless it has moved on since it was read."""
     if tx.intents.get(row.seq) != row:
-        return _answer(row, ValidationResult.GONE, f"{row.id} has just changed")
+        return _answer(row, "gone", f"{row.id} has just changed")
     reason = report_inconsistency(tx, row, decision, None)
     reject(tx, row, reason)
-    return _answer(row, ValidationResult.REJECTED, reason)
+    return _answer(row, "rejected", reason)
 
 
 def _deferred(row: IntentRow) -> DispatchResult:
@@ -180,17 +157,9 @@ def _deferred(row: IntentRow) -> DispatchResult:
 
 
 def _answer(
-    row: IntentRow, fate: str, reason: str, *, record: OutboxRecord | None = None, until: Micros | None = None
+    row: IntentRow, result: str, reason: str, *, record: OutboxRecord | None = None, block: Block | None = None
 ) -> DispatchResult:
-    return DispatchResult(service=row.intent.service, fate=fate, reason=reason, row=row, record=record, until=until)
-
-
-def _seen_now(request: ActionRequest, observed: ObservedService | None) -> ActionRequest:
-    """Refresh the request's evidence from this pass's observation, keeping the signal data."""
-    if observed is None:
-        return request
-    kept = {name: value for name, value in request.evidence.facts.items() if name == "scaling"}
-    evidence = Evidence(
-        observed_at=observed.observed_at, reason=request.evidence.reason, facts={**facts(observed), **kept}
+    until = None if block is None else block.until
+    return DispatchResult(
+        service=row.intent.service, fate=result, reason=reason, row=row, record=record, until=until, block=block
     )
-    return msgspec.structs.replace(request, evidence=evidence)

@@ -8,8 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fleetwarden.controllers.admission.evaluation import evaluate_policy
+from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
+from fleetwarden.controllers.admission.preconditions import (
+    postponed,
+)
 from fleetwarden.controllers.autoscaler.intent_batch import ScaleProposal, WriteResult, WriteStatus
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.observation.collector import ObservationCollector
@@ -19,12 +22,12 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import known_versions
 from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_watch
 from fleetwarden.controllers.state.watch_start import ATTEMPTS_MAX, key_of_attempt
-from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source, Verdict
+from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source
+from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummaryRef
 from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, seconds
-from fleetwarden.domain.policy.external import LASTING
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.rollback import Target, rollback_target
@@ -117,20 +120,19 @@ class WatchFollowUp:
         )
         if (refusal := self._refusal(request, service)) is not None:
             return self._escalated(watch, refusal)
-        if (blocker := self._block_reason(request)) is not None:
+        if (blocker := self._postponed(request)) is not None:
             return self._later(
-                watch, HELD_S, f"rollback of {watch.service} to {target.version} is deferred: {blocker}", held=True
+                watch,
+                HELD_S,
+                f"rollback of {watch.service} to {target.version} is deferred: {blocker.reason}",
+                held=True,
             )
         [admission] = self._gate.admit([request], fence=fence)
         return self._answered(watch, target, admission)
 
-    def _block_reason(self, request: ActionRequest) -> str | None:
-        """Return any temporary block. It is checked first because a recorded denial would be final for this key."""
-        files, file = self._configuration.current(), self._configuration.freeze_file()
-        ruling = self._store.read(
-            lambda tx: evaluate_policy(tx, effective_configuration(tx, files, [request.target]), file, request)
-        )
-        return ruling.reason if ruling.verdict is Verdict.DENY and ruling.code in LASTING else None
+    def _postponed(self, request: ActionRequest) -> Block | None:
+        inputs = PolicyInputs(self._configuration)
+        return self._store.read(lambda tx: postponed(inputs.open(tx, [request.target]), request))
 
     def _answered(self, watch: DeployWatch, target: Target, answer: Admission) -> Step:
         description = f"rollback of {watch.service} to {target.version}"
@@ -179,9 +181,9 @@ class WatchFollowUp:
         request = request_for(
             need, service, seen, key="", source=Source.DEPLOY_WATCH, by=Source.DEPLOY_WATCH, acting=self._acting
         )
-        if (blocker := self._block_reason(request)) is not None:
+        if (blocker := self._postponed(request)) is not None:
             return self._later(
-                watch, HELD_S, f"{watch.service} back to {count} replicas is deferred: {blocker}", held=True
+                watch, HELD_S, f"{watch.service} back to {count} replicas is deferred: {blocker.reason}", held=True
             )
         since: Micros = watch.started
         signal = SignalSummaryRef(

@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 
 from fleetwarden.domain.actions import ActionApproval, Kind, OutboxRecord, stands_for_intent
+from fleetwarden.domain.blocks import Block, Cause, Disposition
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState
 from fleetwarden.ports.intents import IntentRow
@@ -22,6 +23,7 @@ __all__ = [
     "approval_granted",
     "approval_withdrawn",
     "belongs_to_intent",
+    "end_blocked",
     "record_ended",
     "reject",
     "supersede",
@@ -50,6 +52,16 @@ def under_way(tx: Tx, row: IntentRow) -> bool:
     if row.action_seq is None:
         return False
     return tx.outbox.get(row.action_seq).state in (OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
+
+
+def end_blocked(tx: Tx, row: IntentRow, block: Block) -> IntentState | None:
+    """End an accepted intent with its authorisation and approval, unless the block can pass. Return its new state.
+
+    An intent cannot wait for an approval that was not requested with it.
+    """
+    if block.info.disposition is Disposition.SUPERSEDE:
+        return supersede(tx, row, block.reason).state
+    return reject(tx, row, block.reason).state if block.final or block.cause is Cause.APPROVAL else None
 
 
 def supersede(tx: Tx, row: IntentRow, why: str) -> IntentRow:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier, Verdict
+from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, moment, rfc3339
 from fleetwarden.domain.policy import budgets, validation
 from fleetwarden.domain.policy.approvers import Approvers, combined, plain
@@ -74,6 +75,7 @@ class Ruling(Record, gc=False):
     notify: bool = False
     approvers: Approvers | None = None  # of a queued request; None: the owning team
     implied: tuple[tuple[ActionRequest, Ruling], ...] = ()  # the other kinds that it was evaluated under
+    block: Block | None = None  # unless it allows the request
 
     @property
     def allows(self) -> bool:
@@ -115,6 +117,7 @@ def refuse(policy: Policy, code: str, reason: str, *, rule: str = "internal erro
     """Build a denial for a cause outside the checks, such as unreadable overrides. `rule` labels it."""
     return Ruling(
         verdict=DENY,
+        block=Block(cause=Cause.POLICY_ERROR, reason=reason, service=""),
         code=code,
         reason=reason,
         rule=rule,
@@ -165,6 +168,8 @@ class _Answer(NamedTuple):
     reason: str
     rule: str
     where: str
+    cause: Cause | None = None
+    until: Micros | None = None
 
 
 class _Walk:
@@ -210,7 +215,9 @@ class _Walk:
     def check_structure(self) -> _Answer | None:
         problem = validation.check(self.request)
         if problem is not None:
-            return _Answer(True, f"denied, the request is malformed: {problem}", "structural check", BUILT_IN)
+            return _Answer(
+                True, f"denied, the request is malformed: {problem}", "structural check", BUILT_IN, Cause.MALFORMED
+            )
         self.observing = self.request.kind in OBSERVING_KINDS
         return None
 
@@ -221,7 +228,9 @@ class _Walk:
         if not frozen or self.observing:
             return None
         self.numbers["freeze"] = frozen
-        return _Answer(True, f"denied, {'; '.join(frozen)}; retry once that is lifted", "freeze", "freeze")
+        return _Answer(
+            True, f"denied, {'; '.join(frozen)}; retry once that is lifted", "freeze", "freeze", Cause.FREEZE
+        )
 
     def check_tier(self) -> _Answer | None:
         """Find the applicable rules and take the strictest tier."""
@@ -229,17 +238,17 @@ class _Walk:
         rule_text, where = self.decider.words, self.decider.where
         if self.tier is FORBIDDEN:
             reason = f"denied by {where}: {self._describe_request()} is forbidden; only another rule allows it"
-            return _Answer(True, reason, rule_text, where)
+            return _Answer(True, reason, rule_text, where, Cause.FORBIDDEN)
         if self.tier is APPROVAL_REQUIRED:
             by = f"no rule matches, and by the {where}" if rule_text == DEFAULTS else f"by {where}"
-            return _Answer(False, f"{by} it requires approval: approve or reject it", rule_text, where)
+            return _Answer(False, f"{by} it requires approval: approve or reject it", rule_text, where, Cause.APPROVAL)
         if validation.is_irreversible(self.request) or self.situation.irreversible:
             self.tier = APPROVAL_REQUIRED
             marked = f" ({self.situation.irreversible})" if self.situation.irreversible else ""
             reason = (
                 f"{self._describe_request()} cannot be undone{marked}, so it requires approval, whatever {where} says"
             )
-            return _Answer(False, reason, "irreversible actions require approval", BUILT_IN)
+            return _Answer(False, reason, "irreversible actions require approval", BUILT_IN, Cause.APPROVAL)
         return None
 
     def _describe_request(self) -> str:
@@ -278,13 +287,13 @@ class _Walk:
         limit = use.limit
         if limit.max == 0:
             reason = f"denied, no {self._describe_request()} is allowed at any time (max 0, {bound.rate_where})"
-        else:
-            opens = f"the next slot opens {_at(use.next_slot_at)}"
-            reason = (
-                f"denied, {self.request.kind} {self.request.target} was allowed {use.used} times in the last "
-                f"{limit.window_s} s, the limit is {limit.max} ({bound.rate_where}); {opens}"
-            )
-        return _Answer(True, reason, bound.words, bound.where)
+            return _Answer(True, reason, bound.words, bound.where, Cause.RATE_ZERO)
+        reason = (
+            f"denied, {self.request.kind} {self.request.target} was allowed {use.used} times in the last "
+            f"{limit.window_s} s, the limit is {limit.max} ({bound.rate_where}); the next slot opens "
+            f"{_at(use.next_slot_at)}"
+        )
+        return _Answer(True, reason, bound.words, bound.where, Cause.RATE, use.next_slot_at)
 
     def _rate_use(self, limit: RateLimit) -> RateUse:
         request = self.request
@@ -301,12 +310,12 @@ class _Walk:
     def check_storm(self) -> _Answer | None:
         if not self.situation.storm or self.observing:
             return None
-        return _Answer(True, f"denied, {self.situation.storm}", "storm breaker", BUILT_IN)
+        return _Answer(True, f"denied, {self.situation.storm}", "storm breaker", BUILT_IN, Cause.BREAKER)
 
     def check_min_healthy(self) -> _Answer | None:
         if not self.situation.min_healthy or self.observing:
             return None
-        return _Answer(False, self.situation.min_healthy, "min_healthy", BUILT_IN)
+        return _Answer(False, self.situation.min_healthy, "min_healthy", BUILT_IN, Cause.LIMIT)
 
     def check_blast(self) -> _Answer | None:
         use: BlastUse | None = None
@@ -328,7 +337,7 @@ class _Walk:
             f"{self.request.kind} would have reached {use.targets} targets within {limit.window_s} s, the limit is "
             f"{limit.max_targets} ({bound.blast_where}): approval is required{opens}"
         )
-        return _Answer(False, reason, bound.words, bound.where)
+        return _Answer(False, reason, bound.words, bound.where, Cause.LIMIT, use.next_slot_at)
 
     def _blast_use(self, limit: BlastRadius) -> BlastUse | None:
         request, at_most = self.request, self.targets_at_most
@@ -362,7 +371,7 @@ class _Walk:
             f"outside the maintenance window {window.words()} ({bound.window_where}): approval is required; it opens "
             f"{_at(opens)}"
         )
-        return _Answer(False, reason, bound.words, bound.where)
+        return _Answer(False, reason, bound.words, bound.where, Cause.WINDOW, opens)
 
     def allowed(self, waived: Sequence[str]) -> _Answer:
         """Build the result when every check passed or was waived."""
@@ -428,7 +437,11 @@ def _ruling(
     notify: bool = False,
     approvers: Approvers | None = None,
 ) -> Ruling:
+    request, cause = walk.request, answer.cause
     return Ruling(
+        block=None
+        if cause is None
+        else Block(cause=cause, reason=answer.reason, service=request.target, kind=request.kind, until=answer.until),
         verdict=verdict,
         code=code,
         reason=answer.reason,

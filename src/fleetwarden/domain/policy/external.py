@@ -47,7 +47,7 @@ class ExternalState(StrEnum):
     LAPSED = "lapsed"  # allowed, and not claimed in time
 
 
-LASTING = frozenset({"freeze", "storm"})  # temporary denials, which expire or can be cleared
+POSTPONED = frozenset({"freeze", "storm"})  # the codes of stored denials whose cause postpones a request
 
 
 class ExternalLimits(Record):

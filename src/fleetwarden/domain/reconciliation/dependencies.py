@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
+from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, described, text
@@ -17,6 +18,7 @@ from fleetwarden.domain.parsing.values import close, described, text
 __all__ = [
     "DEPENDENCIES_MAX",
     "dependants_to_stop",
+    "dependencies_of",
     "holds_up",
     "read_depends_on",
     "refuse_cycles",
@@ -155,19 +157,25 @@ def repairs(records: Iterable[OutboxRecord]) -> dict[str, OutboxRecord]:
     }
 
 
+def dependencies_of(service: Service, fleet: Mapping[str, Service]) -> list[Service]:
+    """The service's declared direct dependencies."""
+    return [fleet[name] for name in service.depends_on if name in fleet]
+
+
 def holds_up(
     service: Service,
     request: ActionRequest,
     fleet: Mapping[str, Service],
     seen: Mapping[str, ObservedService],
     repaired: Mapping[str, OutboxRecord],
-) -> str | None:
-    """Why this request has to wait for another service, or None."""
+) -> Block | None:
+    """The dependency that this request has to wait for, or None."""
     if request.kind not in _HELD and not (request.kind == Kind.SCALE and request.direction == "up"):
         return None
     for name in service.depends_on:
         if (reason := _unavailable_reason(fleet.get(name), seen.get(name), repaired.get(name))) is not None:
-            return f"it depends on {name}, {reason}"
+            reason = f"it depends on {name}, {reason}"
+            return Block(cause=Cause.DEPENDENCY, reason=reason, service=service.name, kind=request.kind, ref=name)
     return None
 
 

@@ -10,7 +10,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from fleetwarden.domain.actions import ActionRequest, Kind, Source, stands_for_intent
+import msgspec
+
+from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, stands_for_intent
 from fleetwarden.domain.fleet import (
     DesiredState,
     InstanceStatus,
@@ -43,6 +45,7 @@ __all__ = [
     "still_needed",
     "undecidable",
     "with_edited_definition",
+    "with_evidence",
 ]
 
 LISTED_MAX = 20
@@ -420,6 +423,17 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
             for i in listed
         ],
     }
+
+
+def with_evidence(request: ActionRequest, observed: ObservedService | None) -> ActionRequest:
+    """The request with this observation, if there is one, as its evidence. It keeps its signal data."""
+    if observed is None:
+        return request
+    kept = {name: value for name, value in request.evidence.facts.items() if name == "scaling"}
+    evidence = Evidence(
+        observed_at=observed.observed_at, reason=request.evidence.reason, facts={**facts(observed), **kept}
+    )
+    return msgspec.structs.replace(request, evidence=evidence)
 
 
 OTHERS_MAX = 20

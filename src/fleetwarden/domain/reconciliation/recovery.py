@@ -15,7 +15,7 @@ from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 
-__all__ = ["Judgement", "after_horizon", "judge"]
+__all__ = ["Judgement", "after_horizon", "judge", "may_still_land"]
 
 
 class Judgement(Record):
@@ -31,6 +31,13 @@ class Judgement(Record):
 def after_horizon(record: OutboxRecord, at: Micros) -> bool:
     """Whether the call can no longer take effect at the store's time `at`."""
     return record.horizon_at is not None and at > record.horizon_at
+
+
+def may_still_land(record: OutboxRecord, at: Micros) -> bool:
+    """Whether the call is within its horizon and has no final acknowledgement."""
+    acknowledged = record.outcome is not None and not record.outcome.unknown_outcome and not record.settled_by
+    within = record.horizon_at is not None and at <= record.horizon_at
+    return within and not (acknowledged and record.final_if_acknowledged)
 
 
 def judge(record: OutboxRecord, observed: ObservedService | None, capabilities: Capabilities = INJECTED) -> Judgement:

@@ -1,0 +1,336 @@
+"""The preconditions of an action: one ordered list, of which each stage of the protocol runs its part.
+
+Checks only read. The first block wins, and the stage decides what to write about it. `explain`, `plan` and the
+controllers that wait before they propose run the list of the stage that they predict.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from enum import Flag, auto
+
+import msgspec
+
+from fleetwarden.controllers.admission.context import PolicyContext
+from fleetwarden.controllers.admission.drift import drift_reason
+from fleetwarden.controllers.state.capacity import unit_refusal
+from fleetwarden.controllers.state.intent_approvals import evidence_gone
+from fleetwarden.domain.actions import (
+    ACTUATED_KINDS,
+    ActionApproval,
+    ActionRequest,
+    OutboxRecord,
+    Verdict,
+    stands_for_intent,
+)
+from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity, closed
+from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown
+from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.fleet import DesiredState, ObservedService, Service
+from fleetwarden.domain.identifiers import SECOND, Micros, seconds
+from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState
+from fleetwarden.domain.policy.engine import Ruling
+from fleetwarden.domain.reconciliation.dependencies import holds_up, repairs
+from fleetwarden.domain.reconciliation.planner import still_needed, undecidable
+from fleetwarden.domain.reconciliation.recovery import may_still_land
+from fleetwarden.domain.records import Record
+from fleetwarden.ports.intents import IntentRow
+
+__all__ = ["CHECKS", "IntentLimits", "Stage", "Subject", "busy_with", "first_block", "postponed"]
+
+
+class Stage(Flag):
+    """The points at which a request is checked."""
+
+    ADMIT = auto()  # the gate decides a request for an actuator
+    ADMIT_EXTERNAL = auto()  # the gate decides one that no actuator executes
+    PROPOSE = auto()  # the autoscaler proposes a count; it evaluates the contract and policy when it records the intent
+    REVIEW = auto()  # an approval gets a vote, or a pass looks for obsolete ones
+    GRANT = auto()  # a grant becomes an authorisation
+    DISPATCH = auto()  # an accepted intent becomes an authorisation
+    START = auto()  # commit 1
+    START_INTENT = auto()  # commit 1 of an intent
+    CLAIM = auto()  # commit 1 of an external action
+
+
+class IntentLimits(Record):
+    """Intent time limits.
+
+    `max_age_s` bounds an accepted intent's wait, `skew_s` how far ledger times may be in the future, and `patience` the
+    age of an approval's evidence.
+    """
+
+    max_age_s: float = 300.0
+    skew_s: float = 5.0
+    patience: ApprovalValidity = ApprovalValidity()
+
+
+_DEFAULT_LIMITS = IntentLimits()
+
+
+@dataclass(slots=True)
+class Subject:
+    """A request, with what its stage knows about it. The request's evidence is that of `observed`."""
+
+    request: ActionRequest
+    declared: Service | None = None  # the declaration that was observed
+    observed: ObservedService | None = None
+    dependencies: Mapping[str, ObservedService] = field(default_factory=dict)
+    approval: ActionApproval | None = None
+    intent: IntentRow | None = None  # the request's own; for a proposal, the one that it would replace
+    record: OutboxRecord | None = None
+    decision_seq: int | None = None  # the decision that is checked again
+    limits: IntentLimits = _DEFAULT_LIMITS
+    refusal: str | None = None  # why the actuator can never execute it
+    unready: str | None = None  # why the substrate or the executor cannot begin it now
+    ruling: Ruling | None = None  # set once policy has been evaluated
+
+    def blocked(self, cause: Cause, reason: str | None, *, until: Micros | None = None, ref: str = "") -> Block | None:
+        """A block of this request, or None without a reason."""
+        if reason is None:
+            return None
+        request = self.request
+        return Block(cause=cause, reason=reason, service=request.target, kind=request.kind, until=until, ref=ref)
+
+
+Check = Callable[[PolicyContext, Subject], Block | None]
+
+
+def first_block(context: PolicyContext, subject: Subject, stage: Stage) -> Block | None:
+    """Run the stage's checks in order, and return the first block."""
+    for check in _BY_STAGE[stage]:
+        if (block := check(context, subject)) is not None:
+            return block
+    return None
+
+
+def postponed(context: PolicyContext, request: ActionRequest) -> Block | None:
+    """The block that a request should wait out before it goes to the gate, where a denial is final for its key."""
+    block = context.evaluate(request).block
+    return block if block is not None and block.info.postpones else None
+
+
+def _service(context: PolicyContext, subject: Subject) -> Service | None:
+    return context.configuration.fleet.services.get(subject.request.target)
+
+
+def authorisation_current(context: PolicyContext, subject: Subject) -> Block | None:
+    assert subject.record is not None
+    if context.tx.now() <= subject.record.expires_at:
+        return None
+    return subject.blocked(Cause.OUTDATED, "the authorisation expired before the action started")
+
+
+def intent_current(context: PolicyContext, subject: Subject) -> Block | None:
+    """The latest revision is read in this transaction, with no gap before the fence."""
+    row, request = subject.intent, subject.request
+    if row is None:
+        return subject.blocked(Cause.OUTDATED, "it has no matching scale intent")
+    latest = context.tx.intents.latest(row.intent.service)
+    if latest is None or (latest.seq, latest.intent) != (row.seq, row.intent):
+        return subject.blocked(Cause.OUTDATED, f"{row.id} is not the latest revision of {row.intent.service}")
+    if latest.state is not IntentState.INTENT_ACCEPTED:
+        return subject.blocked(Cause.OUTDATED, f"{row.id} is {latest.state.value}")
+    if (request.target, request.params.get("replicas")) != (latest.intent.service, latest.intent.desired_replicas):
+        return subject.blocked(Cause.OUTDATED, f"the request does not match intent {row.id}")
+    subject.intent = latest
+    return None
+
+
+def registry_readable(context: PolicyContext, subject: Subject) -> Block | None:
+    error = context.configuration.fleet.error
+    return subject.blocked(Cause.REGISTRY, f"the registry cannot be read: {error}") if error else None
+
+
+def count_free(context: PolicyContext, subject: Subject) -> Block | None:
+    service = _service(context, subject)
+    if service is not None and service.count_wish is not None:
+        return subject.blocked(Cause.PINNED, f"its count is pinned by {service.count_wish.words}")
+    if service is not None and service.desired is DesiredState.STOPPED:
+        return subject.blocked(Cause.PINNED, "its desired state is stopped")
+    return None
+
+
+def declaration_current(context: PolicyContext, subject: Subject) -> Block | None:
+    if _service(context, subject) == subject.declared:
+        return None
+    return subject.blocked(Cause.STALE, f"{subject.request.target} was just changed in the registry")
+
+
+def service_declared(context: PolicyContext, subject: Subject) -> Block | None:
+    request = subject.request
+    if request.kind not in ACTUATED_KINDS or context.configuration.fleet.error or _service(context, subject):
+        return None
+    return subject.blocked(Cause.NOT_NEEDED, f"{request.target} is no longer in the registry")
+
+
+def request_intact(_: PolicyContext, subject: Subject) -> Block | None:
+    assert subject.record is not None
+    if subject.request.digest() == subject.record.request_digest:
+        return None
+    return subject.blocked(Cause.INVALID, "the stored request does not match its digest")
+
+
+def approval_granted(_: PolicyContext, subject: Subject) -> Block | None:
+    approval = subject.approval
+    if approval is None or approval.status is ApprovalState.GRANTED:
+        return None
+    return subject.blocked(Cause.INVALID, f"approval {approval.id} is {approval.status.value}", ref=approval.id)
+
+
+def actuator_available(_: PolicyContext, subject: Subject) -> Block | None:
+    return subject.blocked(Cause.UNSUPPORTED, subject.refusal) or subject.blocked(Cause.NOT_READY, subject.unready)
+
+
+def target_observed(_: PolicyContext, subject: Subject) -> Block | None:
+    return subject.blocked(Cause.UNOBSERVED, undecidable(subject.request, subject.observed))
+
+
+def target_idle(context: PolicyContext, subject: Subject) -> Block | None:
+    record = context.ahead.open_record(subject.request.target)
+    return None if record is None else busy_with(record, subject.request.kind)
+
+
+def intent_replaceable(context: PolicyContext, subject: Subject) -> Block | None:
+    """Like `target_idle`, but a new count may replace an authorised one that has not begun."""
+    record, latest = context.ahead.open_record(subject.request.target), subject.intent
+    if record is None or (latest and latest.action_seq == record.seq and record.state is OutboxState.PREPARED):
+        return None
+    return busy_with(record, subject.request.kind)
+
+
+def busy_with(record: OutboxRecord, kind: str) -> Block:
+    """The block that an open record puts on an action of this kind on its target."""
+    unknown, target = record.state is OutboxState.RECOVERY_PENDING, record.request.target
+    state = {"recovery_pending": "outcome unknown", "prepared": "about to begin"}.get(record.state, record.state.value)
+    return Block(
+        cause=Cause.UNKNOWN_OUTCOME if unknown else Cause.BUSY,
+        reason=f"{record.id} ({record.request.kind}) of {target} is {state}",
+        service=target,
+        kind=kind,
+        ref=record.id,
+    )
+
+
+def last_call_settled(context: PolicyContext, subject: Subject) -> Block | None:
+    target, now = subject.request.target, context.tx.now()
+    last = context.ahead.last_called(target)
+    if last is None or last.horizon_at is None or not may_still_land(last, now):
+        return None
+    reason = f"the effect of {last.id} on {target} may still land for {seconds(last.horizon_at - now):.1f} s"
+    return subject.blocked(Cause.BUSY, reason, until=last.horizon_at, ref=last.id)
+
+
+def evidence_fresh(context: PolicyContext, subject: Subject) -> Block | None:
+    request = subject.request
+    seen = request.evidence.observed_at
+    last = None if seen is None else context.ahead.last_execution(request.target)
+    if seen is None or last is None or last.at <= seen:
+        return None
+    reason = f"the evidence is older than the last action of {request.target} ({last.id})"
+    return subject.blocked(Cause.STALE, reason, ref=last.id)
+
+
+def dependencies_ready(context: PolicyContext, subject: Subject) -> Block | None:
+    """Manual requests are exempt, and an unobserved dependency does not block."""
+    service = _service(context, subject)
+    if service is None or not service.depends_on or subject.request.is_manual:
+        return None
+    repaired = repairs(list(context.tx.outbox.open_of_each(service.depends_on).values()))
+    return holds_up(service, subject.request, context.configuration.fleet.services, subject.dependencies, repaired)
+
+
+def no_new_drift(context: PolicyContext, subject: Subject) -> Block | None:
+    """An intent is exempt: load decides its count, and `action_needed` compares that with the observed one."""
+    service = _service(context, subject)
+    if service is None or subject.observed is None or subject.request.is_manual:
+        return None
+    return subject.blocked(Cause.OUTDATED, drift_reason(context.tx, service, subject.observed))
+
+
+def action_needed(context: PolicyContext, subject: Subject) -> Block | None:
+    """Without a usable observation of the current declaration, this ends nothing."""
+    service, request = _service(context, subject), subject.request
+    if service is None or request.kind not in ACTUATED_KINDS or context.configuration.fleet.error:
+        return None
+    judged = subject.declared in (None, service) and undecidable(request, subject.observed) is None
+    reason = still_needed(request, service, subject.observed) if judged else None
+    return subject.blocked(Cause.NOT_NEEDED, reason or (closed(service) if stands_for_intent(request) else None))
+
+
+def samples_fresh(context: PolicyContext, subject: Subject) -> Block | None:
+    row = subject.intent
+    assert row is not None
+    age = context.tx.now() - (row.accepted_at or row.moved_at)
+    if age >= int(subject.limits.max_age_s * SECOND):
+        reason = f"accepted {seconds(age):.0f} s ago and not executed: its samples are stale"
+        return subject.blocked(Cause.INVALID, reason)
+    return subject.blocked(Cause.LOAD_CHANGED, evidence_gone(context.tx, row, subject.limits.patience))
+
+
+def cooldown_over(context: PolicyContext, subject: Subject) -> Block | None:
+    service, request = _service(context, subject), subject.request
+    if service is None or service.scaling is None:
+        return None
+    pause_s = service.scaling.cooldown_s(up=request.direction == "up")
+    found = cooldown(context.ahead.last_scale(service.name), context.tx.now(), pause_s, skew_s=subject.limits.skew_s)
+    if found.state is CooldownState.OVER:
+        return None
+    cause = Cause.COOLDOWN if found.state is CooldownState.RUNNING else Cause.COOLDOWN_UNKNOWN
+    return subject.blocked(cause, found.reason, until=found.until)
+
+
+def contract_allows(context: PolicyContext, subject: Subject) -> Block | None:
+    assert subject.observed is not None
+    fleet, current = context.configuration.fleet, subject.observed.total
+    refused = unit_refusal(context.tx, fleet, subject.request, current=current, room=context.room)
+    if refused is None:
+        return None
+    cause = Cause.BOUNDS if refused.lasting else Cause.CONTRACT
+    return subject.blocked(cause, refused.reason, until=refused.queues_until)
+
+
+def policy_allows(context: PolicyContext, subject: Subject) -> Block | None:
+    request = subject.request
+    subject.ruling = ruling = context.evaluate(request, approval=subject.approval, exclude=subject.decision_seq)
+    if ruling.block is None or ruling.verdict is Verdict.DENY:
+        return ruling.block
+    pending = (
+        approval.id
+        for approval in context.ahead.open_approvals(request.target) or ()
+        if approval.request.kind == request.kind and approval.status is ApprovalState.PENDING
+    )
+    return msgspec.structs.replace(ruling.block, ref=next(pending, ""))
+
+
+_S = Stage
+_ADMIT = _S.ADMIT | _S.ADMIT_EXTERNAL
+_INTENT = _S.DISPATCH | _S.START_INTENT
+_START = _S.START | _S.START_INTENT
+_DECIDED = _S.GRANT | _S.DISPATCH | _START
+
+CHECKS: tuple[tuple[Check, Stage], ...] = (
+    (authorisation_current, _START),
+    (intent_current, _INTENT),
+    (registry_readable, _S.PROPOSE | _DECIDED),
+    (count_free, _S.PROPOSE),
+    (declaration_current, _S.PROPOSE | _S.GRANT | _START),
+    (service_declared, _S.REVIEW | _DECIDED),
+    (request_intact, _START),
+    (approval_granted, _S.DISPATCH | _START),
+    (actuator_available, _START),
+    (target_observed, _DECIDED),
+    (target_idle, _S.ADMIT | _S.GRANT | _S.DISPATCH | _S.CLAIM),
+    (intent_replaceable, _S.PROPOSE),
+    (last_call_settled, _S.ADMIT | _DECIDED | _S.CLAIM),
+    (evidence_fresh, _ADMIT | _DECIDED),
+    (dependencies_ready, _START),
+    (no_new_drift, _S.START),
+    (action_needed, _S.REVIEW | _DECIDED),
+    (samples_fresh, _INTENT),
+    (cooldown_over, _S.PROPOSE | _INTENT),
+    (contract_allows, _INTENT),
+    (policy_allows, ~_S.PROPOSE),
+)
+_BY_STAGE = {stage: tuple(check for check, stages in CHECKS if stage & stages) for stage in Stage}

@@ -1,0 +1,201 @@
+"""Blocks: why an action cannot go ahead now, what becomes of it, and the remedy.
+
+Every check that holds an action back returns a `Block`. Whatever displays or notifies one takes its remedy from
+`CAUSES`, and never from the text of its reason.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import Enum, StrEnum, auto
+
+from fleetwarden.domain.identifiers import Micros, rfc3339
+from fleetwarden.domain.records import Record
+
+__all__ = ["CAUSES", "Block", "Cause", "CauseInfo", "Disposition"]
+
+
+class Cause(StrEnum):
+    """The causes of a block. Their values appear in the API and in notifications."""
+
+    FREEZE = auto()
+    FREEZE_FILE = auto()
+    RESTORED = auto()
+    BREAKER = auto()
+    FORBIDDEN = auto()
+    RATE = auto()
+    RATE_ZERO = auto()
+    APPROVAL = auto()
+    WINDOW = auto()
+    LIMIT = auto()
+    POLICY_ERROR = auto()
+    MALFORMED = auto()
+    OTHER_WRITER = auto()
+    QUARANTINE = auto()
+    CONTRACT = auto()
+    BOUNDS = auto()
+    BACKOFF = auto()
+    REJECTED = auto()
+    DEPENDENCY = auto()
+    DEPENDANT = auto()
+    ROLLBACK = auto()
+    DRIFT = auto()
+    UNKNOWN_OUTCOME = auto()
+    NOT_READY = auto()
+    UNSUPPORTED = auto()
+    REGISTRY = auto()
+    UNOBSERVED = auto()
+    BUSY = auto()
+    STALE = auto()
+    COOLDOWN = auto()
+    COOLDOWN_UNKNOWN = auto()
+    PINNED = auto()
+    LOAD_CHANGED = auto()
+    OUTDATED = auto()
+    INVALID = auto()
+    NOT_NEEDED = auto()
+
+
+class Disposition(Enum):
+    """What a block does to a request that has already been decided."""
+
+    WAIT = auto()  # it is checked again later
+    RETRY = auto()  # its authorisation is dropped; a grant is kept, and a controller may propose it again
+    REJECT = auto()  # it ends, because waiting cannot help
+    SUPERSEDE = auto()  # it ends, because it is not needed
+
+
+class CauseInfo(Record):
+    """A cause's disposition, the condition that ends it, and the command that brings that about or shows how.
+
+    Both texts are templates for `{service}`, `{kind}`, `{ref}` and `{until}`. A request that is made only once, such as
+    a watch's rollback, is not decided while a cause `postpones` it. A repair that stays blocked is notified if the
+    cause `needs_person`.
+    """
+
+    condition: str
+    command: str = "fleetwarden explain {service}"
+    disposition: Disposition = Disposition.WAIT
+    postpones: bool = False
+    needs_person: bool = True
+
+
+_PROPOSE = "fleetwarden action propose {kind} {service}"
+_GRANT = "fleetwarden approvals grant {ref}"
+_RULES = "fleetwarden policy explain {kind} {service}"
+_REJECT = Disposition.REJECT
+
+CAUSES: Mapping[Cause, CauseInfo] = {
+    Cause.FREEZE: CauseInfo(condition="the freeze ends", command="{ref}", postpones=True),
+    Cause.FREEZE_FILE: CauseInfo(condition="{ref} no longer exists", command="remove the FREEZE file", postpones=True),
+    Cause.RESTORED: CauseInfo(
+        condition="the restored database is released", command="fleetwarden db release --reason …", postpones=True
+    ),
+    Cause.BREAKER: CauseInfo(
+        condition="the storm ends, after 5 stable minutes or by hand",
+        command="fleetwarden storm clear --reason …",
+        postpones=True,
+    ),
+    Cause.FORBIDDEN: CauseInfo(
+        condition="a rule in the policy gives {kind} on {service} another tier", command=_RULES, disposition=_REJECT
+    ),
+    Cause.RATE: CauseInfo(
+        condition="the time is after {until}, the limit is raised, or an administrator passes it",
+        command=f"{_PROPOSE} --break-glass --reason …",
+    ),
+    Cause.RATE_ZERO: CauseInfo(condition="the rate limit of {kind} on {service} is raised from 0", command=_RULES),
+    Cause.APPROVAL: CauseInfo(condition="an approver grants it", command=_GRANT),
+    Cause.WINDOW: CauseInfo(
+        condition="the maintenance window opens at {until}, or an approver grants it", command=_GRANT
+    ),
+    Cause.LIMIT: CauseInfo(
+        condition="it fits the blast radius and min_healthy, or an approver grants it", command=_GRANT
+    ),
+    Cause.POLICY_ERROR: CauseInfo(condition="the policy overrides can be read again", command="fleetwarden status"),
+    Cause.MALFORMED: CauseInfo(condition="the request is well-formed", disposition=_REJECT),
+    Cause.OTHER_WRITER: CauseInfo(
+        condition="this plane takes over the count",
+        command="fleetwarden handover {service} --to native",
+        disposition=_REJECT,
+    ),
+    Cause.QUARANTINE: CauseInfo(
+        condition="another version is declared, or the quarantine is cleared",
+        command="fleetwarden quarantine clear {service} --reason …",
+        disposition=_REJECT,
+    ),
+    Cause.CONTRACT: CauseInfo(condition="the scaling contract of {service} has room for the count"),
+    Cause.BOUNDS: CauseInfo(condition="the bounds or quota of {service} allow the count", disposition=_REJECT),
+    Cause.BACKOFF: CauseInfo(
+        condition="the time is after {until}, its declaration changes, or an operator requests it",
+        command=f"{_PROPOSE} --reason …",
+    ),
+    Cause.REJECTED: CauseInfo(
+        condition="the time is after {until}, its declaration changes, or an operator requests it",
+        command=f"{_PROPOSE} --reason …",
+    ),
+    Cause.DEPENDENCY: CauseInfo(condition="its dependency {ref} is ready", command="fleetwarden explain {ref}"),
+    Cause.DEPENDANT: CauseInfo(condition="its dependant {ref} has stopped", command="fleetwarden explain {ref}"),
+    Cause.ROLLBACK: CauseInfo(condition="its rollback is decided", command="fleetwarden approvals list"),
+    Cause.DRIFT: CauseInfo(
+        condition="the external change is adopted or reverted", command="fleetwarden reassert {service}"
+    ),
+    Cause.UNKNOWN_OUTCOME: CauseInfo(
+        condition="the outcome of {ref} is settled", command="fleetwarden recover settle {ref} --as … --reason …"
+    ),
+    Cause.NOT_READY: CauseInfo(condition="the plane's dependencies are healthy", command="fleetwarden doctor"),
+    Cause.UNSUPPORTED: CauseInfo(condition="the substrate of {service} can execute {kind}", disposition=_REJECT),
+    Cause.REGISTRY: CauseInfo(condition="the registry is valid", command="fleetwarden validate"),
+    Cause.UNOBSERVED: CauseInfo(condition="{service} can be observed", command="fleetwarden doctor"),
+    Cause.BUSY: CauseInfo(condition="{ref} can no longer take effect", needs_person=False),
+    Cause.STALE: CauseInfo(condition="{service} is observed again", needs_person=False),
+    Cause.COOLDOWN: CauseInfo(condition="the time is after {until}", needs_person=False),
+    Cause.COOLDOWN_UNKNOWN: CauseInfo(condition="the store's clock passes the time of the last scaling"),
+    Cause.PINNED: CauseInfo(
+        condition="no override or stop pins the count",
+        command="fleetwarden override clear {service}",
+        disposition=Disposition.SUPERSEDE,
+    ),
+    Cause.LOAD_CHANGED: CauseInfo(condition="the load requires that count again", needs_person=False),
+    Cause.OUTDATED: CauseInfo(condition="it is proposed again", disposition=Disposition.RETRY, needs_person=False),
+    Cause.INVALID: CauseInfo(condition="it is requested again", disposition=_REJECT),
+    Cause.NOT_NEEDED: CauseInfo(condition="it is needed again", disposition=Disposition.SUPERSEDE, needs_person=False),
+}
+
+
+class Block(Record, gc=False):
+    """Why an action of `kind` on `service` cannot go ahead.
+
+    `until` is when a timed block ends. `ref` names what blocks it: an approval, an action, another service or a file.
+    For freezes, which have no ids, it is the command that lifts them.
+    """
+
+    cause: Cause
+    reason: str
+    service: str
+    kind: str = ""
+    until: Micros | None = None
+    ref: str = ""
+
+    @property
+    def info(self) -> CauseInfo:
+        return CAUSES[self.cause]
+
+    @property
+    def final(self) -> bool:
+        """Whether it ends the request, with its approval and intent."""
+        return self.info.disposition in (Disposition.REJECT, Disposition.SUPERSEDE)
+
+    @property
+    def command(self) -> str:
+        """The command that ends the block, or that shows how to."""
+        if self.info.command == _GRANT and not self.ref:  # its approval has not been requested yet
+            return "fleetwarden approvals list"
+        return self._filled(self.info.command)
+
+    @property
+    def remedy(self) -> str:
+        """The condition that ends the block, with its command."""
+        return f"{self._filled(self.info.condition)} ({self.command})"
+
+    def _filled(self, template: str) -> str:
+        return template.format(service=self.service, kind=self.kind, ref=self.ref, until=rfc3339(self.until))
