@@ -143,29 +143,11 @@ def test_a_freeze_file_that_appears_after_the_fence_still_stops_the_call(bench: 
     bench.look()
     bench.act()
     [record] = bench.records()
-    assert record.state is OutboxState.FAILED
-    assert record.outcome is not None
-    assert record.outcome.code == "not_called"
-    assert bench.calls() == 0
-
-
-def test_a_call_is_not_begun_once_the_start_window_has_passed(bench: Bench) -> None:
-    real = bench.store.transact
-
-    def slow(name, fn):
-        done = real(name, fn)
-        if name == "commit_1":
-            bench.clock.advance(2.5)
-        return done
-
-    bench.store.transact = slow  # type: ignore[method-assign]
-    bench.substrate.crash("web", 1)
-    bench.look()
+    assert (record.state, bench.calls()) == (OutboxState.PREPARED, 0)
+    assert "a FREEZE file appeared" in record.note
+    bench.clock.advance(1)
     bench.act()
-    [record] = bench.records()
-    assert record.outcome is not None
-    assert (record.state, record.outcome.code) == (OutboxState.FAILED, "not_called")
-    assert bench.calls() == 0
+    assert (bench.records()[0].state, bench.calls()) == (OutboxState.ABANDONED, 0)
 
 
 def test_an_unknown_outcome_is_never_repeated_and_is_settled_by_evidence(bench: Bench) -> None:

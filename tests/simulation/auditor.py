@@ -37,7 +37,7 @@ PROPOSALS = ("investigate_resource_pressure", "failure_gap")  # a grant only ack
 MOVES = {
     "record": {
         "prepared": {"running", "abandoned"},
-        "running": {"succeeded", "failed", "simulated", "recovery_pending"},
+        "running": {"succeeded", "failed", "simulated", "recovery_pending", "prepared"},
         "recovery_pending": {"succeeded", "failed"},
     },
     "approval": {
@@ -223,6 +223,7 @@ class Auditor:
         for deed in self.deeds.values():
             if deed.in_flight_by == event.data["plane"]:
                 deed.in_flight_by = ""
+            deed.calls -= event.data.get("detail") == "not_called"
 
     # ------------------------------------------------------------------------------------------- the database
     def _on_decisions(self, event: Event) -> None:
@@ -395,6 +396,8 @@ class Auditor:
                 self.wishes.on_commit_1(row, request)
                 self.intents.on_commit_1(row, request)
                 self.storms.on_commit_1(row, request)
+            elif (before, row["state"]) == ("running", "prepared"):
+                self._judge_unfencing(row, old, event)
             elif before in CALLED and before != row["state"]:
                 self._judge_outcome(row, before, event)
         for row in self.approvals.values():
@@ -418,6 +421,7 @@ class Auditor:
             and decision["verdict"] in ("allow", "allow_notify")
             and decision["approval_seq"] is None
             and (decision["seq"] not in gone or decision["seq"] in alive)
+            and (decision["code"] != "charged" or self._begun(decision["action_seq"]))
             and decision["seq"] != but
         ]
         counted += [
@@ -430,6 +434,9 @@ class Auditor:
             and record["decision_seq"] != but
         ]
         return [(target, at) for target, at in counted if since < at <= until]
+
+    def _begun(self, action: int | None) -> bool:
+        return action is None or self.records[action]["started_at"] is not None
 
     def _judge_budget(self, row: dict[str, Any], now: int, *, waives: Iterable[str], when: str) -> None:
         kind, target, name = row["kind"], row["target"], f"X-{row['seq']}"
@@ -546,6 +553,15 @@ class Auditor:
             self.outside.on_outcome(row, before, self.executions)
 
     # ------------------------------------------------------------------------------------------- outcomes
+    def _judge_unfencing(self, row: dict[str, Any], old: dict[str, Any], commit: Event) -> None:
+        """Only the holder of its fence may prepare a record again, and only if nothing was sent under its key."""
+        deed, name = self.deeds.get(row["key"], SubstrateCall()), f"X-{row['seq']}"
+        lease, fence = self.leases.get(self._shard(old)), json.loads(old["fence"])
+        if commit.data["name"] != "commit_2" or lease is None or lease["token"] != fence["token"]:
+            self.find(f"{name}: a fenced-out holder committed (commit 2)")
+        if deed.calls or deed.touched:
+            self.find(f"{name} is prepared again, although its call began")
+
     def _judge_outcome(self, row: dict[str, Any], before: str, commit: Event) -> None:
         name, to = f"X-{row['seq']}", row["state"]
         deed = self.deeds.get(row["key"], SubstrateCall())
@@ -581,8 +597,6 @@ class Auditor:
             self.find(f"the ledger denies an effect that happened ({name})")
         if state == "failed" and deed.touched and code != "partial" and row["settled_by"] in ("", "evidence"):
             self.find(f"{name} was carried out in part, and the ledger says {code!r}")
-        if code == "not_called" and deed.touched:
-            self.find(f"{name} is said not to have been called, and something was changed under its key")
         if state == "simulated" and deed.calls:
             self.find(f"{name} is said to be simulated, and its substrate was called")
 

@@ -21,6 +21,7 @@ from fleetwarden.controllers.execution import executor, recovery, settlement
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.reconciler import backoff
 from fleetwarden.domain.actions import LeaseFence, OutboxRecord, Outcome, Tier, Verdict
+from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy.budgets import Use
@@ -371,6 +372,19 @@ class UnknownIsFailed(Planted):
         self.replace(executor, "outbox_end", lambda told: OutboxState.FAILED if told.unknown_outcome else end(told))
 
 
+class UnknownIsFencedAgain(Planted):
+    name = "a call without an answer is taken for one that did not begin"
+
+    def into_plane(self, plane: SimPlane) -> None:
+        call = plane.executor._call
+
+        def hopeful(*given: Any) -> Any:
+            outcome = call(*given)
+            return NotCalled("no answer") if getattr(outcome, "unknown_outcome", False) else outcome
+
+        self.replace(plane.executor, "_call", hopeful)
+
+
 class OldEvidence(Planted):
     name = "an unknown outcome is judged by the last look, whenever that was"
 
@@ -646,6 +660,7 @@ FAULTS: Sequence[Callable[[], Planted]] = (
     NoFreezeFileBeforeTheCall,
     CalledAgain,
     UnknownIsFailed,
+    UnknownIsFencedAgain,
     OldEvidence,
     StampedAtArrival,
     NegativeBeforeHorizon,

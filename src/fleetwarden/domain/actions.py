@@ -128,7 +128,7 @@ class ActionRequest(Record, gc=False):
     dry_run: bool = False
     evidence: Evidence = Evidence()
     holds: bool = False  # an operator request that becomes desired state once executed
-    break_glass: bool = False  # administrators only: bypasses freezes and windows, nothing else
+    break_glass: bool = False  # administrators only: passes freezes, windows and rate limits above 0
 
     @property
     def asked_by(self) -> str:

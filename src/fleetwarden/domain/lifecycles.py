@@ -102,7 +102,8 @@ OUTBOX: Lifecycle[OutboxState] = Lifecycle(
     "outbox record",
     {
         _O.PREPARED: frozenset({_O.RUNNING, _O.ABANDONED}),
-        _O.RUNNING: frozenset({_O.SUCCEEDED, _O.FAILED, _O.SIMULATED, _O.RECOVERY_PENDING}),
+        # Back to prepared only by its own executor, which knows that the call did not begin.
+        _O.RUNNING: frozenset({_O.SUCCEEDED, _O.FAILED, _O.SIMULATED, _O.RECOVERY_PENDING, _O.PREPARED}),
         _O.RECOVERY_PENDING: frozenset({_O.SUCCEEDED, _O.FAILED}),
     },
 )

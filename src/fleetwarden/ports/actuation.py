@@ -1,7 +1,8 @@
 """Actuator port for changing the fleet. Only `controllers.execution.executor` may import this module.
 
-An actuator is called only after commit 1 (the outbox record is `running`), at most once per key. It never decides
-whether to act, retries or touches another target. When unsure, it reports an unknown outcome.
+An actuator is called only after commit 1 (the outbox record is `running`), at most once per key unless it raised
+NotCalled. It never decides whether to act, retries or touches another target. When unsure, it
+reports an unknown outcome.
 """
 
 from __future__ import annotations
@@ -57,5 +58,6 @@ class FleetActuator(Protocol):
         """Execute or refuse the action.
 
         Returns success, a definite refusal or failure (no further side effects), or `unknown_outcome`. Raises NotCalled
-        if nothing was started. Any other exception counts as an unknown outcome.
+        if nothing was started, and may then be called again with the same key.
+        Any other exception counts as an unknown outcome.
         """

@@ -232,13 +232,16 @@ class Outbox(Protocol):
 
 
 class BatchOutbox(Outbox, Protocol):
-    """The outbox with the queries for batches. `Outbox` is public and cannot gain required methods."""
+    """The outbox with its later additions. `Outbox` is public and cannot gain required methods."""
 
     def lock(self, seqs: Sequence[int]) -> None:
         """Lock and read these rows in ascending order, in one query. `get` then needs none until a row changes."""
 
     def last_called_of_each(self, targets: Sequence[str]) -> Mapping[str, OutboxRecord]:
         """`last_called` of many targets in one query; one that was never called is left out."""
+
+    def unfence(self, seq: int, note: str) -> OutboxRecord:
+        """Move a running record whose call did not begin back to `prepared`. Raises IllegalMove."""
 
 
 class ApprovalDraft(Record):

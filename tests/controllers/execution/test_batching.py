@@ -177,7 +177,7 @@ def test_no_record_of_a_batch_is_called_after_its_start_window(bench):
     store = Gathering(bench.store, commit_1=3)
     store.committed = lambda name: bench.clock.advance(2.5 if name == "commit_1" else 0)
     execute_all(bench, store)
-    assert ({record.outcome.code for record in bench.records()}, bench.calls()) == ({"not_called"}, 0)
+    assert ({record.state for record in bench.records()}, bench.calls()) == ({"prepared"}, 0)
 
 
 def test_a_slow_batch_defers_its_remaining_records_to_keep_the_start_window(bench):

@@ -1,8 +1,8 @@
 """Operator proposals of built-in actions, admitted through the same gate as controller requests.
 
 The ledger attributes them to the token's owner. Idempotency keys are per user: the same body gets the original
-response, and a different one is a conflict. Break-glass is for administrators; it bypasses only freezes and maintenance
-windows, and always notifies. Nothing is executed here.
+response, and a different one is a conflict. Break-glass is for administrators; it passes only freezes, maintenance
+windows and rate limits above 0, and always notifies. Nothing is executed here.
 """
 
 from __future__ import annotations

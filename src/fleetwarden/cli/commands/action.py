@@ -56,7 +56,7 @@ def propose(
         bool, typer.Option("--wait", help="Wait for approval and outcome; exit 1 unless it succeeds.")
     ] = False,
     break_glass: Annotated[
-        bool, typer.Option("--break-glass", help="Bypass freezes and windows (admin only; notifies).")
+        bool, typer.Option("--break-glass", help="Pass freezes, windows and rate limits (admin only; notifies).")
     ] = False,
     own: Annotated[bool, typer.Option("--own", help="KIND is an external action that you execute yourself.")] = False,
     key: Annotated[
@@ -179,7 +179,7 @@ def _show(call: Call, proposed: dict[str, Any], *, own: bool) -> None:
         screen.line("dry run: nothing will be changed", indent=2)
     if proposed["break_glass"]:
         screen.line(
-            "break-glass: freezes and windows are bypassed, and a critical notification is logged",
+            "break-glass: freezes, windows and rate limits are passed, and a critical notification is logged",
             indent=2,
             tone="warn",
         )

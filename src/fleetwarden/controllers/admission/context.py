@@ -47,7 +47,7 @@ from fleetwarden.ports.stores import Freeze, Tx
 
 __all__ = ["Lock", "PolicyContext", "PolicyInputs"]
 
-BROKEN_GLASS = frozenset({"window"})  # waived along with freezes; tiers and limits still apply
+BROKEN_GLASS = frozenset({"window"})  # waived along with freezes; the engine passes rate limits
 FREEZES_NAMED = 3  # in a denial; `freeze status` names all
 
 

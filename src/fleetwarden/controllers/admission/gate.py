@@ -41,6 +41,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, diges
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, needed_for
+from fleetwarden.domain.policy.budgets import CHARGED
 from fleetwarden.domain.policy.effects import DEFINITION, applies_edits
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.records import Record
@@ -48,7 +49,6 @@ from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import ApprovalDraft, DecisionDraft, OutboxDraft, Store, Tx
 
 __all__ = [
-    "CHARGED",
     "REBUILD_SPAN",
     "REPEAT_AFTER",
     "Admission",
@@ -62,7 +62,6 @@ __all__ = [
 ]
 
 REPEAT_AFTER: Micros = 3600 * SECOND  # interval for re-recording an unchanged denial
-CHARGED = "charged"  # the code of a decision that uses a budget slot and authorises nothing
 REBUILD_SPAN: Micros = 86_400 * SECOND  # how far back a missing execution row could still block an action
 
 
@@ -410,11 +409,16 @@ def draft_of(request: ActionRequest, ruling: policies.Ruling) -> DecisionDraft:
     )
 
 
-def charge(tx: Tx, request: ActionRequest, basis: policies.Ruling | ActionDecision, cause: str) -> None:
-    """Use a slot of the request's budgets, which are counted from decisions."""
-    tx.decisions.append(
+def charge(
+    tx: Tx, request: ActionRequest, basis: policies.Ruling | ActionDecision, cause: str, *, action: int | None = None
+) -> None:
+    """Use a slot of the request's budgets, once. With an `action`, it counts only while that is fenced or has run."""
+    key = digest([CHARGED, request.key, request.kind, *([] if action is None else [action])])
+    if action is not None and tx.decisions.by_key(key) is not None:
+        return
+    decision = tx.decisions.append(
         DecisionDraft(
-            request=msgspec.structs.replace(request, key=digest([CHARGED, request.key, request.kind])),
+            request=msgspec.structs.replace(request, key=key),
             verdict=Verdict.ALLOW,
             code=CHARGED,
             reason=f"counted against the budgets of {request.kind}: {cause}",
@@ -424,17 +428,20 @@ def charge(tx: Tx, request: ActionRequest, basis: policies.Ruling | ActionDecisi
             numbers=basis.numbers,
         )
     )
+    if action is not None:
+        tx.decisions.link(decision.seq, action_seq=action)
 
 
 def _notify_break_glass(tx: Tx, decision: ActionDecision) -> None:
     request = decision.request
     if request.break_glass:
+        past = ", past its rate limit" if decision.numbers.get("rate", {}).get("break_glass") else ""
         tx.journal.write(
             topic="notice",
             actor=request.requested_by,
             subject=request.target,
             severity="critical",
             summary=f"{request.requested_by} used break-glass for {request.kind} {request.target} "
-            f"({decision.verdict.value}): {request.reason}",
-            detail={"decision": decision.id, "passes": ["freeze", "window"]},
+            f"({decision.verdict.value}{past}): {request.reason}",
+            detail={"decision": decision.id, "passes": ["freeze", "window", "rate"]},
         )

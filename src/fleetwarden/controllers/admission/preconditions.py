@@ -206,7 +206,8 @@ def busy_with(record: OutboxRecord, kind: str) -> Block:
     state = {"recovery_pending": "outcome unknown", "prepared": "about to begin"}.get(record.state, record.state.value)
     return Block(
         cause=Cause.UNKNOWN_OUTCOME if unknown else Cause.BUSY,
-        reason=f"{record.id} ({record.request.kind}) of {target} is {state}",
+        reason=f"{record.id} ({record.request.kind}) of {target} is {state}"
+        + (f" ({record.note})" if record.note else ""),
         service=target,
         kind=kind,
         ref=record.id,

@@ -1,8 +1,8 @@
 """The executor: the only caller of actuators.
 
 For each `prepared` record it observes the target, fences (commit 1), calls the actuator once and records the outcome
-(commit 2). No transaction is open during the call. It never decides, retries a call or treats an unknown outcome as a
-failure. Recovery handles interruptions between the two commits.
+(commit 2). No transaction is open during the call. It never decides, repeats a call or treats an unknown outcome as a
+failure. A record whose call certainly did not begin is fenced again. Recovery handles interruptions after commit 1.
 
 Each record has its own thread from observation to commit 2. Commits that are due at the same time share a transaction,
 so a slow observation or call delays only its own record.
@@ -31,7 +31,7 @@ from fleetwarden.controllers.execution.preflight import (
     commit_one,
     needs_exclusive,
 )
-from fleetwarden.controllers.execution.settlement import end_record, outbox_end
+from fleetwarden.controllers.execution.settlement import end_record, outbox_end, unfence
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.runtime.wakeups import Wakeups
@@ -55,6 +55,7 @@ SHARD = "0"
 COMMIT_TWO_TRIES = 5
 PAGE_MAX = 500
 WAIT_S = 1.0  # retry delay for a record that could not start
+NOT_BEGUN_AGAIN_S = 5.0  # once its call has failed to begin twice: each attempt adds to the ledger
 
 Runner = Callable[[Callable[[], None]], None]
 
@@ -199,9 +200,13 @@ class Executor:
 
     def _guarded(self, record: OutboxRecord, fence: LeaseFence, fleet: Fleet | None) -> None:
         """Execute a record, isolating its errors from other records."""
-        waits = True
+        wait_s = WAIT_S
         try:
-            waits = self.execute(record, fence, fleet).result is PreflightResult.WAITS
+            result = self.execute(record, fence, fleet).result
+            if result is PreflightResult.NOT_BEGUN:
+                wait_s = NOT_BEGUN_AGAIN_S if record.note else WAIT_S
+            elif result is not PreflightResult.WAITS:
+                wait_s = 0.0
         except Fenced as error:
             self._lost_token = max(self._lost_token, fence.token)
             log.warning("lease lost", action=record.id, error=str(error))
@@ -210,15 +215,15 @@ class Executor:
         except Exception:  # adapter error before commit 1: the record is retried until it expires
             log.exception("action stopped", action=record.id)
         finally:
-            self._release([record.seq], waits=waits)
+            self._release([record.seq], wait_s=wait_s)
 
-    def _release(self, seqs: Sequence[int], *, waits: bool = False) -> None:
+    def _release(self, seqs: Sequence[int], *, wait_s: float = 0.0) -> None:
         """Free the records' slots, unless that was done already."""
         with self._lock:
             was_full = len(self._busy) >= self.workers and not self._busy.isdisjoint(seqs)
             self._busy.difference_update(seqs)
-            if waits:
-                self._not_before.update(dict.fromkeys(seqs, self._clock.monotonic() + WAIT_S))
+            if wait_s:
+                self._not_before.update(dict.fromkeys(seqs, self._clock.monotonic() + wait_s))
         if was_full:  # other records may be waiting for a slot
             self._wakes.wake(CADENCE)
 
@@ -251,6 +256,8 @@ class Executor:
         assert service is not None
         outcome = self._call(checked.record, service, candidate.observed, actuator, candidate.sent, candidate.plan)
         self._commit_two(checked.record, fence, outcome)
+        if isinstance(outcome, NotCalled):
+            return Preflight(result=PreflightResult.NOT_BEGUN, reason=str(outcome), record=record)
         return checked
 
     def _effective_fleet(self, records: Sequence[OutboxRecord]) -> Fleet:
@@ -309,13 +316,13 @@ class Executor:
         actuator: FleetActuator,
         sent: float,
         plan: CallPlan,
-    ) -> Outcome:
+    ) -> Outcome | NotCalled:
         gap = self._clock.monotonic() - sent
         if gap >= self._limits.fence_gap_max_s:
-            return _not_called(f"{gap:.1f} s passed since the fence, {self._limits.fence_gap_max_s} s are allowed")
+            return NotCalled(f"{gap:.1f} s passed since the fence, {self._limits.fence_gap_max_s} s are allowed")
         frozen = self._configuration.freeze_file()
         if frozen and not record.request.break_glass:
-            return _not_called(f"a FREEZE file appeared: {frozen}")
+            return NotCalled(f"a FREEZE file appeared: {frozen}")
         call = ActuationCall(
             key=record.key,
             request=record.request,
@@ -326,13 +333,13 @@ class Executor:
         try:
             return actuator.actuate(call)
         except NotCalled as error:
-            return _not_called(str(error))
+            return error
         except Exception as error:  # whatever it was, the effect may have happened
             log.exception("outcome unknown", action=record.id)
             detail = f"{type(error).__name__}: {error}"
             return Outcome(ok=False, unknown_outcome=True, code="exception", detail=detail[:2000])
 
-    def _commit_two(self, record: OutboxRecord, fence: LeaseFence, outcome: Outcome) -> None:
+    def _commit_two(self, record: OutboxRecord, fence: LeaseFence, outcome: Outcome | NotCalled) -> None:
         """Write the outcome.  If it cannot be written the record stays running, and the recovery marks it."""
         for attempt in range(1, COMMIT_TWO_TRIES + 1):
             try:
@@ -350,12 +357,17 @@ class Executor:
                 return
             self._clock.wait(self._wakes.event("never"), 0.05 * 2**attempt)
 
-    def _settle(self, tx: Tx, fence: LeaseFence, calls: Sequence[tuple[OutboxRecord, Outcome]]) -> Sequence[None]:
+    def _settle(
+        self, tx: Tx, fence: LeaseFence, calls: Sequence[tuple[OutboxRecord, Outcome | NotCalled]]
+    ) -> Sequence[None]:
         tx.leases.check(fence)
         if len(calls) > 1:
             tx.limit_lock_waits(ROW_WAIT_S)
         configuration = self._configuration.current()
         for record, outcome in sorted(calls, key=lambda call: call[0].seq):
+            if isinstance(outcome, NotCalled):
+                unfence(tx, record, str(outcome))
+                continue
             service = configuration.last_good_fleet.services.get(record.request.target)
             end_record(
                 tx,
@@ -367,10 +379,7 @@ class Executor:
                 sole_writer=service is not None and service.capabilities.sole_writer,
                 converge_s=self._limits.converge_s,
             )
-        tx.after_commit(partial(self._requeue, [record.request.target for record, outcome in calls if outcome.ok]))
-        tx.after_commit(partial(self._release, [record.seq for record, _ in calls]))  # one pass refills them all
+        ended = [(record, outcome) for record, outcome in calls if isinstance(outcome, Outcome)]
+        tx.after_commit(partial(self._requeue, [record.request.target for record, outcome in ended if outcome.ok]))
+        tx.after_commit(partial(self._release, [record.seq for record, _ in ended]))  # one pass refills them all
         return [None] * len(calls)
-
-
-def _not_called(why: str) -> Outcome:
-    return Outcome(ok=False, code="not_called", detail=f"not started: {why}")

@@ -53,6 +53,7 @@ class PreflightResult(StrEnum):
     RUNNING = "running"  # fenced: the call may begin now
     ENDED = "ended"  # abandoned; `reason` says why
     WAITS = "waits"  # still prepared; retried on a later pass
+    NOT_BEGUN = "not_begun"  # fenced, but prepared again since its call did not begin
     GONE = "gone"  # no longer prepared: another executor has it
     EXCLUSIVE = "exclusive"  # still prepared; repeat in a new transaction under the exclusive lock
 
@@ -176,10 +177,11 @@ def _fence(
         request=request,
     )
     for implied, basis in ruling.implied:
-        charge(tx, implied, basis, f"{record.id} ({request.kind}) has that effect")
-    pin_override(tx, request, candidate.service)
-    if ruling.verdict is Verdict.ALLOW_NOTIFY:
-        _notify(tx, started)
+        charge(tx, implied, basis, f"{record.id} ({request.kind}) has that effect", action=record.seq)
+    if not record.note:  # otherwise it was fenced before, and its call did not begin
+        pin_override(tx, request, candidate.service)
+        if ruling.verdict is Verdict.ALLOW_NOTIFY:
+            _notify(tx, started)
     return Preflight(result=PreflightResult.RUNNING, record=started)
 
 

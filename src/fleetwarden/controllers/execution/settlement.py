@@ -16,12 +16,13 @@ from fleetwarden.controllers.state.intents import DEADLINE_S, record_ended
 from fleetwarden.controllers.state.versions import note_version
 from fleetwarden.controllers.state.watch_start import begin_watch, fail_rollout, is_watched, on_trial, retry_follow_up
 from fleetwarden.domain.actions import ExecutionState, OutboxRecord, Outcome
+from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.rollouts.versions import not_up
 from fleetwarden.ports.stores import ExecutionDraft, Tx
 
-__all__ = ["end_record", "outbox_end"]
+__all__ = ["end_record", "outbox_end", "unfence"]
 
 _EXECUTION = {
     OutboxState.SUCCEEDED: ExecutionState.EXECUTED,
@@ -97,6 +98,21 @@ def end_record(
         escalate(tx, record, outcome)
         retry_follow_up(tx, ended)
     return ended
+
+
+def unfence(tx: Tx, record: OutboxRecord, reason: str) -> None:
+    """Let a record whose call did not begin be fenced again. It keeps its grant, and counts as no use or failure."""
+    tx.outbox.unfence(record.seq, f"not started: {reason}")
+    if not record.note:
+        request = record.request
+        tx.journal.write(
+            topic="notice",
+            actor=request.asked_by,
+            subject=request.target,
+            severity="warning",
+            summary=f"{request.kind} {request.target} ({record.id}) did not start and will be tried again: {reason}",
+            detail={"action": record.id, "code": NotCalled.code, "state": OutboxState.PREPARED.value},
+        )
 
 
 def _evidence(tx: Tx, record: OutboxRecord, outcome: Outcome, settled_by: str) -> Mapping[str, JsonValue]:

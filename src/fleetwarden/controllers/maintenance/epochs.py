@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from fleetwarden.controllers.admission.gate import CHARGED, charge
+from fleetwarden.controllers.admission.gate import charge
 from fleetwarden.controllers.execution.settlement import end_record
 from fleetwarden.controllers.state.intents import approval_withdrawn
 from fleetwarden.controllers.state.watch_start import requeue_rollback
@@ -19,6 +19,7 @@ from fleetwarden.domain.actions import ActionDecision, Outcome
 from fleetwarden.domain.errors import Conflict, Misconfigured
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.policy.budgets import CHARGED
 from fleetwarden.ports.epochs import Epoch
 from fleetwarden.ports.stores import Page, Tx
 

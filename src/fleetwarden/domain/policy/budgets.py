@@ -17,6 +17,7 @@ from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339
 from fleetwarden.domain.records import Record
 
 __all__ = [
+    "CHARGED",
     "MAX_USES",
     "MAX_WINDOW_S",
     "BlastRadius",
@@ -30,6 +31,7 @@ __all__ = [
     "rate",
 ]
 
+CHARGED = "charged"  # the code of a decision that uses a budget slot and authorises nothing
 MAX_USES = 1_000_000
 MAX_WINDOW_S = 31_536_000  # 365 days
 LISTED = 32  # uses or targets that a finding lists by name; it counts all of them

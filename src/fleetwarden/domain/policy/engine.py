@@ -288,6 +288,9 @@ class _Walk:
         if limit.max == 0:
             reason = f"denied, no {self._describe_request()} is allowed at any time (max 0, {bound.rate_where})"
             return _Answer(True, reason, bound.words, bound.where, Cause.RATE_ZERO)
+        if self.request.break_glass:
+            self.numbers["rate"]["break_glass"] = True
+            return None
         reason = (
             f"denied, {self.request.kind} {self.request.target} was allowed {use.used} times in the last "
             f"{limit.window_s} s, the limit is {limit.max} ({bound.rate_where}); the next slot opens "

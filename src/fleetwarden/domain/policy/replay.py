@@ -65,7 +65,11 @@ class Replay:
 
     def decide(self, recorded: Mapping[str, JsonValue]) -> Ruling | None:
         """The candidate's ruling, or None where the file does not decide: grants, freezes, stored overrides."""
-        request = msgspec.structs.replace(request_of(recorded, {}), evidence=Evidence(facts=recorded["evidence"]))
+        request = msgspec.structs.replace(
+            request_of(recorded, {}),
+            evidence=Evidence(facts=recorded["evidence"]),
+            break_glass=bool(recorded.get("break_glass")),
+        )
         at, code, key = micros_of(recorded["at"]), recorded["code"], (request.kind, request.target)
         allowed = recorded["verdict"] in (Verdict.ALLOW, Verdict.ALLOW_NOTIFY)
         granted = code == "grant" or (allowed and recorded["approval_id"] is not None)
@@ -77,7 +81,7 @@ class Replay:
             min_healthy=recorded["reason"] if code == "min_healthy" else "",
             irreversible="as recorded" if (code, recorded["rule_source"]) == ("tier", BUILT_IN) else "",
         )
-        waives = frozenset({"window"} if recorded.get("break_glass") else ())
+        waives = frozenset({"window"} if request.break_glass else ())
         ruling = decide(self._policy, (), request, self._budgets, situation, at, waives=waives)
         for effect in _effects(request, recorded["numbers"].get(IMPLIED_KIND)):
             if not effect.explicit_only or self._policy.index.best(effect.request):

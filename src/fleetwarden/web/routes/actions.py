@@ -40,7 +40,8 @@ PARAMS: dict[str, JsonValue] = {  # policy validates these per kind and records 
 class Proposal(ClosedBody):
     """An action request: a built-in `kind` on a service, or a custom kind on an external target.
 
-    `idempotency_key` deduplicates retries. `break_glass` (role admin) bypasses freezes and maintenance windows.
+    `idempotency_key` deduplicates retries. `break_glass` (role admin) passes freezes, maintenance windows and
+    rate limits above 0.
     """
 
     kind: Annotated[str, Field(max_length=64, json_schema_extra={"pattern": f"^{OWN_KIND.pattern}$"})]

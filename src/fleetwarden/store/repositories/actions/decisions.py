@@ -15,7 +15,7 @@ import sqlalchemy as sa
 from fleetwarden.domain.actions import ActionDecision, ActionRequest, Verdict
 from fleetwarden.domain.errors import Conflict, NotFound, Refused
 from fleetwarden.domain.identifiers import Micros, show_id
-from fleetwarden.domain.policy.budgets import Use
+from fleetwarden.domain.policy.budgets import CHARGED, Use
 from fleetwarden.ports.stores import DecisionDraft, Page
 from fleetwarden.store import schema
 from fleetwarden.store.repositories.audit import ledger
@@ -55,16 +55,21 @@ def _link(column: str) -> Statement:
 
 
 def _uses(*, of_target: bool, given_back_too: bool = False) -> tuple[sa.Select[Any], sa.Select[Any]]:
-    """Both kinds of uses after `since`: allowed decisions at their own time, executed grants at commit 1."""
+    """Both kinds of uses after `since`: allowed decisions at their own time, executed grants at commit 1.
+
+    A decision does not count once its action is abandoned, nor a charge while its action has not begun.
+    """
     abandoned = sa.exists().where(_O.c.decision_seq == _D.c.seq, _O.c.state == sa.literal_column("'abandoned'"))
     live = sa.exists().where(_O.c.decision_seq == _D.c.seq, _O.c.state != sa.literal_column("'abandoned'"))
+    not_begun = sa.exists().where(_O.c.seq == _D.c.action_seq, _O.c.started_at.is_(None))
+    counts = sa.and_(sa.or_(sa.not_(abandoned), live), sa.or_(sa.not_(one_of(_D.c.code, CHARGED)), sa.not_(not_begun)))
     allowed = sa.select(_D.c.seq.label("decision_seq"), _D.c.target, _D.c.at).where(
         _D.c.kind == param("kind", str),
         _D.c.dry_run == param("dry_run"),
         _D.c.at > param("since"),
         one_of(_D.c.verdict, "allow", "allow_notify"),
         _D.c.approval_seq.is_(None),
-        sa.true() if given_back_too else sa.or_(sa.not_(abandoned), live),
+        sa.true() if given_back_too else counts,
     )
     granted = sa.select(_O.c.decision_seq, _O.c.target, _O.c.started_at.label("at")).where(
         _O.c.kind == param("kind", str),

@@ -103,6 +103,14 @@ _START = _swap(
 _FINISH = _swap(
     "state", "outcome", "finished_at", "settled_by", "note", came_from=_O.c.state == param("came_from", str)
 )
+_UNFENCE = _swap(
+    "fence",
+    "started_at",
+    "horizon_at",
+    "note",
+    came_from=_O.c.state == sa.literal_column("'running'"),
+    state="prepared",
+)
 _ABANDON = _swap("finished_at", "note", came_from=_O.c.state == sa.literal_column("'prepared'"), state="abandoned")
 _LISTING = Listing(_O, at="prepared_at", target="target", kind="kind", state="state")
 
@@ -302,6 +310,12 @@ class StoredOutbox:
         )
         return self._swapped(swapped, seq, came_from, to)
 
+    def unfence(self, seq: int, note: str) -> OutboxRecord:
+        swapped = self._session.change(
+            _UNFENCE, of=seq, fence=None, started_at=None, horizon_at=None, note=prose("action.note", note)
+        )
+        return self._entered(self._swapped(swapped, seq, OutboxState.RUNNING, OutboxState.PREPARED), None)
+
     def abandon(self, seq: int, note: str) -> OutboxRecord:
         swapped = self._session.change(
             _ABANDON, of=seq, finished_at=self._session.now(), note=prose("action.note", note)
@@ -309,7 +323,7 @@ class StoredOutbox:
         return self._entered(self._swapped(swapped, seq, OutboxState.PREPARED, OutboxState.ABANDONED), None)
 
     def _entered(self, record: OutboxRecord, fence: LeaseFence | None) -> OutboxRecord:
-        """Record a start or abandonment in the ledger. Results are recorded as executions."""
+        """Record a change of state in the ledger. Results are recorded as executions instead."""
         event = {
             "state": record.state.value,
             "key": record.key,
