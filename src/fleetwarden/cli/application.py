@@ -34,6 +34,7 @@ from fleetwarden.cli.commands.shadow import shadow
 from fleetwarden.cli.commands.signals import signals
 from fleetwarden.cli.commands.storm import storm
 from fleetwarden.cli.commands.token import tokens
+from fleetwarden.cli.commands.tune import tune
 from fleetwarden.cli.commands.versions import logs, versions
 from fleetwarden.cli.context import Common, ConfigOption, TokenOption, UrlOption
 
@@ -45,7 +46,7 @@ SECTIONS = {
     "Inspect": "status explain logs history versions plan doctor",
     "Change a service": "restart start stop scale deploy rollback override adopt reassert action",
     "Policy and safety": "approvals policy freeze storm quarantine recover",
-    "Autoscaling": "signals intents shadow handover backtest lab campaign",
+    "Autoscaling": "signals intents shadow handover backtest tune lab campaign",
     "Alerts and notifications": "events playbooks notify messages",
     "Administration": "token db mcp",
 }
@@ -118,6 +119,7 @@ app.command("status")(status.status)
 app.command("explain")(status.explain)
 app.command("plan")(plan)
 app.command("backtest")(backtest)
+app.command("tune")(tune)
 app.command("lab")(lab)
 app.command("history")(history)
 app.command("versions")(versions)

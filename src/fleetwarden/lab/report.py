@@ -11,7 +11,7 @@ from fleetwarden.lab.backtest import Backtest
 from fleetwarden.lab.chart import picture
 from fleetwarden.lab.comparison import Comparison, cost_of
 
-__all__ = ["lines", "page", "span_words"]
+__all__ = ["document", "lines", "page", "span_words"]
 
 ACTIONS_SHOWN = 200
 _STYLE = """
@@ -26,7 +26,7 @@ table{border-collapse:collapse;margin:1rem 0;font-variant-numeric:tabular-nums}
 td,th{padding:.25rem 1rem .25rem 0;border-bottom:1px solid var(--line);text-align:right;font-weight:400}
 th:first-child,td:first-child{text-align:left;color:var(--soft)}thead th{color:var(--ink);font-weight:600}
 code{font:13px ui-monospace,monospace;overflow-wrap:anywhere}
-.chart{overflow-x:auto}svg{width:100%;min-width:56rem;height:auto}svg text{font:11px
+.chart,pre{overflow-x:auto}svg{width:100%;min-width:56rem;height:auto}svg text{font:11px
 system-ui,sans-serif;fill:var(--soft)} .grid{stroke:var(--line);stroke-width:.6;fill:none}.need{fill:var(--need)}
 .band{fill:var(--count);opacity:.35}.count{fill:none;stroke:var(--count);stroke-width:1.6}
 .blind{fill:var(--blind)}.short{fill:var(--short)}
@@ -79,7 +79,6 @@ def lines(found: Comparison) -> list[list[str]]:
 
 def page(found: Comparison) -> str:
     """Render the report as HTML."""
-    title = f"Backtest of {found.service}"
     ticks = found.load.ticks
     top = max(1, int(found.load.needed.max()), *(run.highest for _, run in found.runs))
     heads = "".join(f"<th>{html.escape(name)}</th>" for name, _ in found.runs)
@@ -89,16 +88,23 @@ def page(found: Comparison) -> str:
     key = "".join(f'<span><i style="background:var(--{colour})"></i>{label}</span>' for colour, label in _KEY)
     sections = "".join(_section(found, name, run, top) for name, run in found.runs)
     notes = "".join(f"<li>{html.escape(note)}</li>" for note in found.notes)
-    return (
-        '<!doctype html>\n<html lang="en"><head><meta charset="utf-8">'
-        '<meta name="viewport" content="width=device-width,initial-scale=1">'
-        f"<title>{html.escape(title)}</title><style>{_STYLE}</style></head><body>"
-        f"<h1>{html.escape(title)}</h1>"
+    return document(
+        f"Backtest of {found.service}",
         f"<p>{html.escape(found.source)}: {_utc(int(ticks.times[0]))} to {_utc(int(ticks.times[-1]))} UTC"
         f" ({span_words(found.seconds)}), a tick every {ticks.step_us / SECOND:g} s,"
         f" {found.empty_ticks:,} of {len(ticks.times):,} without a sample</p>"
         f"<table><thead><tr><th></th>{heads}</tr></thead><tbody>{rows}</tbody></table>"
-        f'<p class="key">{key}</p>{sections}<h2>Assumptions</h2><ul>{notes}</ul></body></html>\n'
+        f'<p class="key">{key}</p>{sections}<h2>Assumptions</h2><ul>{notes}</ul>',
+    )
+
+
+def document(title: str, body: str) -> str:
+    """A page with the reports' style."""
+    return (
+        '<!doctype html>\n<html lang="en"><head><meta charset="utf-8">'
+        '<meta name="viewport" content="width=device-width,initial-scale=1">'
+        f"<title>{html.escape(title)}</title><style>{_STYLE}</style></head><body>"
+        f"<h1>{html.escape(title)}</h1>{body}</body></html>\n"
     )
 
 

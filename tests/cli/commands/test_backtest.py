@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from fleetwarden.cli.commands.backtest import _moment, _queries, _RecordingOptions
+from fleetwarden.cli.commands.replay import RecordingOptions, _moment, _queries
 from fleetwarden.domain.errors import Misconfigured
 
 CSV = Path("load.csv")
 URL = "http://127.0.0.1:9090"
 
 
-def asked(csv: Path | None = None, prometheus: str | None = None, **over: Any) -> _RecordingOptions:
+def asked(csv: Path | None = None, prometheus: str | None = None, **over: Any) -> RecordingOptions:
     given: dict[str, Any] = {"queries": (), "span": None, "start": None, "end": None, "step": None, **over}
-    return _RecordingOptions(csv, prometheus, **given)
+    return RecordingOptions(csv, prometheus, **given)
 
 
 @pytest.mark.parametrize(

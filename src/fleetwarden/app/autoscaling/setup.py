@@ -112,11 +112,7 @@ class Autoscaling:
         intake = SignalIntake(store, configuration, document, self.sources.authenticator, taken=self.reactive.pushed)
         self.signals = Signals(intake, store, configuration, document, self.sources.provider)
         self.lineages = Lineages(store)
-        self.shadows = ShadowReports(
-            store,
-            configuration,
-            lambda: self._built.shadowing.seen if self._built else 0,
-        )
+        self.shadows = ShadowReports(store, configuration, lambda: self._built.shadowing.seen if self._built else 0)
         self.views = ScalingViews(
             on=settings.fleet_autoscaler,
             live=self.standing,

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import json
-import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from fleetwarden.adapters.files import yaml_tree
 from fleetwarden.adapters.files.documents import read_document
+from fleetwarden.app.config.yaml_text import block_lines
 from fleetwarden.app.plugins.substrates import autoscaler_manifest
 from fleetwarden.domain.autoscaling.hpa_import import VERSIONS, ImportedHpa, autoscalers, import_hpa
 from fleetwarden.domain.errors import Misconfigured, Problem
@@ -22,8 +21,6 @@ from fleetwarden.domain.signals.parser import LOCAL, PUSHED, read_signals_file
 
 __all__ = ["Imported", "imported_hpa", "read_source"]
 
-_BARE = re.compile(r"[A-Za-z][A-Za-z0-9_.-]*")
-_WORDS = frozenset({"null", "true", "false", "yes", "no", "on", "off"})
 _OBJECT = re.compile(r"([a-z0-9][a-z0-9-]*)/([a-z0-9][a-z0-9.-]*)")
 _SEPARATOR = re.compile(r"^---(?=\s|$)|^%YAML .*", re.MULTILINE)
 _TEMPLATE = re.compile(r"\{\{-?\s*(?:[.$](?:Values|Release)|if |include |template |range )")
@@ -53,7 +50,7 @@ class Imported(Record):
         for item in self.items:
             lines += ["---"] if lines else []
             lines += [f"# fleet.yml, under the service {item.service}:"]
-            lines += [*(f"# - {_commented(note)}" for note in item.notes), *_block("scaling", item.scaling)]
+            lines += [*(f"# - {_commented(note)}" for note in item.notes), *block_lines("scaling", item.scaling)]
         file = _signals_file(self.items)
         if file["signals"]:
             lines += ["", "# signals.yml:"]
@@ -63,7 +60,7 @@ class Imported(Record):
                 for signal in item.signals
                 if signal.source == PUSHED
             ]
-            lines += [line for key, entries in file.items() if entries for line in _block(key, entries)]
+            lines += [line for key, entries in file.items() if entries for line in block_lines(key, entries)]
         return "\n".join(lines)
 
 
@@ -132,22 +129,5 @@ def _signals_file(items: Sequence[ImportedHpa]) -> dict[str, JsonValue]:
     return {"sources": {name: {"url": url} for url, name in sources.items()}, "signals": signals}
 
 
-def _block(key: str, entries: Mapping[str, JsonValue]) -> list[str]:
-    return [f"{key}:", *(f"  {_flow(name)}: {_flow(value)}" for name, value in entries.items())]
-
-
 def _commented(text: str) -> str:
     return "".join(char if char.isprintable() else " " for char in text)
-
-
-def _flow(value: JsonValue) -> str:
-    """A value in YAML's flow style."""
-    if isinstance(value, Mapping):
-        return "{" + ", ".join(f"{_flow(name)}: {_flow(item)}" for name, item in value.items()) + "}"
-    if isinstance(value, (list, tuple)):
-        return "[" + ", ".join(map(_flow, value)) + "]"
-    if isinstance(value, str) and _BARE.fullmatch(value) and value.lower() not in _WORDS:
-        return value
-    if isinstance(value, float) and math.isfinite(value):
-        return repr(value)
-    return json.dumps(value)

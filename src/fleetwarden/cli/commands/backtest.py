@@ -2,131 +2,32 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Sequence
-from datetime import UTC, tzinfo
-from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
-from zoneinfo import ZoneInfo
-
-import typer
-
+from fleetwarden.cli.commands import replay
 from fleetwarden.cli.context import Call, unconnected
-from fleetwarden.cli.options import Duration
-from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.identifiers import SECOND, Micros, instant
-from fleetwarden.presentation.times import parsed
-
-if TYPE_CHECKING:
-    from fleetwarden.domain.signals.model import Aggregation
-    from fleetwarden.domain.signals.parser import SignalsDocument
-    from fleetwarden.domain.specs.scaling import ScalingBlock
-    from fleetwarden.lab.recordings import Recording
+from fleetwarden.domain.identifiers import SECOND
 
 __all__ = ["backtest"]
-
-STEP_S = 15.0
-
-
-ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")]
-SignalsOption = Annotated[
-    Path | None, typer.Option("--signals", metavar="FILE.csv", help="CSV file of recorded signals.")
-]
-PrometheusOption = Annotated[
-    str | None, typer.Option("--prometheus", metavar="URL", help="Prometheus URL, or a source in signals.yml.")
-]
-QueryOption = Annotated[
-    list[str] | None,
-    typer.Option("--query", metavar="Q", help="Replacement query; SIGNAL=Q if there are several signals."),
-]
-SpanOption = Annotated[
-    float | None, typer.Option("--range", metavar="SPAN", parser=Duration, help="Period ending now, such as 7d.")
-]
-StartOption = Annotated[
-    str | None, typer.Option("--start", metavar="TIME", help="Start time (RFC 3339), instead of --range.")
-]
-EndOption = Annotated[str | None, typer.Option("--end", metavar="TIME", help="End time. Default: now.")]
-StepOption = Annotated[
-    float | None, typer.Option("--step", metavar="SPAN", parser=Duration, help="Query resolution. Default: 15s.")
-]
-CompareOption = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--compare",
-        metavar="FILE|{…}",
-        help="Alternative block: a file, or changes like {cooldown_s: 60}. Up to 16 blocks in all.",
-    ),
-]
-EveryOption = Annotated[
-    float | None, typer.Option("--every", metavar="SPAN", parser=Duration, help="Tick interval. Default: one per row.")
-]
-ReplicasOption = Annotated[
-    int | None, typer.Option("--replicas", metavar="N", min=0, max=100000, help="Initial replica count.")
-]
-ReadyAfterOption = Annotated[
-    float | None,
-    typer.Option("--ready-after", metavar="SPAN", parser=Duration, help="Startup time of a new replica."),
-]
-RecordedReplicasOption = Annotated[
-    int | None,
-    typer.Option("--recorded-replicas", metavar="N", min=1, max=100000, help="Replica count behind recorded averages."),
-]
-ZoneOption = Annotated[
-    str | None, typer.Option("--timezone", metavar="ZONE", help="Zone of CSV times that have none. Default: UTC.")
-]
-DateOrderOption = Annotated[
-    Literal["dmy", "mdy"] | None, typer.Option("--date-order", help="Order of day and month in ambiguous CSV dates.")
-]
-PageOption = Annotated[Path | None, typer.Option("--html", metavar="OUT", help="Write an HTML report with charts.")]
-
-
-class _RecordingOptions:
-    """The options that select the recording."""
-
-    def __init__(
-        self,
-        csv: Path | None,
-        prometheus: str | None,
-        queries: Sequence[str],
-        span: float | None,
-        start: str | None,
-        end: str | None,
-        step: float | None,
-    ) -> None:
-        self.csv, self.prometheus, self.queries = csv, prometheus, queries
-        self.span, self.start, self.end, self.step = span, start, end, step
-        if (csv is None) == (prometheus is None):
-            raise Misconfigured("one source is needed", hint="--signals FILE.csv, or --prometheus URL --range 7d")
-        if csv is not None:
-            beside = {"--query": queries, "--range": span, "--start": start, "--end": end, "--step": step}
-            for name, given in beside.items():
-                if given:
-                    raise Misconfigured(f"{name} goes with --prometheus; a file is replayed whole")
-        elif (span is None) == (start is None):
-            raise Misconfigured("one range is needed", hint="--range 7d, or --start 2026-11-01T00:00:00Z [--end …]")
-        elif span is not None and end is not None:
-            raise Misconfigured("--range ends now; use --start with --end")
 
 
 @unconnected
 def backtest(
     call: Call,
-    service: ServiceArgument,
-    signals: SignalsOption = None,
-    prometheus: PrometheusOption = None,
-    query: QueryOption = None,
-    span: SpanOption = None,
-    start: StartOption = None,
-    end: EndOption = None,
-    step: StepOption = None,
-    compare: CompareOption = None,
-    every: EveryOption = None,
-    replicas: ReplicasOption = None,
-    ready_after: ReadyAfterOption = None,
-    recorded_replicas: RecordedReplicasOption = None,
-    page: PageOption = None,
-    timezone: ZoneOption = None,
-    date_order: DateOrderOption = None,
+    service: replay.ServiceArgument,
+    signals: replay.SignalsOption = None,
+    prometheus: replay.PrometheusOption = None,
+    query: replay.QueryOption = None,
+    span: replay.SpanOption = None,
+    start: replay.StartOption = None,
+    end: replay.EndOption = None,
+    step: replay.StepOption = None,
+    compare: replay.CompareOption = None,
+    every: replay.EveryOption = None,
+    replicas: replay.ReplicasOption = None,
+    ready_after: replay.ReadyAfterOption = None,
+    recorded_replicas: replay.RecordedReplicasOption = None,
+    page: replay.PageOption = None,
+    timezone: replay.ZoneOption = None,
+    date_order: replay.DateOrderOption = None,
 ) -> None:
     """Replay recorded load against a service's autoscaling configuration."""
     from fleetwarden.cli.render.backtest import show
@@ -135,13 +36,12 @@ def backtest(
     from fleetwarden.lab.recordings import at_ticks
     from fleetwarden.lab.report import page as written
 
-    options = _RecordingOptions(signals, prometheus, query or (), span, start, end, step)
-    if page is not None and not page.absolute().parent.is_dir():
-        raise Misconfigured(f"--html {page}: its folder does not exist")
-    blocks = _blocks(call, service, compare or ())
+    options = replay.RecordingOptions(signals, prometheus, query or (), span, start, end, step)
+    replay.check_page(page)
+    blocks = replay.blocks_of(call, service, compare or ())
     names = wanted_signals(blocks)
-    document = _document(call)
-    recording, notes = _recording(call, options, service, names, document, timezone, date_order)
+    document = replay.signals_of(call)
+    recording, notes = replay.recording_of(call, options, service, names, document, timezone, date_order)
     max_age_s = min(
         (definition.max_age_s for name in names if (definition := document.definition(service, name))), default=120.0
     )
@@ -156,14 +56,14 @@ def backtest(
         recording.name,
         ticks,
         blocks,
-        _aggregations(service, names, document),
+        replay.aggregations_of(service, names, document),
         replicas=replicas,
         ready_after_s=ready_after or 0.0,
         recorded_replicas=recorded_replicas,
         notes=notes,
     )
     if page is not None:
-        _write(page, written(found))
+        replay.write_page(page, written(found))
     if call.as_json:
         call.show_json(found.plain())
         return
@@ -172,121 +72,3 @@ def backtest(
         call.screen.line(f"report with charts: {page}", indent=2)
     elif call.screen.width is not None:
         call.screen.line("--html FILE writes a report with charts", indent=2)
-
-
-def _blocks(call: Call, service: str, compared: Sequence[str]) -> list[tuple[str, ScalingBlock]]:
-    """The declared block, followed by the alternatives."""
-    from fleetwarden.lab.blocks import DECLARED, alternative, declared_block
-
-    settings = call.settings
-    override = settings.fleet_desired_state_path or settings.config_dir / "desired-state.yml"
-    declared = declared_block(settings.fleet_registry_path, override, settings.config_dir, service)
-    blocks = [] if declared is None else [(DECLARED, declared)]
-    blocks += [alternative(candidate, service, declared) for candidate in compared]
-    if not blocks:
-        raise Misconfigured(
-            f"{service} has no scaling block",
-            hint="give it one, or try one: --compare '{min: 1, max: 6, signal: jobs_waiting, target: 100}'",
-        )
-    return blocks
-
-
-def _document(call: Call) -> SignalsDocument:
-    from fleetwarden.lab.blocks import declared_signals
-
-    settings = call.settings
-    url = "" if settings.scaling_prometheus_url is None else str(settings.scaling_prometheus_url)
-    return declared_signals(settings.config_dir, url)
-
-
-def _aggregations(service: str, names: Sequence[str], document: SignalsDocument) -> dict[str, Aggregation]:
-    """Each signal's aggregation. Undeclared signals are totals, as in `recommend`."""
-    from fleetwarden.domain.signals.model import Aggregation
-
-    found = {name: document.definition(service, name) for name in names}
-    return {
-        name: Aggregation.FLEET_TOTAL if definition is None else definition.aggregation
-        for name, definition in found.items()
-    }
-
-
-def _recording(
-    call: Call,
-    options: _RecordingOptions,
-    service: str,
-    names: Sequence[str],
-    document: SignalsDocument,
-    zone: str | None,
-    date_order: str | None,
-) -> tuple[Recording, list[str]]:
-    if options.csv is not None:
-        from fleetwarden.lab.csv_cells import DateOrder
-        from fleetwarden.lab.csv_recordings import read_csv
-
-        recording = read_csv(options.csv, names, _zone(zone), DateOrder(date_order) if date_order else None)
-        return recording, list(recording.notes)
-    if zone or date_order:
-        raise Misconfigured("--timezone and --date-order apply to --signals only")
-    from fleetwarden.app.storage.data_dir import system_clock
-    from fleetwarden.lab.prometheus_recordings import Range, definitions_for, read_range, source_of
-
-    now = system_clock().now()
-    end = now if options.end is None else _moment(options.end, "--end")
-    start = end - round((options.span or 0) * SECOND) if options.start is None else _moment(options.start, "--start")
-    step = STEP_S if options.step is None else options.step
-    assert options.prometheus is not None
-    source = source_of(options.prometheus, document, call.settings.config_dir)
-    definitions = definitions_for(service, names, _queries(options.queries, names), document)
-    tenth = [0]
-
-    def progress(share: float) -> None:
-        if share < 1 and int(share * 10) > tenth[0]:
-            tenth[0] = int(share * 10)
-            call.progress(f"read {share:.0%} of {source.name}")
-
-    asked_range = Range(start=start, end=end, step_us=max(1, round(step * SECOND)))
-    return read_range(source, definitions, service, asked_range, progress=progress)
-
-
-def _zone(name: str | None) -> tzinfo:
-    try:
-        return ZoneInfo(name) if name else UTC
-    except (KeyError, ValueError, OSError):
-        raise Misconfigured(f"unknown time zone {name!r}", hint="use a name such as Europe/Berlin") from None
-
-
-def _queries(given: Sequence[str], names: Sequence[str]) -> dict[str, str]:
-    """`Q` where there is one signal, `SIGNAL=Q` where there are several."""
-    found: dict[str, str] = {}
-    for text in given:
-        name, equals, query = text.partition("=")
-        if not equals or name.strip() not in names:
-            if len(names) != 1:
-                raise Misconfigured(f"--query {text!r} does not say which signal", hint=f"{names[0]}=…, {names[1]}=…")
-            name, query = names[0], text
-        if name.strip() in found:
-            raise Misconfigured(f"--query is given twice for {name.strip()}")
-        if not query.strip():
-            raise Misconfigured(f"--query for {name.strip()} is empty")
-        found[name.strip()] = query.strip()
-    return found
-
-
-def _moment(text: str, option: str) -> Micros:
-    """A time with its zone, or seconds since 1970.  Raises Misconfigured."""
-    stripped = text.strip()
-    when = parsed(stripped.replace("z", "Z"))
-    if when is not None:
-        return instant(when)
-    if re.fullmatch(r"[0-9]{1,11}(?:\.[0-9]{1,6})?", stripped, re.ASCII):
-        return round(float(stripped) * SECOND)
-    raise Misconfigured(
-        f"{option} {text!r} is not a valid time", hint="with its zone: 2026-11-01T00:00:00Z, or seconds since 1970"
-    )
-
-
-def _write(path: Path, text: str) -> None:
-    try:
-        path.write_text(text, encoding="utf-8")
-    except OSError as error:
-        raise Misconfigured(f"--html {path} cannot be written: {error.strerror or error}") from error

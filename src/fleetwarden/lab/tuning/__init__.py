@@ -1,0 +1,1 @@
+"""`tune`: search for the cheapest scaling block that serves a recorded load."""
