@@ -310,10 +310,7 @@ class Plane:
         self.remedies = Components(self._context(self.push))
         self.messages = self.remedies.telling.views
         self.events = self.remedies.events.operations
-        handlers = {APPROVED_ACTION: self.readiness.gated(self.desk.carry_out)}
-        for component in self.remedies.all:
-            handlers.update(component.handlers())
-        self.worker = Worker(store, handlers, holder=self.holder, lease_s=settings.fleet_lease_ttl_s * 4)
+        self._build_worker()
         self.checkpoints = CheckpointFile(settings.fleet_data_dir)
         self.sealer = Sealer(store, self.checkpoints)
         self.loop: Loop = Loop(
@@ -327,6 +324,26 @@ class Plane:
             lease_ttl_s=settings.fleet_lease_ttl_s if shared is None else shared.ttl_s,
             heartbeat=None if shared is None else shared.heartbeat,
         )
+
+    def _build_worker(self) -> None:
+        self.stopping = FleetShutdown(
+            self.clock,
+            self.ids,
+            self.store,
+            self.configuration,
+            self.sightings,
+            self.gate,
+            self.reconciler,
+            here=self._stops_here,
+            approvals=self.desk,
+            acting=self.acting,
+            stoppable={name for name, actuator in self._actuators.items() if Kind.STOP in actuator.kinds},
+            refusal=self.executor.refusal,
+        )
+        handlers = {APPROVED_ACTION: self.readiness.gated(self.stopping.in_order(self.desk.carry_out))}
+        for component in self.remedies.all:
+            handlers.update(component.handlers())
+        self.worker = Worker(self.store, handlers, holder=self.holder, lease_s=self.settings.fleet_lease_ttl_s * 4)
 
     def _context(self, trigger: ReconcileTrigger) -> ComponentContext:
         return ComponentContext(
@@ -470,6 +487,7 @@ class Plane:
         Under load each finished action wakes a pass. Recovery reads every plane's running actions, so it is throttled.
         """
         assert fence is not None
+        self.stopping.enqueue_grants()
         self.executor.only_stops = self.neighbours is not None and self.stopping.pausing()
         settled, now = 0, self.clock.monotonic()
         if self._by_hand or now >= self._recover_at:
@@ -578,18 +596,6 @@ class Plane:
         self.versions = VersionViews(self.store, self.configuration, self.fleet)
         self.logs = ReplicaLogs(self.configuration, self._capturing, self.neighbours)
         self.explaining = Explainer(self.store, self.configuration, self.fleet, self.reconciler)
-        self.stopping = FleetShutdown(
-            self.clock,
-            self.ids,
-            self.store,
-            self.configuration,
-            self.sightings,
-            self.gate,
-            self.reconciler,
-            here=self._stops_here,
-            stoppable={name for name, actuator in self._actuators.items() if Kind.STOP in actuator.kinds},
-            refusal=self.executor.refusal,
-        )
 
     def _stops_here(self, service: Service) -> bool:
         """Whether `down --services` covers the service. The owner of another shard would start it again."""

@@ -259,14 +259,15 @@ def test_an_unreachable_address_is_reported(world: World) -> None:
     assert "no plane answers at http://127.0.0.1:9" in ran.err
 
 
-def test_a_stop_that_waits_for_a_person_keeps_the_plane_up_and_names_the_command(world: World) -> None:
+def test_a_stop_that_waits_for_a_person_keeps_the_plane_up_and_offers_no_refused_grant(world: World) -> None:
     world.write("fleet.yml", ONE)
     world.write("policy.yml", AUTO + '  - {kind: stop_service, target: "*", tier: approval_required}\n')
     plane = world.up(until="Try:")
     ran = world.run("down", "--services")
     assert ran.code == 1
     assert ran.lines[0].startswith("✗ web is not stopped: it waits for approval")
-    assert ran.lines[0].endswith("fleetwarden approvals grant A-1")
+    assert "another approver must grant A-1" in ran.out
+    assert "approvals grant" not in ran.out
     assert plane.process.poll() is None
     assert len(world.pids("web")) == 1
     own = world.run("approvals", "grant", "A-1")

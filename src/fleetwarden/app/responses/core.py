@@ -510,6 +510,7 @@ class Asked(TypedDict):
     reason: str
     decision_id: str | None
     approval_id: str | None
+    grant_refusal: str | None
     action_id: str | None
 
 

@@ -23,9 +23,6 @@ from fleetwarden.presentation.labels import counted
 from fleetwarden.presentation.times import localised
 
 if TYPE_CHECKING:
-    from fleetwarden.cli.context import Call
-    from fleetwarden.ports.system import Clock
-if TYPE_CHECKING:
     from fleetwarden.app.storage.data_dir import RunningPlane
     from fleetwarden.ports.system import Clock
 
@@ -39,7 +36,7 @@ Ask = Callable[[], Mapping[str, Any]]  # repeats the request; returns {running, 
 
 def over_http(client: PlaneClient) -> Ask:
     """Request stops from a running plane."""
-    return lambda: dict(client.post("/shutdown", {"services": True, "reason": REASON}))
+    return lambda: client.post("/shutdown", {"services": True, "reason": REASON})
 
 
 @contextmanager
@@ -81,7 +78,7 @@ def stop_services(call: Call, ask: Ask, clock: Clock) -> list[str]:
             moved_at = clock.monotonic()
         before = running
         if body["blocked"]:
-            _show_blocked(call, body)
+            _show_blocked(call, body, stopped)
             raise typer.Exit(1)
         if not running:
             for name in body.get("unsupported", ()):
@@ -97,30 +94,42 @@ def stop_services(call: Call, ask: Ask, clock: Clock) -> list[str]:
         clock.wait(Event(), ASK_EVERY_S)
 
 
-def _show_blocked(call: Call, body: Mapping[str, Any]) -> None:
-    """Print each blocked stop and the command that unblocks it."""
-    blocked, offline = set(body["blocked"]), call.remote_if_ready() is None
+def _show_blocked(call: Call, body: Mapping[str, Any], stopped: list[str]) -> None:
+    """Print the state of each service that still runs, and the next step."""
     if call.as_json:
-        call.show_json({"ended": False, **body})
+        call.show_json({"ended": False, "services_stopped": stopped, **body})
         return
-    for request in body["asked"]:
-        if request["service"] in blocked:
-            call.screen.line(f"✗ {request['service']} is not stopped: {_obstacle(call, request)}", indent=4, tone="bad")
-    also = sorted(set(body["running"]) - blocked)
-    if also:
-        call.screen.line(f"being stopped: {', '.join(also)}")
-    call.screen.line(f"Nothing was stopped, since {counted(len(blocked), 'stop')} could not be executed.")
-    if any(request.get("approval_id") for request in body["asked"]):
-        alone = "if you run this fleet alone, set allow_self_approval: true under options: in policy.yml"
-        start = f"start the plane ({call.command('up')}), " if offline else ""
-        call.screen.line(f"→ {start}grant them and run this again; {alone}", indent=2)
+    blocked = [request for request in body["asked"] if request["service"] in body["blocked"]]
+    for request in blocked:
+        call.screen.line(f"✗ {request['service']} is not stopped: {_obstacle(call, request)}", indent=4, tone="bad")
+    begun = {request["service"] for request in body["asked"] if not request["approval_id"]} - {*body["blocked"]}
+    if begun:
+        call.screen.line(f"being stopped: {', '.join(sorted(begun))}")
+    if waiting := {*body["running"]} - begun - {*body["blocked"]}:
+        call.screen.line(f"to be stopped later, in dependency order: {', '.join(sorted(waiting))}")
+    call.screen.line(f"The shutdown is incomplete: {counted(len(blocked), 'stop')} could not be executed.")
+    _show_next_step(call, [request for request in blocked if request["approval_id"]])
+
+
+def _show_next_step(call: Call, pending: list[Mapping[str, Any]]) -> None:
+    """Offer a grant only for the approvals that this user may grant."""
+    by_refusal: dict[str | None, list[str]] = {}
+    for request in pending:
+        by_refusal.setdefault(request.get("grant_refusal"), []).append(request["approval_id"])
+    if pending and call.remote_if_ready() is None:
+        call.screen.line(f"→ approvals need a running plane:  {call.command('up')}", indent=2)
+    own = by_refusal.pop(None, None)
+    for refusal, ids in by_refusal.items():
+        call.screen.line(f"→ another approver must grant {', '.join(ids)} ({refusal}); then run this again", indent=2)
+    if own:
+        again = "" if by_refusal else f" && {call.command('down --services')}"
+        call.screen.line(f"→ {call.command('approvals grant')} {' '.join(own)}{again}", indent=2)
 
 
 def _obstacle(call: Call, request: Mapping[str, Any]) -> str:
     approval, decision = request.get("approval_id"), request.get("decision_id")
     if approval:
-        who = "it waits for approval (not by the requester, unless the policy allows that)"
-        return f"{who}:  {call.command(f'approvals grant {approval}')}"
+        return f"it waits for approval {approval}"
     hint = f" ({call.command(f'decisions show {decision}')})" if decision else ""
     return f"{localised(str(request['reason']), None)}{hint}"
 

@@ -9,6 +9,7 @@ from typing import Any, TypeAlias, TypedDict
 from fastapi import APIRouter, Request, Response
 
 from fleetwarden.app.auth.identity import Caller, Role, Unauthenticated
+from fleetwarden.app.auth.voting import grant_refusal
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound
 from fleetwarden.domain.policy.validation import replica_param
@@ -140,9 +141,12 @@ def approvals(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> V
     page = plane.lists.page(
         caller, "approvals", Page(state="pending", before=_number(query, "before") or None, limit=RECORDS_SHOWN)
     )
+    status = plane.fleet.overview(caller, limit=0)
     for approval in page["items"]:
+        allowed = status["policy"]["allow_self_approval"]
+        approval["grant_refusal"] = grant_refusal(caller, approval, allow_self_approval=allowed)
         approval["decision"] = plane.lists.show(caller, "decisions", approval["decision_id"])
-    return {"page": page}
+    return {"page": page, "status": status}
 
 
 @_page("/activity", "activity.html")
