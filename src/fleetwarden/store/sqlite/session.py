@@ -85,6 +85,7 @@ def connect_reader(path: Path) -> sqlite3.Connection:
     try:
         connection = _open(path)
         connection.execute("PRAGMA query_only = ON")
+        connection.execute("PRAGMA cache_size = -512")  # KiB: every commit empties a reader's cache
     except sqlite3.Error as error:
         raise translated(error, str(path)) from error
     return connection

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -138,3 +139,20 @@ def test_among_many_files_a_growing_one_is_checked_every_round_and_a_silent_one_
     made.watch()
     made._thread.join()
     assert rotated == [["growing"], ["growing"], ["growing"], ["growing", "silent"]]
+
+
+def test_a_log_that_is_replaced_after_a_sweep_is_recovered_by_the_next(tmp_path: Path) -> None:
+    path = tmp_path / "web-0.log"
+    with path.open("ab", buffering=0) as output, subprocess.Popen(["sleep", "60"], stdout=output) as writer:
+        try:
+            logs = Logs(SystemClock(), tmp_path, bytes_max=1024, kept=1, writers=lambda: [("web", 0, writer.pid)])
+            logs.rotate()
+            logs.recover_deleted()
+            path.unlink()
+            path.touch()
+            output.write(b"unseen\n")
+            logs.rotate()
+            logs.recover_deleted()
+        finally:
+            writer.kill()
+    assert path.read_bytes() == b"unseen\n"

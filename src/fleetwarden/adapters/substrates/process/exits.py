@@ -54,6 +54,7 @@ class ExitWatcher:
         self._lock = Lock()
         self._watched: dict[ProcessId, _Watched] = {}
         self._by_pidfd: dict[int, ProcessId] = {}
+        self.alive: set[ProcessId] = set()  # those that are `pinned`
         self._known: OrderedDict[ProcessId, str] = OrderedDict()
         self._news: list[ProcessExit] = []
         self._unpinned: set[ProcessId] = set()
@@ -76,6 +77,7 @@ class ExitWatcher:
                 self._unpinned.add(process)
             else:
                 self._by_pidfd[pidfd] = process
+                self.alive.add(process)
                 self._poll.register(pidfd, select.EPOLLIN)
             if self._thread is None:
                 self._thread = Thread(target=self._run, name="process-exits", daemon=True)
@@ -98,8 +100,7 @@ class ExitWatcher:
 
     def pinned(self, process: ProcessId) -> bool:
         """Whether a pidfd showed the process to be alive at the last `collect`."""
-        watched = self._watched.get(process)
-        return watched is not None and watched.pidfd is not None
+        return process in self.alive
 
     def running(self) -> list[tuple[str, int, int]]:
         """Service, slot and pid of each watched process."""
@@ -134,6 +135,7 @@ class ExitWatcher:
                     os.close(watched.pidfd)
             self._watched.clear()
             self._by_pidfd.clear()
+            self.alive.clear()
             self._poll.close()
             os.close(self._wake)
             self._wake = -1
@@ -197,6 +199,7 @@ class ExitWatcher:
             return
         watched = self._watched.pop(process)
         self._unpinned.discard(process)
+        self.alive.discard(process)
         if watched.pidfd is not None:
             del self._by_pidfd[watched.pidfd]
             self._poll.unregister(watched.pidfd)

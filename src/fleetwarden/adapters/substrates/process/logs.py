@@ -67,6 +67,7 @@ class Logs:
         self._failing: set[str] = set()
         self._sizes: dict[str, int] = {}  # by file name, at the last sweep
         self._growing: list[str] = []
+        self._listed: dict[str, int] = {}  # inodes by file name, at the last sweep
         self._outputs: dict[tuple[str, int, int], int] = {}  # by writer: the inode of its stdout
         self._thread: Thread | None = None
 
@@ -94,25 +95,24 @@ class Logs:
 
     def rotate(self) -> int:
         """Rotate oversized files and return the count. A failure is logged once and the file is skipped."""
-        before, sizes = self._sizes, self._check(self._inodes())
+        try:
+            names = [name for name in os.listdir(self.folder) if name.endswith(".log")]  # noqa: PTH208 - Path is slower
+        except OSError:  # no folder yet, or descriptors are exhausted
+            names = []
+        self._listed = {}
+        before, sizes = self._sizes, self._check(names)
         oversized = {name for name, size in sizes.items() if size > self._bytes_max}
         self._growing = [name for name, size in sizes.items() if size != before.get(name, 0) or name in oversized]
         self._sizes = sizes
         return len(oversized)
-
-    def _inodes(self) -> dict[str, int]:
-        try:
-            with os.scandir(self.folder) as entries:
-                return {entry.name: entry.inode() for entry in entries if entry.name.endswith(".log")}
-        except OSError:  # no folder yet, or descriptors are exhausted
-            return {}
 
     def _check(self, names: Iterable[str]) -> dict[str, int]:
         """Rotate these files if they are oversized. Return the sizes that they had, omitting failures."""
         sizes, folder = {}, str(self.folder)
         for name in names:
             try:
-                size = os.stat(f"{folder}/{name}").st_size  # noqa: PTH116 - Path would triple the cost of this loop
+                status = os.stat(f"{folder}/{name}")  # noqa: PTH116 - Path would triple the cost of this loop
+                size, self._listed[name] = status.st_size, status.st_ino
                 if size > self._bytes_max:
                     self._rotate(self.folder / name)
                 sizes[name] = size
@@ -128,12 +128,12 @@ class Logs:
     def recover_deleted(self) -> None:
         """Move output out of deleted log files, which would grow unseen for as long as their process runs.
 
-        A writer whose open file is still listed in the folder needs no check, since an open file keeps its inode.
+        A writer whose open file was listed by the last `rotate` needs no check, since an open file keeps its inode.
         """
-        listed, before, self._outputs = self._inodes(), self._outputs, {}
+        before, self._outputs = self._outputs, {}
         for writer in self._writers():
             service, index, pid = writer
-            if (inode := before.get(writer)) is not None and inode == listed.get(log_name(service, index)):
+            if (inode := before.get(writer)) is not None and inode == self._listed.get(log_name(service, index)):
                 self._outputs[writer] = inode
                 continue
             with contextlib.suppress(OSError):
@@ -153,12 +153,12 @@ class Logs:
         while not self._clock.wait(self._closing, self._interval_s):
             rounds += 1
             sweep = rounds % _SWEEP_EVERY == 0
-            if sweep:
-                self.recover_deleted()
             if sweep or len(self._sizes) <= _FEW_FILES:
                 self.rotate()
             else:
                 self._check(self._growing)
+            if sweep:
+                self.recover_deleted()
 
     def _rotate(self, path: Path) -> None:
         """Install the backup before truncating, so that a crash duplicates lines instead of losing them."""

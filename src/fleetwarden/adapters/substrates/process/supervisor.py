@@ -35,7 +35,8 @@ class _Steady(msgspec.Struct, frozen=True):
     """The inventory of a service that has only its recorded processes, with the inputs it was built from."""
 
     files: ServiceFiles
-    keys: set[tuple[int, str]]
+    keys: frozenset[tuple[int, str]]
+    processes: frozenset[ProcessId]
     inventory: Inventory
 
 
@@ -115,24 +116,33 @@ class Supervisor:
 
     def _inventories(self, services: Iterable[str]) -> dict[str, Inventory]:
         """List /proc only if a slot has no live recorded process, or to find duplicates from time to time."""
-        spawning = {name: tuple(self._spawning.get(name, ())) for name in services}
-        files = self.slots.cache.get(spawning)
+        with self._lock:
+            spawning = {name: tuple(slots) for name, slots in self._spawning.items()}
+        files = self.slots.cache.get(services)
         self.exits.collect()
-        running = {name for name in files if self._all_run(files[name], spawning[name])}
-        self.index.refresh(len(self.exits) * _LISTING_AGE_S if len(running) == len(files) else 0.0)
+        steady = {
+            name: known
+            for name, current in files.items()
+            if (known := self._steady.get(name)) is not None
+            and known.files is current
+            and known.processes <= self.exits.alive
+            and name not in spawning
+        }
+        running = {name for name in files.keys() - steady.keys() if self._all_run(files[name], spawning.get(name, ()))}
+        self.index.refresh(len(self.exits) * _LISTING_AGE_S if len(steady) + len(running) == len(files) else 0.0)
         inventories = {}
         for name, current in files.items():
-            steady = self._steady.pop(name, None)
-            if name not in running or spawning[name]:
-                inventories[name] = self._take(name, current, spawning[name])
-                continue
             keys = self.index.keys(name)
-            if steady is not None and steady.files is current and steady.keys == keys:
-                self._steady[name], inventories[name] = steady, steady.inventory
+            if (known := steady.get(name)) is not None and known.keys == keys:
+                inventories[name] = known.inventory
                 continue
-            inventories[name] = inventory = self._take(name, current, ())
-            if keys <= {(slot.index, slot.leader_key) for slot in inventory.slots if slot.is_recorded}:
-                self._steady[name] = _Steady(current, keys, inventory)
+            self._steady.pop(name, None)
+            inventories[name] = inventory = self._take(name, current, spawning.get(name, ()))
+            recorded = [slot for slot in inventory.slots if slot.is_recorded]
+            complete = name in running and name not in spawning and len(recorded) == len(current.slots)
+            if complete and keys <= {(slot.index, slot.leader_key) for slot in recorded}:
+                processes = frozenset(slot.leader.id for slot in recorded if slot.leader is not None)
+                self._steady[name] = _Steady(current, keys, processes, inventory)
         return inventories
 
     def _all_run(self, files: ServiceFiles, spawning: Container[int]) -> bool:
@@ -164,6 +174,8 @@ class Supervisor:
         finally:
             with self._lock:
                 self._spawning[service].discard(index)
+                if not self._spawning[service]:
+                    del self._spawning[service]
 
     def how_ended(self, slot: SlotView) -> str:
         """Describe the exit of the slot's recorded process."""

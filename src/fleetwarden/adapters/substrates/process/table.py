@@ -74,6 +74,7 @@ class ProcessIndex:
         self._markers: dict[int, Marker] = {}
         self._sessions: dict[int, set[int]] = {}
         self._services: dict[str, set[int]] = {}
+        self._keys: dict[str, frozenset[tuple[int, str]]] = {}  # caches `keys`
         self._due: dict[int, float] = {}  # by pid: the monotonic time of its next read
         self._queue: list[tuple[float, int]] = []  # `_due` as a heap, with outdated entries
 
@@ -86,12 +87,12 @@ class ProcessIndex:
             if self._listed_at >= wanted:
                 return
             began, listing = time.monotonic(), proc.listing()
-            for name in self._listing.keys() - listing.keys():
-                if name.isdigit():
-                    self._forget(int(name))
-            for name, _ in listing.items() - self._listing.items():
-                if name.isdigit():
-                    self._read(int(name))
+            gone = dict(self._listing)
+            changed = [name for name, inode in listing.items() if gone.pop(name, None) != inode]
+            for name in filter(str.isdigit, gone):
+                self._forget(int(name))
+            for name in filter(str.isdigit, changed):
+                self._read(int(name))
             self._listing = listing
             while self._queue and self._queue[0][0] < began:
                 due, pid = self._queue[0]
@@ -113,10 +114,13 @@ class ProcessIndex:
         with self._lock:
             return frozenset(self._services)
 
-    def keys(self, service: str) -> set[tuple[int, str]]:
+    def keys(self, service: str) -> frozenset[tuple[int, str]]:
         """The slots and action keys that the service's markers named at the last refresh."""
-        with self._lock:
-            return {self._markers[pid][2:] for pid in self._services.get(service, ())}
+        if (keys := self._keys.get(service)) is None:
+            with self._lock:
+                pids = self._services.get(service, ())
+                keys = self._keys[service] = frozenset(self._markers[pid][2:] for pid in pids)
+        return keys
 
     def table(self, service: str, recorded: Iterable[int] = ()) -> ProcessTable:
         """Snapshot the service's marked processes, the `recorded` pids, and the sessions that any of them leads."""
@@ -149,6 +153,7 @@ class ProcessIndex:
         self._sessions.setdefault(stat.session, set()).add(pid)
         if marker is not None:
             self._markers[pid] = marker
+            self._keys.pop(marker.service, None)
             self._services.setdefault(marker.service, set()).add(pid)
         if marker is None or not stat.leads or not self._pinned(stat.id):
             age_s = proc.age_s(stat.ticks)
@@ -162,6 +167,7 @@ class ProcessIndex:
             if not self._sessions[stat.session]:
                 del self._sessions[stat.session]
         if (marker := self._markers.pop(pid, None)) is not None:
+            self._keys.pop(marker.service, None)
             self._services[marker.service].discard(pid)
             if not self._services[marker.service]:
                 del self._services[marker.service]
