@@ -157,8 +157,8 @@ def test_an_implied_kind_spends_its_own_budget(site):
         assert site.run() == count
 
 
-@pytest.mark.parametrize(("crashed", "count"), [(1, 8), (2, 3)])
-def test_only_a_crashing_majority_blocks_growth(site, crashed, count):
+@pytest.mark.parametrize(("crashed", "count"), [(1, 8), (2, 8)])
+def test_crashing_replicas_do_not_block_growth(site, crashed, count):
     site.write("policy.yml", rule("restart", "forbidden"))
     site.declare(SCALING, replicas=3)
     site.restart()

@@ -11,6 +11,7 @@ from fleetwarden.domain.lifecycles import APPROVAL, OUTBOX, WORK, ApprovalState,
 
 OUTBOX_MOVES = {
     ("prepared", "running"), ("prepared", "abandoned"), ("running", "succeeded"), ("running", "failed"),
+    ("running", "prepared"),
     ("running", "simulated"), ("running", "recovery_pending"), ("recovery_pending", "succeeded"),
     ("recovery_pending", "failed"),
 }  # fmt: skip

@@ -223,7 +223,6 @@ class Auditor:
         for deed in self.deeds.values():
             if deed.in_flight_by == event.data["plane"]:
                 deed.in_flight_by = ""
-            deed.calls -= event.data.get("detail") == "not_called"
 
     # ------------------------------------------------------------------------------------------- the database
     def _on_decisions(self, event: Event) -> None:
@@ -613,6 +612,7 @@ class Auditor:
             self.called_order.setdefault(target, []).append(key)
         elif what == "answered":
             deed.in_flight_by = ""
+            deed.calls -= event.data.get("detail") == "not_called"
         elif what in ("touched", "landed"):
             if what == "landed":
                 deed.landed += 1

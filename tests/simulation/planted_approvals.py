@@ -14,6 +14,8 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, LeaseFence, Needed, Tier, Vote
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.domain.policy import approvers
+from fleetwarden.domain.policy.approvers import COUNT_MAX
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
 from fleetwarden.store.repositories.actions import approvals as stored
@@ -50,22 +52,23 @@ class QuorumIgnored(OnVotes):
 
         self.replace(StoredApprovals, "vote", last)
         self.replace(StoredApprovals, "_refuse_without_quorum", ignore)
+        self.replace(context, "counted", lambda *_, **__: range(COUNT_MAX))
 
 
 class ApproversIgnored(OnVotes):
     name = "an approval is filed without what its rule says about approvers"
 
     def into(self, history: History) -> None:
-        self.replace(gate, "needed_for", lambda *_: Needed())
+        for owner in (gate, context):
+            self.replace(owner, "needed_for", lambda *_: Needed())
 
 
 class VotesTwice(OnVotes):
-    name = "one person's second yes counts as another's (check and index)"
-    spoils_engine = True
+    name = "one person's second yes counts as another's (controller and store)"
 
     def into(self, history: History) -> None:
-        history.engine._connection.execute("DROP INDEX votes_of_person")
-        self.replace(ApprovalService, "_answerable", lambda desk, tx, seq, by: tx.approvals.get(seq))
+        self.replace(StoredApprovals, "_refuse_second_vote", ignore)
+        self.replace(ApprovalService, "_answerable", lambda _, tx, seq, by: tx.approvals.get(seq))
 
 
 class SelfApprovalCounts(OnVotes):
@@ -85,7 +88,8 @@ class AnyTeamCounts(OnVotes):
     name = "a yes counts whatever team it is from"
 
     def into(self, history: History) -> None:
-        self.replace(stored, "vote_problem", ignore)
+        for owner in (stored, approvers):
+            self.replace(owner, "vote_problem", ignore)
 
 
 class AnsweredTooLate(OnVotes):
@@ -93,7 +97,7 @@ class AnsweredTooLate(OnVotes):
     bias: ClassVar[Mapping[str, Any]] = {**OnVotes.bias, "approval_s": 40}
 
     def into(self, history: History) -> None:
-        self.replace(ApprovalService, "_answerable", lambda desk, tx, seq, by: tx.approvals.get(seq))
+        self.replace(ApprovalService, "_answerable", lambda _, tx, seq, by: tx.approvals.get(seq))
         self.replace(StoredApprovals, "_refuse_if_expired", ignore)
 
 

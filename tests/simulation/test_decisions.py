@@ -13,7 +13,7 @@ from random import Random
 
 import pytest
 
-from fleetwarden.controllers.admission.context import PolicyContext
+from fleetwarden.controllers.admission import change
 from fleetwarden.controllers.state import desired
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.testing import FakeSubstrate
@@ -144,9 +144,9 @@ def test_both_invariants_hold(tmp_path, first):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("module", "name", "finding"),
-    [(PolicyContext, "_effects", "forbidden effect"), (desired, "_left_by_load", "stopped needed")],
+    [(change, "effects", "forbidden effect"), (desired, "_left_by_load", "stopped needed")],
     ids=["policy judges only the kind", "a scaling typo resets the count"],
 )
 def test_a_planted_fault_is_caught(tmp_path, monkeypatch, module, name, finding):
-    monkeypatch.setattr(module, name, lambda *_: {})
+    monkeypatch.setattr(module, name, lambda *_, **__: {})
     assert any(finding in found for seed in range(100) for found in History(tmp_path / str(seed), seed).run())

@@ -576,7 +576,7 @@ class Plane:
         self.administration = Administration(
             self.store, self.recovery, self.configuration.freeze_file, lambda: self.configuration.current().fleet
         )
-        self.approving = ApprovalOperations(self.desk)
+        self.approving = ApprovalOperations(self.desk, self.store)
         self.proposing = ProposalOperations(
             self.ids,
             self.store,

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container
 from enum import StrEnum
+from functools import partial
 from typing import TypeAlias
 
 import msgspec
 import structlog
 
-from fleetwarden.controllers.admission.context import Lock, PolicyInputs
+from fleetwarden.controllers.admission.context import Lock, PolicyContext, PolicyInputs
 from fleetwarden.controllers.admission.gate import Gate, request_approval, withdraw
 from fleetwarden.controllers.admission.preconditions import (
     Stage,
@@ -28,6 +29,7 @@ from fleetwarden.controllers.runtime.worker import Step, require_claim
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.controllers.state.intents import approval_ended, approval_granted, belongs_to_intent
+from fleetwarden.controllers.state.votes import require_approvers
 from fleetwarden.controllers.state.watch_start import requeue_rollback
 from fleetwarden.domain.actions import (
     ACTUATED_KINDS,
@@ -42,7 +44,7 @@ from fleetwarden.domain.actions import (
 )
 from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity
 from fleetwarden.domain.errors import Conflict, Refused
-from fleetwarden.domain.fleet import DesiredState, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import DesiredState, Fleet, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, IntentState
 from fleetwarden.domain.policy.engine import Ruling
@@ -99,13 +101,13 @@ class ApprovalService:
         self._validity = patience or ApprovalValidity()
 
     def grant(
-        self, seq: int, *, by: str, reason: str, teams: tuple[str, ...] = ()
+        self, seq: int, *, by: str, reason: str, teams: tuple[str, ...] = (), token: str = ""
     ) -> tuple[VoteResult, ActionApproval, str]:
         """Vote to approve. Return the result, the updated approval and a message.
 
-        `teams` are the voter's. Raises NotFound, Conflict (already ended, already voted, or not justified by current
-        load, in which case nothing is written and it can be granted later) or Refused (own request, or not in a
-        required team).
+        `teams` and `token` are the voter's. Raises NotFound, Conflict (already ended, already voted, or not justified
+        by current load, in which case nothing is written and it can be granted later) or Refused (own request, revoked
+        token, or not in a required team).
         """
         approval = self._store.read(lambda tx: tx.approvals.get(seq))
         seen = self._observe(approval.request)
@@ -113,18 +115,10 @@ class ApprovalService:
 
         def run(tx: Tx) -> tuple[VoteResult, ActionApproval, str]:
             context = inputs.open(tx, [approval.request.target], lock=Lock.EXCLUSIVE)
-            configuration = context.configuration
-            current = self._answerable(tx, seq, by)
-            if current.request.requested_by == by and not configuration.policy.options.allow_self_approval:
-                raise Refused(
-                    f"{by} requested {current.id} and cannot approve it",
-                    code="self_approval",
-                    hint="ask another approver, or set options.allow_self_approval in the policy",
-                )
-            self._still_wanted(tx, current)
-            voted = tx.approvals.vote(seq, Vote(by=by, decision="approved", reason=reason, at=tx.now(), teams=teams))
-            in_favour = sum(vote.decision == "approved" for vote in voted.votes)
-            self._note(tx, voted, by, "granted", reason)
+            voted = self._vote(
+                context, seq, seen, Vote(by=by, decision="approved", reason=reason, at=tx.now(), teams=teams), token
+            )
+            in_favour = len(voted.votes)
             if in_favour < voted.needed.count:
                 return (
                     VoteResult.NOTED,
@@ -147,6 +141,32 @@ class ApprovalService:
             return VoteResult.GRANTED, granted, f"{granted.id} is granted{waits}"
 
         return self._store.transact("grant", run)
+
+    def _vote(self, context: PolicyContext, seq: int, seen: _Seen, vote: Vote, token: str) -> ActionApproval:
+        """Count a vote in favour, under the approvers in force."""
+        tx, self_approval = context.tx, context.configuration.policy.options.allow_self_approval
+        approval = tx.approvals.get(seq)
+        if approval.status is ApprovalState.PENDING:
+            needed = context.quorum(approval, context.evaluate(_subject(approval, seen).request))
+            approval = require_approvers(tx, approval, needed, self_approval=self_approval)
+            if len(approval.votes) >= needed.count and any(earlier.by == vote.by for earlier in approval.votes):
+                return approval  # the quorum was lowered, and this confirms an earlier vote
+        approval = self._answerable(tx, seq, vote.by)
+        if approval.request.requested_by == vote.by and not self_approval:
+            raise Refused(
+                f"{vote.by} requested {approval.id} and cannot approve it",
+                code="self_approval",
+                hint="ask another approver, or set options.allow_self_approval in the policy",
+            )
+        named = (
+            [stored for stored in tx.tokens.all() if (stored.name, stored.person) == (token, vote.by)] if token else ()
+        )
+        if named and all(stored.revoked_at is not None for stored in named):  # since the request was authenticated
+            raise Refused(f"the token {token} has been revoked", code="not_an_approver")
+        self._still_wanted(tx, approval)
+        voted = tx.approvals.vote(seq, vote)
+        self._note(tx, voted, vote.by, "granted", vote.reason)
+        return tx.approvals.amend(seq, token=token) if token else voted
 
     def _still_wanted(self, tx: Tx, approval: ActionApproval) -> None:
         """Raise Conflict if a scale approval's load evidence is contradicted or stale."""
@@ -236,11 +256,11 @@ class ApprovalService:
         fence: LeaseFence,
         only: Container[str] | None = None,
     ) -> None:
-        """Decide pending approvals again, and withdraw those that policy or the fleet has made obsolete."""
+        """Decide pending approvals again: withdraw the obsolete ones, and update the approvers of the others."""
         inputs, fleet = PolicyInputs(self._configuration), configuration.fleet
         covered = covered_by(fence) if only is None else only.__contains__
 
-        def obsolete(tx: Tx) -> list[tuple[ActionApproval, str, bool]]:
+        def changed(tx: Tx) -> list[Callable[[], object]]:
             pending = [
                 approval
                 for approval in tx.approvals.in_state(ApprovalState.PENDING)
@@ -251,32 +271,47 @@ class ApprovalService:
             ]
             if not pending:
                 return []
-            context, found = inputs.open(tx, [approval.request.target for approval in pending]), []
-            for approval in pending:
-                request = approval.request
-                service = fleet.services.get(request.target)
-                subject = _subject(approval, (service, _conclusive(request, service, observation.of(request.target))))
-                subject.approval = None  # nothing is waived yet
-                block = first_block(context, subject, Stage.REVIEW)
-                if block is None and request.source in (Source.AUTOSCALER, Source.DEPLOY_WATCH):
-                    found.append((approval, "policy now allows it without approval", True))
-                elif block is not None and block.final:
-                    found.append((approval, block.reason, False))
-            return found
+            context = inputs.open(tx, [approval.request.target for approval in pending])
+            writes = (self._reviewed(context, approval, fleet, observation) for approval in pending)
+            return [write for write in writes if write is not None]
 
         def run(tx: Tx) -> None:
             tx.lock_admission(exclusive=True)
             tx.leases.check(fence)
-            for approval, reason, allowed in obsolete(tx):
-                self._note(tx, approval, "reconciler", "withdrew", reason)
-                if allowed and approval.request.kind == Kind.ROLLBACK:  # its watch retries only an expired request
-                    end_approval(tx, approval, ApprovalState.EXPIRED, f"withdrawn: {reason}")
-                    requeue_rollback(tx, approval.request)
-                else:
-                    withdraw(tx, approval, f"withdrawn: {reason}", None)
+            for write in changed(tx):
+                write()
 
-        if self._store.read(obsolete):
+        if self._store.read(changed):
             self._store.transact("review_approvals", run)
+
+    def _reviewed(
+        self, context: PolicyContext, approval: ActionApproval, fleet: Fleet, observation: Observation
+    ) -> Callable[[], object] | None:
+        """The write that a pending approval needs, if any."""
+        tx, request = context.tx, approval.request
+        service = fleet.services.get(request.target)
+        subject = _subject(approval, (service, _conclusive(request, service, observation.of(request.target))))
+        subject.approval = None  # nothing is waived yet
+        block = first_block(context, subject, Stage.REVIEW)
+        if block is None and request.source in (Source.AUTOSCALER, Source.DEPLOY_WATCH):
+            return partial(self._withdraw, tx, approval, "policy now allows it without approval", allowed=True)
+        if block is not None and block.final:
+            return partial(self._withdraw, tx, approval, block.reason, allowed=False)
+        needed = approval.needed if subject.ruling is None else context.quorum(approval, subject.ruling)
+        self_approval = context.configuration.policy.options.allow_self_approval
+        return (
+            None
+            if needed == approval.needed
+            else partial(require_approvers, tx, approval, needed, self_approval=self_approval)
+        )
+
+    def _withdraw(self, tx: Tx, approval: ActionApproval, reason: str, *, allowed: bool) -> None:
+        self._note(tx, approval, "reconciler", "withdrew", reason)
+        if allowed and approval.request.kind == Kind.ROLLBACK:  # its watch retries only an expired request
+            end_approval(tx, approval, ApprovalState.EXPIRED, f"withdrawn: {reason}")
+            requeue_rollback(tx, approval.request)
+        else:
+            withdraw(tx, approval, f"withdrawn: {reason}", None)
 
     def drain(
         self, most: int, fence: LeaseFence | None = None, unready: Callable[[str], str | None] = lambda _: None
@@ -386,7 +421,7 @@ class ApprovalService:
         return Step.later(RETRY_S, "authorised")
 
     def _request_again(self, tx: Tx, approval: ActionApproval, decision_seq: int, ruling: Ruling) -> Step:
-        """Replace a grant with a new approval request, because further checks now require approval."""
+        """Replace a grant with a new approval request, because further checks or other approvers now require one."""
         waives = tuple(sorted({*approval.waives, *ruling.queued_by}))
         tx.approvals.move(
             approval.seq,

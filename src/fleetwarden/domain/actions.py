@@ -31,6 +31,7 @@ __all__ = [
     "OutboxRecord",
     "Outcome",
     "Record",
+    "Revision",
     "Source",
     "Tier",
     "Verdict",
@@ -107,11 +108,24 @@ class Evidence(Record, gc=False):
     facts: Mapping[str, JsonValue] = {}
 
 
+class Revision(Record, gc=False):
+    """What a replica is started from: a version, and the digest of its definition where the substrate has one."""
+
+    version: str = ""
+    definition: str = ""
+
+    def matches(self, other: Revision) -> bool:
+        """Whether they are the same, as far as both definitions are known."""
+        known = self.definition and other.definition
+        return self.version == other.version and (not known or self.definition == other.definition)
+
+
 class ActionRequest(Record, gc=False):
     """A request to change one target.
 
     `key` is the idempotency key. `params` contains only what the actuator reads. `identity` pins the exact target
-    (host, uid) and is set by the deployment, never by the caller.
+    (host, uid) and is set by the deployment, never by the caller. `revision` is what the actuator must run. It is
+    named from the evidence whenever policy is evaluated, for the last time at commit 1.
     """
 
     kind: str
@@ -129,6 +143,8 @@ class ActionRequest(Record, gc=False):
     evidence: Evidence = Evidence()
     holds: bool = False  # an operator request that becomes desired state once executed
     break_glass: bool = False  # administrators only: passes freezes, windows and rate limits above 0
+    revision: Revision | None = None
+    irreversible: bool = False  # the revision's version is marked so in the registry
 
     @property
     def asked_by(self) -> str:
@@ -187,7 +203,7 @@ class Needed(Record):
 
 
 class ActionApproval(Record):
-    """An approval request, bound to one request digest."""
+    """An approval request, bound to one request digest. `votes` leaves out those that were withdrawn."""
 
     seq: int
     status: ApprovalState
@@ -204,6 +220,7 @@ class ActionApproval(Record):
     ended_at: Micros | None = None
     superseded_by: int | None = None
     warned_at: Micros | None = None  # when the expiry warning was sent
+    vote_tokens: tuple[str, ...] = ()  # the name of the token behind each of `votes`, or "" if unknown
 
     @property
     def id(self) -> str:

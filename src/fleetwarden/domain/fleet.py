@@ -14,6 +14,7 @@ from typing import ClassVar, Protocol, Self
 
 import msgspec
 
+from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.contract.authority import Catalogue
 from fleetwarden.domain.contract.parser import UnitSpec
 from fleetwarden.domain.errors import Problem
@@ -162,7 +163,7 @@ class ProcessSpec(Record):
         return {"host": self.host, "spec": digest([self, version])}
 
     def definition(self, version: str) -> str:
-        """Probes and the stop grace are left out: they also apply to replicas that already run."""
+        """Probes and the stop grace are left out: an edit of only those applies to the replicas that run."""
         return _definition(tuple(self.command_of(version)), self.cwd, tuple(self.env.items()), self.port)
 
     def with_host(self, host: str) -> Self:
@@ -233,6 +234,7 @@ class Service(Record):
     rolled_back: str = ""  # why the declared version is not deployed: it was rolled back from
     quarantined: str = ""  # why nothing deploys the declared version: it failed its watch
     aside: Mapping[str, str] = {}  # its quarantined versions, with reasons
+    failed_revisions: tuple[Revision, ...] = ()  # the quarantined revisions of those versions
 
     @property
     def substrate(self) -> str:
@@ -243,6 +245,12 @@ class Service(Record):
     def spec(self) -> SubstrateSpec | None:
         """Its substrate block."""
         return self.substrate_spec if self.process is None else self.process
+
+    def quarantine_of(self, revision: Revision) -> str:
+        """Why this revision is in quarantine, or ""."""
+        reason = self.aside.get(revision.version, "")
+        marked = not self.failed_revisions or any(revision.matches(failed) for failed in self.failed_revisions)
+        return reason if marked else ""
 
     def with_spec(self, spec: SubstrateSpec) -> Service:
         """A copy with this substrate block."""
@@ -415,3 +423,5 @@ class ObservedService(Record, gc=False):
     rolling_out: bool = False  # the substrate is replacing its replicas
     scalers: Mapping[str, str] | None = None  # external autoscalers that target it, by controller mode; None: unknown
     stopped_from: int | None = None  # its count before our stop, where the workload records it
+    revisions: tuple[Revision, ...] = ()  # those that the substrate has stored, the last one started first
+    withheld: str = ""  # the declared definition that its last start left out

@@ -303,6 +303,18 @@ class Approvals(Protocol):
     def count(self, status: ApprovalState) -> int: ...
 
 
+class AmendableApprovals(Approvals, Protocol):
+    """The approvals with their later additions. `Approvals` is public and cannot gain required methods."""
+
+    def amend(
+        self, seq: int, *, needed: Needed | None = None, withdraw: Collection[str] = (), token: str = ""
+    ) -> ActionApproval:
+        """Replace the quorum, withdraw these people's votes, or record the token of the latest vote.
+
+        The sealed row and votes stay as they are. Raises NotFound.
+        """
+
+
 class WorkDraft(Record):
     """A work item to enqueue. It is deduplicated by `key` against ready and leased items."""
 
@@ -591,7 +603,7 @@ class Tx(Protocol):
     decisions: Decisions
     executions: Executions
     outbox: BatchOutbox
-    approvals: Approvals
+    approvals: AmendableApprovals
     work: WorkItems
     leases: Leases
     freezes: Freezes

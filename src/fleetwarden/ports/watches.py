@@ -89,8 +89,8 @@ class Watches(Protocol):
 
 
 class Quarantines(Protocol):
-    def add(self, service: str, version: str, *, watch_seq: int, reason: str) -> Quarantine:
-        """Return the version's active quarantine, creating one if needed."""
+    def add(self, service: str, version: str, *, watch_seq: int, reason: str, definition: str = "") -> Quarantine:
+        """Return the revision's active quarantine, creating one if needed."""
 
     def standing(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
         """Return active quarantines, oldest first, optionally limited to `services`."""

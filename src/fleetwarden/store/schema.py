@@ -89,7 +89,7 @@ def table(name: str, *parts: sa.Column[int] | sa.Column[str] | sa.Index, keep_id
 
 REVISIONS = (
     *("0001", "0002", "0003", "0004", "0005", "0006", "0007", "0008", "0009", "0010", "0011", "0012"),
-    *("0013", "0014", "0015", "0016"),
+    *("0013", "0014", "0015", "0016", "0017"),
 )
 VERSION_TABLE = "fleetwarden_schema"
 
@@ -144,6 +144,7 @@ approvals = table(
     integer("ended_at", null=True),
     integer("superseded_by", null=True),
     integer("warned_at", null=True),  # when the expiry warning was sent
+    sa.Column("amendments", sa.Text(), nullable=False, server_default="{}"),
     index("approvals_pending", "kind", "target", where="status = 'pending'", unique=True),
     index("approvals_open", "target", "seq", where="status IN ('pending', 'granted')"),
     index("approvals_in_status", "status", "seq"),
@@ -684,7 +685,7 @@ votes = table(
     text("reason"),
     text("teams"),
     integer("at"),
-    index("votes_of_person", "approval_seq", "person", unique=True),
+    index("votes_of_approval", "approval_seq", "person"),
 )
 
 # Deploy watches and quarantines.
@@ -742,6 +743,7 @@ quarantines = table(
     integer("cleared_at", null=True),
     text("cleared_by"),
     text("note"),
-    index("quarantines_standing", "service", "version", where="cleared_at IS NULL", unique=True),
+    sa.Column("definition", sa.Text(), nullable=False, server_default=""),
+    index("quarantines_active", "service", "version", "definition", where="cleared_at IS NULL", unique=True),
     index("quarantines_of_service", "service", "seq"),
 )

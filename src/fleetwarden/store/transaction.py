@@ -92,7 +92,7 @@ class Transaction:
     decisions = _Concern[stores.Decisions](StoredDecisions)
     executions = _Concern[stores.Executions](StoredExecutions)
     outbox = _Concern[stores.BatchOutbox](StoredOutbox)
-    approvals = _Concern[stores.Approvals](StoredApprovals)
+    approvals = _Concern[stores.AmendableApprovals](StoredApprovals)
     work = _Concern[stores.WorkItems](StoredWork)
     leases = _Concern[stores.Leases](StoredLeases)
     freezes = _Concern[stores.Freezes](StoredFreezes)

@@ -369,8 +369,9 @@ class FakeSubstrate:
         """Plan the call's changes, one per instance, in order."""
         state, params = self._state(call.request.target), call.request.params
         kind, key = call.request.kind, call.key
+        named = "" if call.request.revision is None else call.request.revision.version
 
-        def start(indexes: Iterable[int], version: str = "") -> list[_Step]:
+        def start(indexes: Iterable[int], version: str = named) -> list[_Step]:
             return [(index, partial(self._start, state, index, key, version)) for index in indexes]
 
         def end(indexes: Iterable[int]) -> list[_Step]:

@@ -38,10 +38,11 @@ def test_its_settings_load_and_act_on_processes_in_a_data_folder_of_their_own(sh
     assert settings.warnings == ()
 
 
-def test_its_policy_is_the_shipped_default_spelled_out(shell: Shell) -> None:
+def test_its_policy_is_the_built_in_one_with_a_rule_for_every_kind_of_change(shell: Shell) -> None:
     shell("init")
     written, shipped = loaded(shell.folder / "fleet").current().policy, policies.SHIPPED
     told = [(one.kind, one.target, one.tier, one.rate_limit, one.blast_radius, one.window) for one in written.rules]
+    assert told.pop() == ("*_service", "*", shipped.defaults.tier, None, None, None)
     assert told == [
         (one.kind, one.target, one.tier, one.rate_limit, one.blast_radius, one.window) for one in shipped.rules
     ]

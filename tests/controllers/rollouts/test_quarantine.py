@@ -5,11 +5,13 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from fleetwarden.controllers.admission.gate import Admission, AdmissionResult
+from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.controllers.admission.gate import Admission
 from fleetwarden.domain.actions import Evidence, Kind
 from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
+from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.domain.reconciliation.planner import facts
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.domain.specs.watch import WatchBlock
@@ -158,30 +160,27 @@ def stopped(world: Watched, version: str) -> None:
     assert world.versions() == set()
 
 
-def test_a_start_does_not_bring_back_a_version_in_quarantine_that_ran_before_the_stop(world: Watched) -> None:
+@pytest.mark.parametrize(("rollback", "runs"), [("auto", {"1.0"}), ("forbidden", set())])
+def test_a_service_that_was_stopped_in_a_failed_version_starts_in_the_stable_one_as_a_rollback(world, rollback, runs):
     world.pass_by()
+    rollbacks_are(world, "forbidden")
     world.declare("1.1")
     world.pass_by()
     world.bench.watch()
     world.bench.clock.advance(20)
     world.breaks()
     world.poll()
-    assert ([quarantine.version for quarantine in world.quarantines()], world.rollbacks()) == (
-        ["1.1"],
-        0,
-    )  # none was ever verified
+    assert [quarantine.version for quarantine in world.quarantines()] == ["1.1"]
     stopped(world, "1.1")
-    world.declare("1.2", desired=DesiredState.RUNNING)
+    rollbacks_are(world, rollback)
+    world.declare("1.1", desired=DesiredState.RUNNING)
     world.pass_by()
-    assert (world.versions(), world.standing()) == (set(), "version_quarantined")
-    reason = world.bench.reconciler.standings()["app"].reason
-    assert "version 1.1 of app ran last and would be brought back" in reason
-    denied = asked_to_start(world)
-    assert (denied.answer, denied.reason) == (AdmissionResult.DENIED, reason)
-    [held] = world.quarantines()
-    world.bench.store.transact("clear", lambda tx: tx.quarantines.clear(held.seq, by="ada", note="mended"))
-    world.pass_by(1)
-    assert world.versions() == {"1.1"}
+    assert world.versions() == runs
+
+
+def rollbacks_are(world, tier):
+    text = f"version: 1\ndefaults: {{tier: auto}}\nrules: [{{kind: rollback_service, target: app, tier: {tier}}}]"
+    world.bench.policy(read_policy(parse(text, "policy.yml"), text_digest=tier))
 
 
 def test_a_start_brings_back_the_good_version_that_ran_though_the_declared_one_is_in_quarantine(world: Watched) -> None:

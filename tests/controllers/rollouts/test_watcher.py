@@ -157,8 +157,19 @@ def test_under_a_policy_that_asks_the_rollback_waits_and_people_are_told(world: 
     )
 
 
-def test_without_a_verified_version_people_are_told_and_nothing_is_done(world: Watched) -> None:
-    world.bench.substrate.boot("app", 2, version="1.0")  # nobody ever watched it
+def test_a_version_that_was_fully_ready_is_rolled_back_to_without_a_passed_watch(world: Watched) -> None:
+    world.bench.substrate.boot("app", 2, version="1.0")
+    broken(world)
+    world.bench.act()
+    assert (world.rollbacks(), world.versions()) == (1, {"1.0"})
+
+
+def test_without_a_stable_version_a_failure_is_only_notified(world: Watched) -> None:
+    world.bench.substrate.boot("app", 2, version="1.0")
+    world.bench.substrate.sicken("app", 1)
+    world.bench.store.transact(
+        "freeze", lambda tx: tx.freezes.add(scope="kind", value=Kind.RESTART, owner="k", reason="", until=None)
+    )
     broken(world)
     assert world.newest().status is WatchStatus.FAILED
     assert (world.rollbacks(), world.versions()) == (0, {"1.1"})
@@ -510,13 +521,13 @@ def test_a_sample_from_before_the_action_is_not_judged(world: Watched) -> None:
     assert (world.newest().status, world.newest().judged) == (WatchStatus.UNOBSERVED, ())
 
 
-def test_nobody_deploys_or_starts_a_version_in_quarantine(world: Watched) -> None:
+def test_nobody_deploys_or_rolls_back_to_a_version_in_quarantine(world: Watched) -> None:
     world.verified("1.0")
     broken(world)
     world.bench.act()
     service = world.bench.files.current().fleet.services["app"]
-    for kind, source in ((Kind.DEPLOY, Source.RECONCILER), (Kind.DEPLOY, Source.OPERATOR), (Kind.START, "operator")):
-        params = {"version": "1.1"} if kind == Kind.DEPLOY else {"replicas": 2}
+    for kind, source in ((Kind.DEPLOY, Source.RECONCILER), (Kind.DEPLOY, Source.OPERATOR), (Kind.ROLLBACK, "operator")):
+        params = {"version": "1.1"}
         world.bench.clock.advance(1)
         request = a_request(
             service,

@@ -22,6 +22,7 @@ from fleetwarden.app.auth.identity import (
 from fleetwarden.app.auth.rotation import live_admins, overlapping, rotate
 from fleetwarden.app.responses import core
 from fleetwarden.controllers.execution.recovery import Recovery
+from fleetwarden.controllers.state.votes import withdraw_votes_of
 from fleetwarden.domain.errors import Conflict, Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND, JsonValue, parse_id
@@ -164,16 +165,21 @@ class Administration(FreezeOperations):
         return rotate(self._store, caller, name, overlap_s=overlap_s, for_s=for_s)
 
     def revoke_token(self, caller: Caller, name: str) -> core.Token:
-        """Revoke a token and any overlapping secret. Raises NotFound, or Conflict for the last live admin token."""
+        """Revoke a token and any overlapping secret, and withdraw its votes on open approvals.
+
+        Raises NotFound, or Conflict for the last live admin token.
+        """
         require(caller, Role.ADMIN)
 
         def run(tx: Tx) -> core.Token:
+            tx.lock_admission(exclusive=True)
             tokens = tx.tokens.all()
             names = [name, *overlapping(tokens, name, tx.now())]
             admins = {token.name for token in live_admins(tokens, tx.now())}
             if admins and admins <= set(names):
                 raise Conflict(f"{name} is the last admin token", hint="create another admin token first")
-            ended, *_ = [tx.tokens.revoke(token_name) for token_name in names]
+            ended = [tx.tokens.revoke(token_name) for token_name in names]
+            withdraw_votes_of(tx, ended, caller.person)
             tx.journal.write(
                 topic="token",
                 actor=caller.person,
@@ -181,7 +187,7 @@ class Administration(FreezeOperations):
                 severity="warning",
                 summary=f"{caller.person} revoked the token {' and '.join(names)}",
             )
-            return serializers.token(ended)
+            return serializers.token(ended[0])
 
         return self._store.transact("revoke_token", run)
 

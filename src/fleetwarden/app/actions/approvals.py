@@ -9,10 +9,12 @@ from typing import cast
 
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
+from fleetwarden.app.auth.refusals import journaling_refusals
 from fleetwarden.app.responses import core
 from fleetwarden.controllers.approvals import ApprovalService, VoteResult
-from fleetwarden.domain.errors import Conflict, Misconfigured
+from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.identifiers import parse_id
+from fleetwarden.ports.stores import Store
 
 __all__ = ["ApprovalOperations", "NotExecuted"]
 
@@ -26,7 +28,8 @@ class NotExecuted(Conflict):
 
 
 class ApprovalOperations:
-    def __init__(self, approvals: ApprovalService) -> None:
+    def __init__(self, approvals: ApprovalService, store: Store) -> None:
+        self._store = store
         self._approvals = approvals
 
     def answer(self, caller: Caller, job_id: str, *, decision: object, reason: object) -> core.Answered:
@@ -35,6 +38,14 @@ class ApprovalOperations:
         Raises Forbidden, Misconfigured (no or another decision), NotFound, Conflict (already decided, expired,
         voided at once), Refused (one's own request).
         """
+        try:
+            approval = self._approvals.show(parse_id("A", job_id))
+        except (NotFound, Misconfigured):
+            return self._answer(caller, job_id, decision, reason)
+        with journaling_refusals(self._store, caller, approval.request.target, f"vote on {approval.id}"):
+            return self._answer(caller, job_id, decision, reason)
+
+    def _answer(self, caller: Caller, job_id: str, decision: object, reason: object) -> core.Answered:
         require_somewhere(caller, Role.APPROVER)
         if decision not in ("approved", "denied"):
             raise Misconfigured(f"decision {decision!r} is neither 'approved' nor 'denied'", hint="nothing was decided")
@@ -49,7 +60,9 @@ class ApprovalOperations:
                 "message": f"{rejected.id} is rejected",
                 **serializers.approval(rejected),
             }
-        result, approval, message = self._approvals.grant(seq, by=caller.person, reason=reason_text, teams=caller.teams)
+        result, approval, message = self._approvals.grant(
+            seq, by=caller.person, reason=reason_text, teams=caller.teams, token=caller.token
+        )
         if result is VoteResult.VOIDED:
             raise NotExecuted(f"{approval.id} is not executed: {message}")
         return {"outcome": cast("core.VoteOutcome", result.value), "message": message, **serializers.approval(approval)}

@@ -26,9 +26,9 @@ from fleetwarden.domain.actions import ACTUATED_KINDS, ActionDecision, ActionReq
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.policy.effects import IMPLIED_KIND
+from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.reconciliation.planner import PlannedAction, start_count
+from fleetwarden.domain.reconciliation.planner import PlannedAction, facts, start_count
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.rollback import way_back
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -40,12 +40,10 @@ __all__ = ["ProposalOperations"]
 COMPLETED = {Kind.START.value: "replicas", Kind.ROLLBACK.value: "version"}  # parameters with a computed default
 
 # Where the rules of the implied kind are stricter, the caller is pointed to that kind.
-_OTHER_KIND: Mapping[str, tuple[Kind, str]] = {
-    Kind.START: (
-        Kind.SCALE,
-        "propose scale_service to change the count, or restart_service for replicas that are down",
-    ),
-    Kind.ROLLBACK: (Kind.DEPLOY, "declare the version, or roll back to one that ran: fleetwarden versions {}"),
+_OTHER_KIND: Mapping[tuple[str, str], str] = {
+    (Kind.START, Kind.SCALE): "start it with the count that it had (--replicas), then propose scale_service; or "
+    "restart_service for replicas that are down",
+    (Kind.ROLLBACK, Kind.DEPLOY): "declare the version, or roll back to one that ran: fleetwarden versions {}",
 }
 
 
@@ -151,10 +149,10 @@ class ProposalOperations:
         Raises Refused if there is none or the running version came from a rollback, and Conflict while an action is
         open.
         """
-        running = versions.running(self._seen(service))
+        seen = self._seen(service)
         known, ran, open_now = self._store.read(
             lambda tx: (
-                known_versions(tx, service.name),
+                known_versions(tx, service, facts(seen)),
                 tx.versions.of_service(service.name, 1),
                 tx.outbox.open_of(service.name),
             )
@@ -169,7 +167,7 @@ class ProposalOperations:
             service,
             last=ran[0].version if ran else "",
             rolled_back=bool(ran) and ran[0].kind == Kind.ROLLBACK,
-            running=running,
+            running=versions.running(seen),
             **known,
         )
         if not target.version:
@@ -236,10 +234,10 @@ class ProposalOperations:
         request = msgspec.structs.replace(request, holds=True, break_glass=break_glass)
         if (refusal := self._refusal(request, service)) is not None:
             raise Refused(f"nothing was proposed: {refusal}", code="not_served")
-        if kind in _OTHER_KIND:
+        if kind in (Kind.START, Kind.ROLLBACK):
             ruling = self._ruling(request)
-            other, hint = _OTHER_KIND[kind]
-            if ruling.numbers.get(IMPLIED_KIND) == other:
+            hint = _OTHER_KIND.get((kind, ruling.numbers.get(IMPLIED_KIND, "")))
+            if hint is not None:
                 raise Refused(
                     f"nothing was proposed: {ruling.reason}", code="other_kind", hint=hint.format(service.name)
                 )

@@ -35,6 +35,7 @@ class PolicyFindings(Record):
     warnings: tuple[Problem, ...] = ()
     rules: int | None = None
     digest: str = ""
+    notes: tuple[str, ...] = ()
 
 
 def check_policy(path: Path, *, folder: Path | None = None) -> PolicyFindings:
@@ -53,7 +54,8 @@ def check_policy(path: Path, *, folder: Path | None = None) -> PolicyFindings:
         return PolicyFindings(file=name, problems=fleet.problems, rules=len(found.rules), digest=found.digest)
     throttled = lint.throttle_warnings(found, fleet)
     warnings = tuple(sorted({*found.warnings, *throttled, *lint.target_warnings(found, fleet), *unread}))
-    return PolicyFindings(file=name, warnings=warnings, rules=len(found.rules), digest=found.digest)
+    notes = tuple(lint.exemption_notes(found, fleet))
+    return PolicyFindings(file=name, warnings=warnings, rules=len(found.rules), digest=found.digest, notes=notes)
 
 
 def _fleet(folder: Path) -> tuple[Fleet, tuple[Problem, ...]]:

@@ -17,7 +17,7 @@ from fleetwarden.domain.actions import ActionDecision, Kind, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
-from fleetwarden.domain.policy.effects import IMPLIED_KIND
+from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge
 from fleetwarden.domain.specs.scaling import PolicyType, Rules, ScalingBlock, Select, Step
@@ -156,7 +156,11 @@ def _decision(decision: ActionDecision) -> serializers.Item:
 
 
 def _limits(ruling: Ruling) -> list[JsonValue]:
-    return [{"limit": name, "numbers": value} for name, value in ruling.numbers.items() if name != IMPLIED_KIND]
+    return [
+        {"limit": name, "numbers": value}
+        for name, value in ruling.numbers.items()
+        if name not in (IMPLIED_KIND, IMPLIES)
+    ]
 
 
 def _a_grant(item: core.Service, kind: str) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import cast
 
 from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.auth.refusals import journaling_refusals
 from fleetwarden.app.plugins.substrates import check_count
 from fleetwarden.app.responses import overrides as responses
 from fleetwarden.controllers.runtime.wakeups import Wakeups
@@ -206,7 +207,9 @@ class OverrideOperations:
     def _require(self, caller: Caller, name: str) -> None:
         """Require the operator role for the service's group. Raises Forbidden."""
         service = self._configuration.current().last_good_fleet.services.get(name)
-        require(caller, Role.OPERATOR, None if service is None else service.group)
+        subject = "" if service is None else name
+        with journaling_refusals(self._store, caller, subject, f"override {subject or 'an unknown service'}"):
+            require(caller, Role.OPERATOR, None if service is None else service.group)
 
     def _service(self, name: str) -> Service:
         files = self._configuration.current()

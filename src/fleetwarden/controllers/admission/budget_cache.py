@@ -6,16 +6,17 @@ the cache. It must not outlive its transaction.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from fleetwarden.domain.actions import ActionRequest, Verdict
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.policy.budgets import Use, Wave
 from fleetwarden.ports.stores import DecisionDraft, Tx
 
-__all__ = ["BudgetCache"]
+__all__ = ["BudgetCache", "ExcludingUses"]
 
 NOT_NUMBERED = 0  # placeholder for a decision of this transaction that has no number yet
+EXCLUDED_MAX = 1000
 _USES = frozenset({Verdict.ALLOW, Verdict.ALLOW_NOTIFY})
 
 
@@ -70,3 +71,18 @@ class BudgetCache:
         for (kind, _, dry_run), wave in self._waves.items():
             if (kind, dry_run) == (request.kind, request.dry_run):
                 wave.add(use)
+
+
+class ExcludingUses:
+    """A view of budgets in which the uses that `excluded` selects do not count towards a rate limit."""
+
+    def __init__(self, budgets: BudgetCache, excluded: Callable[[Use], bool]) -> None:
+        self._budgets = budgets
+        self._excluded = excluded
+        self.targets = budgets.targets
+
+    def uses(self, kind: str, target: str, since: Micros, *, dry_run: bool, limit: int) -> Sequence[Use]:
+        found = self._budgets.uses(kind, target, since, dry_run=dry_run, limit=limit + EXCLUDED_MAX)
+        if len(found) == limit + EXCLUDED_MAX:  # older ones were not read
+            return found[:limit]
+        return [use for use in found if not self._excluded(use)][:limit]

@@ -7,41 +7,43 @@ inputs. It must not outlive its transaction.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 from functools import cached_property
 
 import msgspec
 
-from fleetwarden.controllers.admission.budget_cache import BudgetCache
+from fleetwarden.controllers.admission.budget_cache import BudgetCache, ExcludingUses
+from fleetwarden.controllers.admission.change import Change, change_of, is_first_start, removed_twin
 from fleetwarden.controllers.admission.read_ahead import ReadAhead
 from fleetwarden.controllers.observation.circuit_breaker import read_storms
 from fleetwarden.controllers.observation.group_health import shortfall
-from fleetwarden.controllers.state import quarantine
 from fleetwarden.controllers.state.capacity import CapacityCache, unit_refusal
 from fleetwarden.controllers.state.desired import effective_configuration
-from fleetwarden.controllers.state.versions import HISTORY_MAX
+from fleetwarden.controllers.state.versions import failed_revisions
 from fleetwarden.domain.actions import (
     ACTUATED_KINDS,
     ActionApproval,
     ActionRequest,
     Kind,
     LeaseFence,
+    Needed,
     Verdict,
     stands_for_intent,
 )
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, rfc3339
+from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy import freezes
+from fleetwarden.domain.policy.approvers import counted, needed_for
+from fleetwarden.domain.policy.budgets import BudgetLedger, Use
 from fleetwarden.domain.policy.circuit_breaker import Storms
-from fleetwarden.domain.policy.effects import IMPLIED_KIND, Effect, effects_of, strictest
+from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Effect, Exemption, strictest
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.policy.rules import Rule, best
+from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.reconciliation.ownership import not_ours
-from fleetwarden.domain.rollouts import versions
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Freeze, Tx
 
@@ -98,68 +100,145 @@ class PolicyContext:
     def evaluate(
         self, request: ActionRequest, *, approval: ActionApproval | None = None, exclude: int | None = None
     ) -> Ruling:
-        """Evaluate policy for the request and every kind that it implies, then the scaling contract.
+        """The ruling of `decide`."""
+        return self.decide(request, approval=approval, exclude=exclude)[1]
 
-        `approval` waives the checks that it was requested for. `exclude` is the decision being checked again, whose own
-        use of a budget does not count. A ruling that does not allow the request has its `block`.
+    def decide(
+        self, request: ActionRequest, *, approval: ActionApproval | None = None, exclude: int | None = None
+    ) -> tuple[ActionRequest, Ruling]:
+        """Name the request's revision, and evaluate policy for each of its kinds, then the scaling contract.
+
+        `approval` waives the checks that it was requested for, if its votes satisfy the approvers in force.
+        `exclude` is the decision being checked again, whose own use of a budget does not count. A ruling that does not
+        allow the request has its `block`.
         """
-        declared = self.configuration.last_good_fleet.services.get(request.target)
-        if declared is not None and (reason := not_ours(declared, request.kind)) is not None:
-            return self._refuse(request, Cause.OTHER_WRITER, "structure", reason, "one writer of a count")
-        if reason := quarantine.refused(self.tx, request, declared):
-            return self._refuse(request, Cause.QUARANTINE, "structure", reason, "quarantine")
+        request, ruling = self._decide(request, approval, exclude)
+        if approval is None or approval.status is not ApprovalState.GRANTED or ruling.verdict is Verdict.DENY:
+            return request, ruling
+        unwaived = self._decide(request, None, exclude)[1]
+        needed = self.quorum(approval, unwaived)
+        votes = len(counted(approval, needed, self_approval=self.configuration.policy.options.allow_self_approval))
+        if votes >= needed.count:
+            return request, ruling
+        reason = f"{approval.id} has {votes} of the {needed.count} valid votes that it needs now"
+        return request, msgspec.structs.replace(
+            unwaived,
+            verdict=Verdict.QUEUE_APPROVAL,
+            code="tier",
+            reason=reason,
+            queued_by=unwaived.queued_by or approval.waives,
+            block=Block(cause=Cause.APPROVAL, reason=reason, service=request.target, kind=request.kind),
+        )
+
+    def quorum(self, approval: ActionApproval, unwaived: Ruling) -> Needed:
+        """The approvers in force, given the ruling without the approval. If that names none, they are unchanged."""
+        if unwaived.verdict is not Verdict.QUEUE_APPROVAL:
+            return approval.needed
+        service = self.configuration.last_good_fleet.services.get(approval.request.target)
+        return needed_for(unwaived.approvers, "" if service is None else service.owner)
+
+    def _decide(
+        self, request: ActionRequest, approval: ActionApproval | None, exclude: int | None
+    ) -> tuple[ActionRequest, Ruling]:
+        service = self.configuration.last_good_fleet.services.get(request.target)
+        change = Change(request=request)
+        if service is not None and request.kind in ACTUATED_KINDS:
+            change = change_of(self.tx, request, service)
+        request = change.request
+        if service is not None and (reason := not_ours(service, request.kind)) is not None:
+            return request, self._refuse(request, Cause.OTHER_WRITER, "structure", reason, "one writer of a count")
+        if change.quarantine:
+            return request, self._refuse(request, Cause.QUARANTINE, "structure", change.quarantine, "quarantine")
         try:
-            rules = self._rules
+            ruling = self._own_kind(change, frozenset(approval.waives if approval else ()), exclude)
         except Misconfigured as error:
             reason = f"a stored policy override cannot be read: {error}"
-            return self._refuse(request, Cause.POLICY_ERROR, "error", reason, "internal error")
-        ruling = self._decide(request, declared, rules, frozenset(approval.waives if approval else ()), exclude)
+            return request, self._refuse(request, Cause.POLICY_ERROR, "error", reason, "internal error")
+        if change.effects and ruling.verdict is not Verdict.DENY:
+            ruling = self._other_kinds(ruling, change.effects, approval)
         if ruling.verdict is not Verdict.DENY and not stands_for_intent(request):  # an intent can wait for its window
             total = request.evidence.facts.get("total")
             fleet = self.configuration.last_good_fleet
             if refused := unit_refusal(self.tx, fleet, request, current=total if type(total) is int else 0):
-                return self._refuse(request, Cause.CONTRACT, refused.code, refused.reason, "scaling contract")
-        return ruling if ruling.allows else msgspec.structs.replace(ruling, block=self._block(request, ruling))
+                return request, self._refuse(request, Cause.CONTRACT, refused.code, refused.reason, "scaling contract")
+        return request, ruling if ruling.allows else msgspec.structs.replace(ruling, block=self._block(request, ruling))
 
-    def _decide(
+    def _own_kind(self, change: Change, granted: frozenset[str], exclude: int | None) -> Ruling:
+        request = change.request
+        situation = msgspec.structs.replace(
+            self._situation(request),
+            irreversible=change.irreversible,
+            min_healthy=shortfall(self.tx, self.configuration.last_good_fleet, request),
+            renamed=removed_twin(self.tx, request, self._removed)
+            if exclude is None and is_first_start(request)
+            else "",
+        )
+        budgets: BudgetLedger = self.budgets
+        ruling = self._walk(request, situation, budgets, granted, exclude)
+        if ruling.code == "rate" and request.kind == Kind.RESTART and request.revision is not None:
+            budgets = self._without_failed_revisions(request)
+            ruling = self._walk(request, situation, budgets, granted, exclude)
+        if granted and "blast" in ruling.queued_by and self._only_approvals_exceed(request, ruling):
+            return self._walk(request, situation, budgets, granted | {"blast"}, exclude)
+        return ruling
+
+    def _other_kinds(self, ruling: Ruling, effects: Sequence[Effect], approval: ActionApproval | None) -> Ruling:
+        """An approval covers only the kinds that the request implied when it was made."""
+        numbers = {} if approval is None else self.tx.decisions.get(approval.decision_seq).numbers
+        approved = {*numbers.get(IMPLIES, ()), numbers.get(IMPLIED_KIND)}
+        judged = []
+        for effect in effects:
+            other = effect.request
+            waives = effect.waives(self.configuration.policy, self._rules)
+            waives |= frozenset(approval.waives if approval is not None and other.kind in approved else ())
+            situation = msgspec.structs.replace(self._situation(other), storm="")  # the breaker checks the main kind
+            implied = self._walk(other, situation, self.budgets, waives, None)
+            if waives and "blast" in implied.queued_by and approval and self._only_approvals_exceed(other, implied):
+                implied = self._walk(other, situation, self.budgets, waives | {"blast"}, None)
+            ruling = strictest(ruling, implied, effect)
+            judged += [] if effect.exemption is Exemption.EVERY_APPROVAL else [(other, implied)]
+        kinds = [str(effect.request.kind) for effect in effects]
+        return msgspec.structs.replace(ruling, implied=tuple(judged), numbers={**ruling.numbers, IMPLIES: kinds})
+
+    def _walk(
         self,
         request: ActionRequest,
-        declared: Service | None,
-        rules: Sequence[Rule],
-        granted: frozenset[str],
+        situation: policies.Situation,
+        budgets: BudgetLedger,
+        waives: frozenset[str],
         exclude: int | None,
     ) -> Ruling:
-        tx, configuration = self.tx, self.configuration
-        situation = self._situation(request)
-        if marked := versions.irreversible(request, configuration.fleet.services.get(request.target)):
-            situation = msgspec.structs.replace(situation, irreversible=marked)
-        if too_few := shortfall(tx, configuration.last_good_fleet, request):
-            situation = msgspec.structs.replace(situation, min_healthy=too_few)
-        waives = granted | BROKEN_GLASS if request.break_glass else granted
-        ruling = policies.decide(
-            configuration.policy,
-            rules,
+        return policies.decide(
+            self.configuration.policy,
+            self._rules,
             request,
-            self.budgets,
+            budgets,
             situation,
-            tx.now(),
-            waives=waives,
+            self.tx.now(),
+            waives=waives | BROKEN_GLASS if request.break_glass else waives,
             exclude_decision=exclude,
             targets_at_most=None if exclude is None else self.budgets.targets_at_most,
         )
-        if granted and "blast" in ruling.queued_by and self._only_approvals_exceed(request, ruling):
-            return self._decide(request, declared, rules, granted | {"blast"}, exclude)
-        for effect in () if declared is None or ruling.verdict is Verdict.DENY else self._effects(request, declared):
-            other = effect.request
-            if not effect.explicit_only or best(rules, other) or configuration.policy.index.best(other):
-                frozen = msgspec.structs.replace(self._situation(other), storm="")  # the breaker checks the main kind
-                implied = policies.decide(
-                    configuration.policy, rules, other, self.budgets, frozen, tx.now(), waives=waives
-                )
-                ruling = msgspec.structs.replace(
-                    strictest(ruling, implied, effect), implied=(*ruling.implied, (other, implied))
-                )
-        return ruling
+
+    def _without_failed_revisions(self, request: ActionRequest) -> BudgetLedger:
+        """Restarts that were spent on another revision, which failed, do not count against this one."""
+        failed = [
+            each
+            for each in failed_revisions(self.tx, request.target)
+            if request.revision and not each.matches(request.revision)
+        ]
+
+        def of_failed(use: Use) -> bool:
+            revision = self.tx.decisions.get(use.decision_seq).request.revision if use.decision_seq else None
+            return revision is not None and any(revision.matches(each) for each in failed)
+
+        return ExcludingUses(self.budgets, of_failed) if failed else self.budgets
+
+    @cached_property
+    def _removed(self) -> set[str]:
+        """The services that were started once, and are no longer in the registry."""
+        fleet = self.configuration.last_good_fleet
+        return {name for name in self.tx.allocations.all() if name not in fleet.services} - set(fleet.rejected)
 
     def _only_approvals_exceed(self, request: ActionRequest, ruling: Ruling) -> bool:
         """Whether the blast radius holds without the approved targets: a series of approvals needs no second round."""
@@ -170,18 +249,6 @@ class PolicyContext:
             not use.decision_seq or tx.decisions.get(use.decision_seq).approval_seq is None for use in others
         )
         return bool(automatic < blast["max"])
-
-    def _effects(self, request: ActionRequest, service: Service) -> Iterator[Effect]:
-        def past_versions() -> set[str]:
-            history = self.tx.versions.of_service(service.name, HISTORY_MAX)
-            return {version.strip() for entry in history for version in (entry.version, *entry.before.split(","))}
-
-        return effects_of(
-            request,
-            service,
-            last_count=lambda: self.tx.allocations.all([service.name]).get(service.name),
-            past_versions=past_versions,
-        )
 
     def _refuse(self, request: ActionRequest, cause: Cause, code: str, reason: str, rule: str) -> Ruling:
         block = Block(cause=cause, reason=reason, service=request.target, kind=request.kind)

@@ -42,9 +42,9 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, needed_for
 from fleetwarden.domain.policy.budgets import CHARGED
-from fleetwarden.domain.policy.effects import DEFINITION, applies_edits
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import ApprovalDraft, DecisionDraft, OutboxDraft, Store, Tx
 

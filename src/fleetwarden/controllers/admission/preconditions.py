@@ -293,8 +293,9 @@ def contract_allows(context: PolicyContext, subject: Subject) -> Block | None:
 
 
 def policy_allows(context: PolicyContext, subject: Subject) -> Block | None:
-    request = subject.request
-    subject.ruling = ruling = context.evaluate(request, approval=subject.approval, exclude=subject.decision_seq)
+    """This also names the request's revision."""
+    request, ruling = context.decide(subject.request, approval=subject.approval, exclude=subject.decision_seq)
+    subject.request, subject.ruling = request, ruling
     if ruling.block is None or ruling.verdict is Verdict.DENY:
         return ruling.block
     pending = (

@@ -42,6 +42,7 @@ from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
+from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -323,6 +324,9 @@ class Executor:
         frozen = self._configuration.freeze_file()
         if frozen and not record.request.break_glass:
             return NotCalled(f"a FREEZE file appeared: {frozen}")
+        revision = record.request.revision
+        if revision is not None and service.spec is None and service.version and record.request.kind not in ROLLOUTS:
+            service = msgspec.structs.replace(service, version=revision.version)  # all that an injected actuator reads
         call = ActuationCall(
             key=record.key,
             request=record.request,

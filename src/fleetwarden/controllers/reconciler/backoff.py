@@ -13,10 +13,11 @@ from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Outb
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
-from fleetwarden.domain.lifecycles import OPEN_RECORDS
+from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState
 from fleetwarden.domain.reconciliation.backoff import PAUSE_FIRST_S, SPAN, Streak, held_reason, next_try_at, streak_of
 from fleetwarden.domain.reconciliation.dependencies import dependants_to_stop, holds_up, repairs
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts import revisions
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.stores import Page, Store, Tx
 
@@ -96,6 +97,12 @@ class ProposalFilter:
             streaks=streaks,
             watched_repairs=_watched_repairs(tx, down),
             rollbacks={name: until for name in down if (until := _rollback_expected_until(tx, name)) > now},
+            pending_rollbacks={
+                name: approval.id
+                for name, approvals in (tx.approvals.open_of_each(sorted(down)) if down else {}).items()
+                for approval in approvals
+                if (approval.request.kind, approval.status) == (Kind.ROLLBACK, ApprovalState.PENDING)
+            },
             rejected={approval.digest: approval for approval in refused},
         )
 
@@ -113,6 +120,13 @@ class ProposalFilter:
         if request.kind == Kind.RESTART and (until := known.rollbacks.get(request.target)) is not None:
             reason = "its version failed, and the rollback takes precedence over a repair"
             return _block(request, Cause.ROLLBACK, reason, until)
+        if (
+            service is not None
+            and (approval := known.pending_rollbacks.get(request.target))
+            and _futile(request, service)
+        ):
+            reason = f"its version failed, other replicas serve, and the rollback waits for approval {approval}"
+            return _block(request, Cause.APPROVAL, reason, ref=approval)
         return self._rejected(request, known) or self._failing(request, known)
 
     def _rejected(self, request: ActionRequest, known: _Known) -> Block | None:
@@ -163,10 +177,18 @@ class _Known(Record):
     rejected: Mapping[str, ActionApproval]  # by the digest of the request
     watched_repairs: Mapping[str, Micros]  # by digest: when it was executed
     rollbacks: Mapping[str, Micros]  # by service: until when repairs wait
+    pending_rollbacks: Mapping[str, str]  # by service: the approval that its rollback waits for
 
 
 def _block(request: ActionRequest, cause: Cause, reason: str, until: Micros | None = None, ref: str = "") -> Block:
     return Block(cause=cause, reason=reason, service=request.target, kind=request.kind, until=until, ref=ref)
+
+
+def _futile(request: ActionRequest, service: Service) -> bool:
+    """Whether the request restarts a failed revision that has no ready replica, while another revision has."""
+    revision = revisions.to_run(request, service) if request.kind == Kind.RESTART else None
+    ready = [known.revision for known in revisions.known_from(request.evidence.facts) if known.ready]
+    return revision is not None and bool(service.quarantine_of(revision) and ready) and revision not in ready
 
 
 def _watched_repairs(tx: Tx, targets: Iterable[str]) -> dict[str, Micros]:

@@ -29,12 +29,13 @@ from fleetwarden.controllers.observation.health import DependencyHealthMonitor, 
 from fleetwarden.controllers.reconciler.backoff import Deferral, ProposalFilter
 from fleetwarden.controllers.reconciler.intent_dispatch import DispatchResult, IntentDispatcher
 from fleetwarden.controllers.reconciler.intent_verification import IntentVerifier
+from fleetwarden.controllers.reconciler.starts import starts_for
 from fleetwarden.controllers.runtime.preview import preview_transaction
 from fleetwarden.controllers.runtime.reports import keep_report
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Evidence, Kind, LeaseFence, Source
 from fleetwarden.domain.blocks import Block, Cause
-from fleetwarden.domain.fleet import DesiredState, Fleet, Mode, ObservedService, Service
+from fleetwarden.domain.fleet import DesiredState, Fleet, Mode, ObservedService, Presence, Service
 from fleetwarden.domain.health import trouble
 from fleetwarden.domain.identifiers import JsonValue, Micros, plain
 from fleetwarden.domain.lifecycles import ApprovalState
@@ -357,6 +358,7 @@ class Reconciler:
     ) -> tuple[list[ActionRequest], dict[str, ReconcileStatus], Mapping[str, Deferral]]:
         """The requests for the gate, the statuses that are known without it, and the deferrals."""
         needs, statuses = self._needs(services, observation, unready)
+        needs = self._unbundled(needs)
         requests, deferrals = self._deferrals.sift(needs, fleet, observation.seen)
         for name, deferral in deferrals.items():
             statuses[name] = ReconcileStatus(
@@ -395,8 +397,9 @@ class Reconciler:
             if admission.answer is AdmissionResult.BUSY and name in handled:
                 continue  # the second request of a service whose first one goes ahead
             handled.add(name)
+            quarantined = admission.block is not None and admission.block.cause is Cause.QUARANTINE
             statuses[name] = ReconcileStatus(
-                code=admission.answer.value,
+                code="version_quarantined" if quarantined else admission.answer.value,
                 reason=admission.reason,
                 kind=admission.request.kind,
                 at=observation.at,
@@ -456,6 +459,22 @@ class Reconciler:
             needs.append(request)
             needs += self._fallback_request(now, service, observed)
         return needs, statuses
+
+    def _unbundled(self, needs: list[ActionRequest]) -> list[ActionRequest]:
+        """Leave an edit or a new count out of a start, unless policy allows it now. It is then proposed by itself."""
+
+        def resumes(need: ActionRequest) -> bool:
+            return need.kind == Kind.START and need.evidence.facts["presence"] != Presence.NEVER_STARTED
+
+        def read(tx: Tx) -> list[ActionRequest]:
+            context = inputs.open(tx, targets)
+            return [each for need in needs for each in (starts_for(context, need) if resumes(need) else [need])]
+
+        targets = [need.target for need in needs if resumes(need)]
+        if not targets:
+            return needs
+        inputs = PolicyInputs(self._configuration)
+        return self._store.read(read)
 
     def _around(
         self,

@@ -28,7 +28,7 @@ from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummary
 from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, seconds
-from fleetwarden.domain.reconciliation.planner import PlannedAction
+from fleetwarden.domain.reconciliation.planner import PlannedAction, facts
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.rollback import Target, rollback_target
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
@@ -99,7 +99,7 @@ class WatchFollowUp:
         if running and watch.version not in running:
             return self._escalated(watch, f"version {watch.version} is no longer running", severity="warning")
         newer, target, key = self._store.read(
-            lambda tx: (*_target(tx, watch, service, running), key_of_attempt(tx, watch))
+            lambda tx: (*_target(tx, watch, service, seen), key_of_attempt(tx, watch))
         )
         if newer is not None:
             return Step.done(f"left to watch {newer.id}, which covers a later version change")
@@ -240,8 +240,9 @@ class WatchFollowUp:
         return FollowUpResult(after_s=None, note=what, severity=severity, told=summary, action=action)
 
 
-def _target(tx: Tx, watch: DeployWatch, service: Service, running: list[str]) -> tuple[DeployWatch | None, Target]:
+def _target(tx: Tx, watch: DeployWatch, service: Service, seen: ObservedService) -> tuple[DeployWatch | None, Target]:
     """Return any newer watch that has taken over, and the rollback target."""
     newest = tx.watches.newest_change(watch.service)
     newer = newest if newest is not None and newest.seq > watch.seq else None
-    return newer, rollback_target(watch, service, running=running, **known_versions(tx, watch.service))
+    known = known_versions(tx, service, facts(seen))
+    return newer, rollback_target(watch, service, running=versions.running(seen), **known)

@@ -337,14 +337,14 @@ class _Batch:
             deadline=max(watch.settled + window, watch.deadline) if inherited else watch.settled + window,
             grace_until=min(watch.grace_until, settling) if inherited else settling,
             poll=max(poll, 1),
-            definition="" if service is None else versions.definition(service, watch.version),
+            definition=watch.definition or ("" if service is None else versions.definition(service, watch.version)),
         )
 
 
 def _of_version(watch: DeployWatch, service: Service | None, version: str) -> DeployWatch:
     """Adopt the first observed version, for an action that did not specify one."""
     made_from = "" if service is None else versions.definition(service, version)
-    return msgspec.structs.replace(watch, version=version, definition=made_from)
+    return msgspec.structs.replace(watch, version=version, definition=watch.definition or made_from)
 
 
 def _progressing(service: Service | None, observed: ObservedService | None, *, undecided: bool) -> bool:

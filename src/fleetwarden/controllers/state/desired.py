@@ -16,6 +16,7 @@ from fleetwarden.controllers.state.quarantine import QuarantineState, quarantine
 from fleetwarden.controllers.state.versions import redeploy_refusal, rolled_back
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.reconciliation.overrides import ForeignChange, ForeignField, ForeignState, Override, layered
+from fleetwarden.domain.rollouts.revisions import declared
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.versions import RanVersion
@@ -91,18 +92,21 @@ def _counted(service: Service, counts: Mapping[str, int]) -> Service:
 
 
 def _held_back(service: Service, last: RanVersion | None, marks: QuarantineState) -> Service:
-    """Annotate the service if its declared version is quarantined or was rolled back.
+    """Annotate the service if its declared revision is quarantined or was rolled back.
 
-    Clearing a quarantine also lifts the block from an earlier rollback.
+    Clearing a quarantine also lifts the block from an earlier rollback, and so does editing the failed definition.
     """
-    aside = marks.of(service.name)
-    blocked = aside.get(service.version, "")
     refusal = "" if last is None else redeploy_refusal(last, service.version)
-    if refusal and last is not None and marks.forgiven(service.name, service.version, last.at):
+    if last is not None and marks.forgiven(service.name, service.version, last.at):
         refusal = ""
-    if not (refusal or aside):
+    if not (refusal or service.name in marks.services):
         return service
-    return msgspec.structs.replace(service, rolled_back=refusal, quarantined=blocked, aside=aside)
+    service = msgspec.structs.replace(
+        service, aside=marks.of(service.name), failed_revisions=marks.revisions(service.name)
+    )
+    quarantined = service.quarantine_of(declared(service, service.version))
+    edited = service.version in service.aside and not quarantined
+    return msgspec.structs.replace(service, rolled_back="" if edited else refusal, quarantined=quarantined)
 
 
 def resolve_drift(tx: Tx, override: Override) -> list[str]:

@@ -7,19 +7,22 @@ an operator deploys it.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TypedDict
 
-from fleetwarden.domain.actions import Kind, OutboxRecord, Outcome
-from fleetwarden.domain.identifiers import JsonValue, show_id
+from fleetwarden.domain.actions import Kind, OutboxRecord, Outcome, Revision
+from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.lifecycles import OutboxState, WorkState
+from fleetwarden.domain.rollouts import revisions
+from fleetwarden.domain.rollouts.rollback import KnownVersions
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
-from fleetwarden.domain.rollouts.watch import DeployWatch
+from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.stores import Page, Tx, WorkItem
 from fleetwarden.ports.versions import RanVersion
 
 __all__ = [
     "HISTORY_MAX",
-    "KnownVersions",
+    "SEPARATOR",
+    "failed_revisions",
     "known_versions",
     "note_version",
     "redeploy_refusal",
@@ -111,31 +114,28 @@ VERDICTS_MAX = 200
 HISTORY_MAX = 200
 
 
-class KnownVersions(TypedDict):
-    """Arguments of `rollback_target` and `verified_before`."""
-
-    verdicts: Sequence[DeployWatch]
-    quarantined: frozenset[str]
-    complete: Mapping[str, bool]
-    found_healthy: str
-
-
-def known_versions(tx: Tx, service: str) -> KnownVersions:
-    """Read the service's latest 200 watch verdicts and 200 rollouts, and its active quarantines."""
+def known_versions(tx: Tx, service: Service, facts: Mapping[str, JsonValue]) -> KnownVersions:
+    """Read the service's latest 200 watch verdicts and rollouts. `service` is the effective one, seen in `facts`."""
     complete: dict[str, bool] = {}
-    found_healthy = ""
-    history = tx.versions.of_service(service, HISTORY_MAX)
-    deploys = [ran for ran in history if ran.kind == Kind.DEPLOY]
-    deployed = {ran.version for ran in deploys}  # these have to pass their watch
-    for ran in deploys:
-        if ran.before and ran.before not in deployed and SEPARATOR not in ran.before and not found_healthy:
-            facts = tx.outbox.get(ran.action_seq).request.evidence.facts
-            found_healthy = ran.before if facts.get("status") == "up" else ""
-    for ran in history:
+    ready_at: dict[str, Micros] = {}
+    for ran in tx.versions.of_service(service.name, HISTORY_MAX):
         complete.setdefault(ran.version, ran.complete)
+        replaced_one = ran.kind == Kind.DEPLOY and ran.before and SEPARATOR not in ran.before
+        if replaced_one and ran.before not in ready_at:
+            before = tx.outbox.get(ran.action_seq).request.evidence.facts
+            ready_at |= {ran.before: ran.at} if before.get("status") == "up" else {}
     return {
-        "verdicts": tx.watches.of_versions(service, VERDICTS_MAX),
-        "quarantined": frozenset(row.version for row in tx.quarantines.standing() if row.service == service),
+        "verdicts": tx.watches.of_versions(service.name, VERDICTS_MAX),
+        "quarantined": frozenset(
+            version for version in service.aside if service.quarantine_of(revisions.earlier(service, facts, version))
+        ),
         "complete": complete,
-        "found_healthy": found_healthy,
+        "ready_at": ready_at,
+        "stored": frozenset(known.revision.version for known in revisions.known_from(facts) if known.stored),
     }
+
+
+def failed_revisions(tx: Tx, service: str) -> set[Revision]:
+    """The revisions that failed one of the service's latest 200 watches."""
+    failed = tx.watches.list(Page(target=service, state=WatchStatus.FAILED.value, limit=VERDICTS_MAX))
+    return {Revision(version=watch.version, definition=watch.definition) for watch in failed}

@@ -127,6 +127,7 @@ def _draft(
         kind=request.kind,
         source=request.source,
         version=str(chosen or ("" if rollout else ran)),
+        definition="" if request.revision is None else request.revision.definition,
         from_version=ran if rollout else "",
         from_replicas=from_replicas,
         replica=str(request.params["replica"]) if request.kind == Kind.RESTART and "replica" in request.params else "",
@@ -140,6 +141,7 @@ def _draft(
     return msgspec.structs.replace(
         draft,
         version=before.version,
+        definition=before.definition,
         from_version=before.from_version,
         replica="",  # keep evaluating the whole version
         changes_version=True,

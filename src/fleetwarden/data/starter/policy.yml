@@ -1,5 +1,5 @@
 # Which actions run automatically, require approval or are forbidden.
-# These values match the built-in policy: every change requires approval.
+# As written, every change requires approval.
 # Validate edits with: fleetwarden policy check
 version: 1
 
@@ -12,6 +12,8 @@ rules:                                             # the most specific wins, the
   - {kind: diagnose, target: "*", tier: auto}
   - {kind: noop, target: "*", tier: auto}
   - {kind: notify, target: "*", tier: auto}
+  # Every kind of change. This also holds a stop by scaling to 0, and a deploy by restarting an edited command.
+  - {kind: "*_service", target: "*", tier: approval_required}
   # Restart failed services automatically, at most three times an hour:
   # - {kind: restart_service, target: "*", tier: auto_notify, rate_limit: {max: 3, window_s: 3600}}
   # Start declared services automatically:

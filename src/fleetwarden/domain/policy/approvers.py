@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from fleetwarden.domain.actions import Needed
+from fleetwarden.domain.actions import ActionApproval, Needed, Vote
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue, name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
@@ -17,7 +17,7 @@ from fleetwarden.domain.parsing.values import quoted, whole
 from fleetwarden.domain.records import Record
 
 __all__ = ["COUNT_MAX", "TEAMS_MAX", "Approvers", "combined", "needed_for", "plain", "read_approvers", "read_teams"]
-__all__ += ["describe_approvers", "vote_problem"]
+__all__ += ["counted", "describe_approvers", "vote_problem"]
 
 COUNT_MAX = 20
 TEAMS_MAX = 20
@@ -108,6 +108,17 @@ def vote_problem(needed: Needed, teams: Iterable[str]) -> str | None:
     if needed.teams and not set(needed.teams).intersection(teams):
         return f"it needs an approver of team {' or '.join(needed.teams)}"
     return None
+
+
+def counted(approval: ActionApproval, needed: Needed, *, self_approval: bool) -> list[Vote]:
+    """The votes in favour that count towards this quorum."""
+    return [
+        vote
+        for vote in approval.votes
+        if vote.decision == "approved"
+        and vote_problem(needed, vote.teams) is None
+        and (self_approval or vote.by != approval.request.requested_by)
+    ]
 
 
 def describe_approvers(approvers: Approvers) -> str:

@@ -46,8 +46,8 @@ DEFAULTS = "defaults"  # rule name recorded when no rule matched
 class Situation(Record, gc=False):
     """Runtime conditions outside the policy and ledger, as messages. Empty means that the condition is absent.
 
-    `freeze_file` is the path of an existing FREEZE file. `storm` denies, while `min_healthy` and `irreversible` require
-    approval.
+    `freeze_file` is the path of an existing FREEZE file. `storm` denies, while `min_healthy`, `irreversible` and
+    `renamed` require approval.
     """
 
     freezes: tuple[str, ...] = ()
@@ -55,6 +55,7 @@ class Situation(Record, gc=False):
     storm: str = ""
     min_healthy: str = ""
     irreversible: str = ""
+    renamed: str = ""
 
 
 class Ruling(Record, gc=False):
@@ -249,6 +250,10 @@ class _Walk:
                 f"{self._describe_request()} cannot be undone{marked}, so it requires approval, whatever {where} says"
             )
             return _Answer(False, reason, "irreversible actions require approval", BUILT_IN, Cause.APPROVAL)
+        if self.situation.renamed:
+            self.tier = APPROVAL_REQUIRED
+            reason = f"{self.situation.renamed}, so this start requires approval: both might run"
+            return _Answer(False, reason, "a renamed service requires approval", BUILT_IN, Cause.APPROVAL)
         return None
 
     def _describe_request(self) -> str:

@@ -12,11 +12,19 @@ from itertools import islice, takewhile
 import msgspec
 
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Verdict
-from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy.budgets import Use
+from fleetwarden.domain.policy.difference import (
+    IMPLIED_KIND,
+    IMPLIES,
+    Effect,
+    Exemption,
+    State,
+    effects,
+    restated,
+    strictest,
+)
 from fleetwarden.domain.policy.document import Policy
-from fleetwarden.domain.policy.effects import IMPLIED_KIND, Effect, effects_of, restated, strictest
 from fleetwarden.domain.policy.engine import BUILT_IN, Ruling, Situation, decide
 from fleetwarden.domain.policy.inputs import STAND_INS, micros_of, request_of
 
@@ -83,25 +91,26 @@ class Replay:
         )
         waives = frozenset({"window"} if request.break_glass else ())
         ruling = decide(self._policy, (), request, self._budgets, situation, at, waives=waives)
-        for effect in _effects(request, recorded["numbers"].get(IMPLIED_KIND)):
-            if not effect.explicit_only or self._policy.index.best(effect.request):
-                implied = decide(self._policy, (), effect.request, self._budgets, Situation(), at, waives=waives)
-                ruling = strictest(ruling, implied, effect)
+        for effect in _effects(request, recorded["numbers"]):
+            waived = waives | effect.waives(self._policy, ())
+            implied = decide(self._policy, (), effect.request, self._budgets, Situation(), at, waives=waived)
+            ruling = strictest(ruling, implied, effect)
         if ruling.allows:
             self._budgets.add(request, at)
         (self._charged.discard if ruling.verdict is Verdict.QUEUE_APPROVAL else self._charged.add)(key)
         return ruling
 
 
-def _effects(request: ActionRequest, recorded_kind: str | None) -> Iterator[Effect]:
-    """The effects that follow from the request's evidence, and the one that decided at the time."""
-    params = request.params
-    yield from effects_of(
-        request,
-        Service(name=request.target),
-        last_count=lambda: params.get("replicas"),
-        past_versions=lambda: [params.get("version", "")],
-    )
-    if recorded_kind and request.kind != Kind.SCALE:
-        implied = restated(request, Kind(recorded_kind), STAND_INS.get(recorded_kind, {}))
-        yield Effect(request=implied, description="as recorded", explicit_only=request.kind == Kind.RESTART)
+def _effects(request: ActionRequest, numbers: Mapping[str, JsonValue]) -> Iterator[Effect]:
+    """The effects that follow from the request's counts, and the others that were recorded with its decision."""
+    kinds = dict.fromkeys(filter(None, [*numbers.get(IMPLIES, ()), numbers.get(IMPLIED_KIND)]))
+    total, count = request.evidence.facts.get("total"), request.params.get("replicas")
+    if request.kind == Kind.SCALE:
+        after = State(running=count != 0, count=count)
+        yield from effects(request, State(running=total != 0, count=total), after, declared=after)
+        return
+    own_edit = request.is_manual and request.kind in (Kind.START, Kind.RESTART)
+    for kind in kinds:
+        implied = restated(request, Kind(kind), STAND_INS.get(kind, {}))
+        exemption = Exemption.DEFAULT_TIER if own_edit else Exemption.NONE
+        yield Effect(request=implied, description="as recorded", exemption=exemption)

@@ -192,7 +192,7 @@ _PARAMS: Mapping[str, Mapping[str, _TypeCheck]] = {
         "target": _number,
     },
     Kind.STOP: {},
-    Kind.START: {"replicas": _whole(1, MAX_REPLICAS)},
+    Kind.START: {"replicas": _whole(1, MAX_REPLICAS), "as_before": _flag},
     Kind.DEPLOY: {"version": _text, "image": _text, "irreversible": _flag},
     Kind.ROLLBACK: {"version": _text},
 }

@@ -25,11 +25,11 @@ from fleetwarden.domain.fleet import (
     Wish,
 )
 from fleetwarden.domain.identifiers import SECOND, JsonValue
-from fleetwarden.domain.policy.effects import DEFINITION
 from fleetwarden.domain.policy.validation import replica_param
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.rollouts import revisions, versions
+from fleetwarden.domain.rollouts.revisions import AS_BEFORE, DEFINITION
 
 __all__ = [
     "OTHERS_MAX",
@@ -125,8 +125,6 @@ def _towards_started(service: Service, observed: ObservedService) -> PlannedActi
         return NoAction(code="stopped", reason="stopped outside fleetwarden, and no replica count is declared")
     if (owned := not_ours(service, Kind.START)) is not None:
         return NoAction(code="count_not_ours", reason=owned)
-    if blocked := versions.kept_from_start(service, versions.ran_last(observed), service.aside):
-        return NoAction(code="version_quarantined", reason=blocked)
     reason = {
         Presence.NEVER_STARTED: "never started",
         Presence.NOT_SINCE_BOOT: "not started since the machine booted",
@@ -214,7 +212,10 @@ def _at_rest(service: Service, observed: ObservedService) -> PlannedAction | NoA
     if observed.total == 0:
         return _settled(service, "scaled_to_zero", "0 replicas", service.count_wish)
     if (older := versions.older_definition(service, observed)) is not None:
-        return NoAction(code="older_definition", reason=older)
+        if observed.withheld != (edited := versions.definition(service, observed.version)):
+            return NoAction(code="older_definition", reason=older)
+        reason = "it was started as it last ran, without the edited definition"
+        return PlannedAction(kind=Kind.RESTART, params={DEFINITION: edited}, reason=reason)
     origin = service.count_wish or service.state_wish
     return _AS_DECLARED if origin is None and not service.held else _settled(service, "as_declared", "", origin)
 
@@ -321,7 +322,7 @@ def still_needed(request: ActionRequest, service: Service, observed: ObservedSer
     now = converge(service, observed)
     if isinstance(now, NoAction):
         return f"{service.name} no longer needs an action: {now.reason}"
-    if now.kind != request.kind or dict(now.params) != dict(request.params):
+    if now.kind != request.kind or (dict(now.params) != dict(request.params) and AS_BEFORE not in request.params):
         return f"{service.name} now needs a different action: {now.kind.value} ({now.reason})"
     return None
 
@@ -398,6 +399,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
     listed = observed.instances
     if len(listed) > LISTED_MAX:  # keep the replicas that a repair is about; the counts cover all
         listed = tuple(sorted(listed, key=lambda replica: replica.status is not InstanceStatus.DOWN)[:LISTED_MAX])
+    known = revisions.known_in(observed) if observed.revisions or len(listed) < len(observed.instances) else ()
     return {
         "status": observed.status.value,
         "presence": observed.presence.value,
@@ -408,6 +410,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
         "detail": observed.detail[:DETAIL_MAX],
         "seen_by": observed.source,
         **({"stopped_from": observed.stopped_from} if observed.stopped_from else {}),
+        **({revisions.FACT: [each.fact() for each in known]} if known else {}),
         **({"generation": observed.generation, "precondition": observed.precondition} if observed.precondition else {}),
         "instances": [
             {

@@ -1,106 +1,53 @@
-"""Selects a rollback target: the last version verified healthy for this service.
+"""Selects a rollback target: the stable version, which is the last one that was fully ready and has not failed.
 
-Used after a failed watch and for manual rollbacks without a version. It skips versions whose latest watch failed, that
-are quarantined or irreversible, whose rollout was aborted, or whose definition has changed. There is no target if the
-failed version is irreversible.
+It is known from a passed watch, or from the observation before the deploy that replaced it. Used after a failed watch,
+for manual rollbacks without a version, and for new replicas of a service whose revision has failed. Irreversible
+versions are skipped, and there is no target if the failed version is irreversible.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from typing import TypedDict, Unpack
 
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.identifiers import show_id
+from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus
 
-__all__ = ["Target", "rollback_target", "verified_before", "way_back"]
+__all__ = ["KnownVersions", "Target", "rollback_target", "verified_before", "way_back"]
 
 
 class Target(Record):
-    """A rollback target. `reason` cites the watch that verified it, or explains an empty `version`."""
+    """A rollback target. `reason` cites the evidence that it worked, or explains an empty `version`."""
 
     version: str
     reason: str
 
 
-def rollback_target(
-    watch: DeployWatch,
-    service: Service,
-    *,
-    running: Collection[str],
-    verdicts: Sequence[DeployWatch],
-    quarantined: Collection[str],
-    complete: Mapping[str, bool],
-    found_healthy: str = "",
-) -> Target:
-    """Select the rollback target for a failed watch.
+class KnownVersions(TypedDict, total=False):
+    """What is known about a service's versions."""
 
-    `verdicts` are the service's watches that proved or failed a version, newest first. `complete` maps each version to
-    whether its latest rollout finished. `found_healthy` is the version that was fully up before a deploy. It is the
-    last resort for an adopted workload, whose first version no watch has seen.
-    """
+    verdicts: Sequence[DeployWatch]  # the watches that proved or failed one, newest first
+    quarantined: Collection[str]
+    complete: Mapping[str, bool]  # whether its latest rollout finished
+    ready_at: Mapping[str, Micros]  # when a deploy last found it fully ready
+    stored: Collection[str]  # the substrate can start it as it ran
+
+
+def rollback_target(
+    watch: DeployWatch, service: Service, *, running: Collection[str], **known: Unpack[KnownVersions]
+) -> Target:
+    """Select the rollback target for a failed watch."""
     if watch.kind == Kind.ROLLBACK:
         return Target(version="", reason="the failed action was a rollback, and a rollback is not rolled back")
-    return verified_before(
-        service,
-        leaving={watch.version},
-        running=running,
-        verdicts=verdicts,
-        quarantined=quarantined,
-        complete=complete,
-        found_healthy=found_healthy,
-    )
-
-
-def verified_before(
-    service: Service,
-    *,
-    leaving: Collection[str],
-    running: Collection[str],
-    verdicts: Sequence[DeployWatch],
-    quarantined: Collection[str],
-    complete: Mapping[str, bool],
-    found_healthy: str = "",
-) -> Target:
-    """Return the latest verified version not in `leaving`. Other arguments are as in `rollback_target`."""
-    for version in leaving:
-        if _irreversible(service, version):
-            return Target(version="", reason=f"version {version}, which it would leave, is marked irreversible")
-    judged: set[str] = set(leaving)
-    passed: list[str] = []
-    for watch in verdicts:
-        if watch.version in judged:
-            continue
-        judged.add(watch.version)
-        reason = _unfit(watch, service, running, quarantined, complete)
-        if not reason:
-            return Target(
-                version=watch.version, reason=f"version {watch.version} passed watch {show_id('V', watch.seq)}"
-            )
-        passed.append(reason)
-    if (
-        service.capabilities.adopts
-        and found_healthy not in {"", *judged, *quarantined}
-        and set(running) != {found_healthy}
-    ):
-        return Target(version=found_healthy, reason=f"version {found_healthy} was healthy before the deploy")
-    detail = f" ({'; '.join(passed[:5])})" if passed else ""
-    return Target(version="", reason=f"no other version of {service.name} was verified healthy here{detail}")
+    return verified_before(service, leaving={watch.version}, running=running, **known)
 
 
 def way_back(
-    service: Service,
-    *,
-    last: str,
-    rolled_back: bool,
-    running: Collection[str],
-    verdicts: Sequence[DeployWatch],
-    quarantined: Collection[str],
-    complete: Mapping[str, bool],
-    found_healthy: str = "",
+    service: Service, *, last: str, rolled_back: bool, running: Collection[str], **known: Unpack[KnownVersions]
 ) -> Target:
     """Select the default target of a manual rollback.
 
@@ -109,40 +56,53 @@ def way_back(
     """
     if rolled_back:
         return Target(version="", reason=f"{service.name} was rolled back, and a rollback is not rolled back")
-    return verified_before(
-        service,
-        leaving={last} if last and (last in running or not running) else running,
-        running=running,
-        verdicts=verdicts,
-        quarantined=quarantined,
-        complete=complete,
-        found_healthy=found_healthy,
-    )
+    leaving = {last} if last and (last in running or not running) else running
+    return verified_before(service, leaving=leaving, running=running, **known)
+
+
+def verified_before(
+    service: Service, *, leaving: Collection[str], running: Collection[str], **known: Unpack[KnownVersions]
+) -> Target:
+    """Return the stable version among those not in `leaving`."""
+    for version in leaving:
+        if _irreversible(service, version):
+            return Target(version="", reason=f"version {version}, which it would leave, is marked irreversible")
+    latest: dict[str, DeployWatch] = {}
+    for watch in known.get("verdicts", ()):
+        latest.setdefault(watch.version, watch)
+    seen_at = {version: watch.ended_at or 0 for version, watch in latest.items()}
+    seen_at |= {version: max(at, seen_at.get(version, 0)) for version, at in known.get("ready_at", {}).items()}
+    skipped: list[str] = []
+    for version in sorted((each for each in seen_at if each not in leaving), key=lambda each: -seen_at[each]):
+        verdict = latest.get(version)
+        if not (reason := _unfit(version, verdict, service, running, known)):
+            evidence = "was healthy before the deploy" if verdict is None else f"passed watch {verdict.id}"
+            return Target(version=version, reason=f"version {version} {evidence}")
+        skipped.append(reason)
+    detail = f" ({'; '.join(skipped[:5])})" if skipped else ""
+    return Target(version="", reason=f"no other version of {service.name} was verified healthy here{detail}")
 
 
 def _unfit(
-    watch: DeployWatch,
-    service: Service,
-    running: Collection[str],
-    quarantined: Collection[str],
-    complete: Mapping[str, bool],
+    version: str, watch: DeployWatch | None, service: Service, running: Collection[str], known: KnownVersions
 ) -> str:
     """Return why this version is not a valid rollback target, or ""."""
-    version = watch.version
-    if watch.status is WatchStatus.FAILED:
+    if watch is not None and watch.status is WatchStatus.FAILED:
         return f"{version} failed watch {watch.id}"
-    if version in quarantined:
+    if version in known.get("quarantined", ()):
         return f"{version} is in quarantine"
     if set(running) == {version}:
         return f"{version} is already running"
-    if not complete.get(version, True):
+    if not known.get("complete", {}).get(version, True):
         return f"the last roll-out of {version} was aborted"
-    if not versions.runnable(service, version):
-        return f"{version} is no longer in the registry"
     if _irreversible(service, version):
         return f"{version} is marked irreversible"
+    if version in known.get("stored", ()):
+        return ""
+    if not versions.runnable(service, version):
+        return f"{version} is no longer in the registry"
     now = versions.definition(service, version)
-    if watch.definition and now and watch.definition != now:
+    if watch is not None and watch.definition and now and watch.definition != now:
         return f"{version} has a different definition than when it passed"
     return ""
 

@@ -1,32 +1,25 @@
 """Pure queries about a service's declared and running versions.
 
-Only a deploy or rollback changes a replica's version; any other start keeps it. A definition is a process's command,
-folder, environment and first port. It can change within a version, and a replica keeps its old definition until it is
-restarted.
+A definition is a process's command, folder, environment and first port. It can change within a version; see
+`revisions` for which one a replica gets.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
-from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
+from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
-from fleetwarden.domain.identifiers import JsonValue
 
 __all__ = [
     "NOT_UP",
     "ROLLOUTS",
-    "brought_back",
     "definition",
     "deployed",
     "differing",
-    "irreversible",
-    "kept_from_start",
     "listed",
     "not_up",
     "older_definition",
-    "ran_by",
-    "ran_last",
     "runnable",
     "running",
     "unclear",
@@ -61,24 +54,6 @@ def definition(service: Service, version: str) -> str:
     return "" if service.spec is None else service.spec.definition(version)
 
 
-def irreversible(request: ActionRequest, service: Service | None) -> str:
-    """Return why the request is irreversible, or "". This uses the registry, since the requester is not trusted."""
-    if service is None:
-        return ""
-    marked = {name for name, spec in service.versions.items() if spec.irreversible}
-    if not marked:
-        return ""
-    ran = [version for version in ran_by(request.evidence.facts) if version]
-    if request.kind in ROLLOUTS and str(request.params.get("version", "")) in marked:
-        return f"version {request.params['version']} is marked irreversible"
-    if request.kind == Kind.ROLLBACK and (left := marked & {service.version, *ran}):
-        return f"version {min(left)}, which it would leave, is marked irreversible"
-    starts = request.kind in (Kind.START, Kind.RESTART) or (request.kind == Kind.SCALE and request.direction != "down")
-    if starts and service.version in marked and ran and not any(runnable(service, version) for version in ran):
-        return f"version {ran[0]} is no longer listed, so it starts {service.version}, which is marked irreversible"
-    return ""
-
-
 def running(observed: ObservedService) -> Sequence[str]:
     """Return the distinct running versions in replica order, empty if none runs or is known."""
     reported = [instance.version for instance in observed.instances if instance.version]
@@ -89,45 +64,6 @@ def running(observed: ObservedService) -> Sequence[str]:
 def deployed(service: Service, observed: ObservedService) -> Sequence[str]:
     """The versions that a rollout would change.  An orchestrator that has accepted one needs no second request."""
     return [observed.version] if service.capabilities.async_rollout and observed.version else running(observed)
-
-
-def brought_back(service: Service, ran: Sequence[str]) -> Sequence[str]:
-    """Return the versions that a start would use: the previous ones that can still run, else the declared one.
-
-    `ran` holds the slots' versions, or the last version that ran if there are no slots.
-    """
-    if not service.version:
-        return []
-    return [version for version in ran if version and runnable(service, version)] or [service.version]
-
-
-def ran_last(observed: ObservedService) -> Sequence[str]:
-    """Return the `ran` argument of `brought_back` from an observation of a running or stopped service."""
-    return [instance.version for instance in observed.instances if instance.version] or [observed.version]
-
-
-def ran_by(facts: Mapping[str, JsonValue]) -> Sequence[str]:
-    """Like `ran_last`, but from a request's evidence."""
-    instances = facts.get("instances")
-    slots = (
-        [str(instance.get("version", "")) for instance in instances if isinstance(instance, Mapping)]
-        if isinstance(instances, list)
-        else []
-    )
-    return [version for version in slots if version] or [str(facts.get("version", ""))]
-
-
-def kept_from_start(service: Service, ran: Sequence[str], aside: Mapping[str, str]) -> str:
-    """Return why a start would bring back a quarantined version, or "". `aside` maps such versions to reasons."""
-    quarantined = next((version for version in brought_back(service, ran) if version in aside), None)
-    if quarantined is None or quarantined == service.version:
-        return "" if quarantined is None else aside[quarantined]
-    way = f", or take it off the list of versions: then {service.version} is started" if listed(service)[1:] else ""
-    return (
-        f"version {quarantined} of {service.name} ran last and would be brought back, "
-        "and it is in quarantine: it failed its "
-        f"watch. Clear it with `fleetwarden quarantine clear {service.name} --reason TEXT`{way}"
-    )
 
 
 def unclear(observed: ObservedService) -> bool:

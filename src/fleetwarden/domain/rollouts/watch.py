@@ -135,7 +135,7 @@ class DeployWatch(Record):
 
 
 class Quarantine(Record):
-    """A service version that failed its watch. It is blocked until an operator clears it with a reason."""
+    """A revision that failed its watch, blocked until it is cleared. Without a `definition`, its whole version is."""
 
     seq: int
     service: str
@@ -146,6 +146,7 @@ class Quarantine(Record):
     cleared_at: Micros | None = None
     cleared_by: str = ""
     note: str = ""
+    definition: str = ""
 
     @property
     def id(self) -> str:

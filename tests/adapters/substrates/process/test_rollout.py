@@ -58,7 +58,7 @@ def test_a_deploy_replaces_every_replica_in_its_slot(yard: Yard) -> None:
 
 
 @pytest.mark.parametrize("emptying", [(STOP, {}), (SCALE, {"replicas": 0})], ids=["stopped", "scaled to zero"])
-def test_a_look_at_a_service_without_replicas_tells_which_version_a_start_brings_back(
+def test_a_service_without_replicas_reports_the_revision_and_count_that_it_had(
     yard: Yard, emptying: tuple[Kind, dict[str, int]]
 ) -> None:
     service = yard.service(command=TELLING, version="1.0", versions=TWO)
@@ -68,9 +68,7 @@ def test_a_look_at_a_service_without_replicas_tells_which_version_a_start_brings
     new = declared(service, "1.1")
     seen = yard.see(new)
     assert (seen.total, seen.version, list(versions.running(seen))) == (0, "1.0", [])
-    assert list(versions.brought_back(new, versions.ran_last(seen))) == ["1.0"]
-    assert versions.kept_from_start(new, versions.ran_last(seen), {"1.0": "it failed"}).startswith("version 1.0 of web")
-    assert not versions.kept_from_start(new, versions.ran_last(seen), {"1.1": "it failed"})
+    assert ([revision.version for revision in seen.revisions], seen.stopped_from) == (["1.0"], 1)
     again = {"replicas": 1} if kind is SCALE else {}
     assert yard.act(SCALE if kind is SCALE else START, new, **again).ok
     assert ran(yard, new) == ["1.0"]
@@ -168,14 +166,14 @@ def test_only_a_rollout_changes_the_version(yard: Yard) -> None:
     assert ran(yard, new) == ["1.0"]
 
 
-def test_a_version_that_left_the_registry_cannot_be_started_again(yard: Yard) -> None:
+def test_a_version_that_left_the_registry_is_restarted_as_it_ran(yard: Yard) -> None:
     service = yard.service(version="1.0", versions=TWO)
     yard.start(service)
     assert service.process is not None
     only = msgspec.structs.replace(service.process, versions={"1.1": VersionSpec()})
     new = msgspec.structs.replace(service, version="1.1", process=only)
     assert yard.act(RESTART, new).ok
-    assert ran(yard, new) == ["1.1"]
+    assert ran(yard, new) == ["1.0"]
 
 
 def test_a_rollout_leaves_alone_what_runs_the_version_already(yard: Yard) -> None:

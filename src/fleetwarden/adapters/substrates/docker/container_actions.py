@@ -87,7 +87,9 @@ class ContainerActions:
         """Healthy replicas with low numbers stay.  At zero one stays, stopped, as the template for the next."""
         operation = self._operation
         ranked = sorted(self._replicas, key=lambda replica: (replica.parked, replica.status is not InstanceStatus.UP))
-        template = ranked[0].container
+        revision = operation.call.request.revision
+        named = (each.container for each in ranked if revision is None or each.container.version == revision.version)
+        template = next(named, ranked[0].container)  # parked containers are not observed, and so not named
         if wanted > len(ranked):
             guards.check_scalable(operation.spec, template)
         for replica in reversed(ranked[wanted:]):

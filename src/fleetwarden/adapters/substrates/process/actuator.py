@@ -21,16 +21,24 @@ from fleetwarden.adapters.substrates.process.logs import Logs
 from fleetwarden.adapters.substrates.process.outcome import OutcomeBuilder
 from fleetwarden.adapters.substrates.process.proc import ProcessId, own_line, own_markers
 from fleetwarden.adapters.substrates.process.readiness import Prober, ReadinessWaiter, arrival_s
+from fleetwarden.adapters.substrates.process.revisions import remember, resolved, revision_of, stored_in
 from fleetwarden.adapters.substrates.process.signalling import Signaller
 from fleetwarden.adapters.substrates.process.slots import Emptied, EmptiedBy, SlotRecord, SlotState
 from fleetwarden.adapters.substrates.process.spawning import Spawner
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.adapters.substrates.process.termination import KILL_WAIT_S, Termination, Terminator
-from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
+from fleetwarden.domain.actions import ActionRequest, Kind, Outcome, Revision
 from fleetwarden.domain.errors import FleetError, NotCalled, Refused
-from fleetwarden.domain.fleet import InstanceStatus, ProcessSpec, Service
-from fleetwarden.domain.policy.effects import applies_edits
-from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.fleet import (
+    InstanceStatus,
+    ObservedInstance,
+    ObservedService,
+    ProcessSpec,
+    Service,
+    ServiceStatus,
+)
+from fleetwarden.domain.reconciliation.planner import with_evidence
+from fleetwarden.domain.rollouts import revisions, versions
 from fleetwarden.ports.actuation import ActuationCall
 
 __all__ = ["REPLICAS_MAX", "ProcessActuator"]
@@ -50,6 +58,7 @@ class _Job(msgspec.Struct, frozen=True):
     spec: ProcessSpec
     inventory: Inventory
     account: OutcomeBuilder
+    revision: Revision | None  # None: each slot keeps its own
 
     def param(self, name: str, default: int) -> int:
         """Return an integer parameter, already validated by `_refused`."""
@@ -135,7 +144,7 @@ class ProcessActuator:
         self._in_time(call)
         with self._alone(call.service.name):
             inventory = self._supervisor.inventory(call.service.name)
-            job = _Job(call, call.service, spec, inventory, OutcomeBuilder(call.service.name))
+            job = _Job(call, call.service, spec, inventory, OutcomeBuilder(call.service.name), _named(call, inventory))
             try:
                 done = self._carry_out(job)
             except FleetError as error:
@@ -244,7 +253,7 @@ class ProcessActuator:
         done = [slot for slot in slots if slot.leader is not None and slot.leader_key == job.call.key]
         slots = [slot for slot in slots if slot not in done]
         for slot in slots:  # check first, so as not to stop an instance that cannot be replaced
-            self._check(self._as_it_ran(job, slot.index), slot.index)
+            self._check(self._to_launch(job, slot.index), slot.index)
         serving = job.serving()
         slots.sort(key=lambda slot: slot.index in serving)
         size = _at_once(job.spec, len(slots))
@@ -253,7 +262,7 @@ class ProcessActuator:
             if not self._end(job, batch).complete:
                 break
             for slot in batch:
-                service = self._as_it_ran(job, slot.index)
+                service = self._to_launch(job, slot.index)
                 pid = self._launch(job, service, slot.index, fresh=False)
                 following = slots[first + size : first + 2 * size]
                 if pid is not None and slot is batch[-1] and any(other.index in serving for other in following):
@@ -265,12 +274,14 @@ class ProcessActuator:
     def _roll_out(self, job: _Job) -> str:
         """Rolling update: replace each replica in its slot, waiting for readiness before the next."""
         version = str(job.call.request.params["version"])
-        service, name = _as_version(job.service, version), job.service.name
+        service, name = self._to_launch(job, 0), job.service.name
         slots = job.inventory.counted
         if not slots:
             reason = f"{name} is not started, so there is nothing to replace"
             raise Refused(reason, code="not_started", hint="start_service")
-        old = [slot for slot in slots if slot.leader is None or slot.record is None or slot.record.version != version]
+        old = [
+            slot for slot in slots if slot.leader is None or slot.record is None or not _runs(slot.record, job.revision)
+        ]
         serving = job.serving()
         old.sort(key=lambda slot: slot.index in serving)  # failed replicas first
         for slot in old:
@@ -292,29 +303,29 @@ class ProcessActuator:
             job.account.fail(Refused(f"{service.name}#{index} did not come up: {reason}", code=versions.NOT_UP))
         return reason is None
 
-    def _as_it_ran(self, job: _Job, index: int) -> Service:
-        """The service in the version and definition that the slot ran; a new slot follows its neighbours.
+    def _to_launch(self, job: _Job, index: int) -> Service:
+        """The service in the revision that the request names, or else in that of the slot."""
+        slot, revision = job.inventory.slot(index), job.revision
+        if revision is None and slot is not None and slot.record is not None:
+            revision = revision_of(slot.record)
+        return resolved(job.service, job.inventory, revision or revisions.declared(job.service, job.service.version))
 
-        Otherwise a crash or a scale-up would release new code without the policy for deploys.
-        """
-        own = job.inventory.slot(index)
-        slots = [*([own] if own is not None and own.counts else []), *job.inventory.counted]
-        records = [slot.record for slot in slots if slot.record is not None]
-        service = job.service
-        if service.version:
-            known = [record.version for record in records] or [job.inventory.ran]
-            service = _as_version(service, versions.brought_back(service, known)[0])
-        last = next((record for record in records if record.version == service.version and record.definition), None)
-        if last is None or applies_edits(job.call.request):
-            return service
-        if last.launched is not None:
-            return service.with_spec(
-                msgspec.structs.replace(job.spec, versions={}, **msgspec.structs.asdict(last.launched))
-            )
-        if job.call.request.kind == Kind.RESTART and last.definition != versions.definition(service, service.version):
-            reason = f"{service.name}#{index} has been edited, and the definition that it ran was not recorded"
-            raise Refused(reason, code="spawn_failed", hint="a requested restart applies the edited one")
-        return service
+    def _remember(self, job: _Job) -> None:
+        """Store the job's revision, with those that the slots had when the job began."""
+        request, withheld = job.call.request, None
+        if job.revision is None:
+            return
+        if request.kind == Kind.START:
+            edited = versions.definition(job.service, job.revision.version)
+            withheld = edited if revisions.AS_BEFORE in request.params else ""
+        repairs = request.kind in (Kind.RESTART, Kind.SCALE) and job.revision in stored_in(job.inventory)
+        first = not repairs or request.params.get("replicas") == 0
+
+        def write() -> None:
+            service = self._to_launch(job, 0)
+            remember(self._supervisor.slots, job.inventory, service, first=first, withheld=withheld)
+
+        self._noting(job, write)
 
     def _check(self, service: Service, index: int) -> None:
         assert service.process is not None
@@ -340,7 +351,7 @@ class ProcessActuator:
     def _fill(self, job: _Job, indices: Sequence[int]) -> None:
         """Spawn processes for these slots, continuing after failures."""
         for index in indices:
-            service = self._as_it_ran(job, index)
+            service = self._to_launch(job, index)
             try:
                 self._check(service, index)
             except FleetError as error:
@@ -362,6 +373,8 @@ class ProcessActuator:
         except FleetError as error:
             job.account.fail(error)
             return None
+        if not job.account.started:
+            self._remember(job)
         job.account.start(index, launched.pid, service.version)
         if launched.note:
             job.account.note(launched.note)
@@ -385,6 +398,8 @@ class ProcessActuator:
         Slot files only help the next plane, so a failed write must not prevent termination.
         """
         files, name, key = self._supervisor.slots, job.service.name, job.call.key
+        if emptied is not None and slots:
+            self._remember(job)
         occupied = [slot for slot in slots if slot.leader is not None or slot.leftovers]
         self._noting(job, partial(files.write, *(self._marked(name, slot, state, key) for slot in occupied)))
         started = False
@@ -398,8 +413,9 @@ class ProcessActuator:
         if not ending.complete:
             return
         if emptied is not None:
-            version = next((slot.record.version for slot in slots if slot.record is not None), "")
-            record = Emptied(by=emptied, key=key, at=self._clock.now(), version=version)
+            version = "" if job.revision is None or not (slots or job.inventory.ran) else job.revision.version
+            count = len(job.inventory.counted) or job.inventory.stopped_from
+            record = Emptied(by=emptied, key=key, at=self._clock.now(), version=version, count=count)
             self._noting(job, partial(files.write_emptied, name, record))
         gone = [slot.index for slot in slots if slot.file is not None or slot.leader is not None]
         self._noting(job, partial(files.remove, name, *gone))
@@ -450,8 +466,40 @@ def _unknown_version(request: ActionRequest, service: Service) -> Refused | None
         known = ", ".join(versions.listed(service)) or "none"
         reason = f"{request.kind} {service.name} needs the param 'version' (known: {known})"
         return Refused(f"{reason}; local processes have no images", code="bad_params")
+    ran = revisions.known_from(request.evidence.facts) if request.kind == Kind.ROLLBACK else ()
+    if any(each.stored and each.revision.version == version for each in ran):
+        return None
     unknown = versions.unknown_version(service, version)
     return None if unknown is None else Refused(unknown, code="unknown_version")
+
+
+def _named(call: ActuationCall, inventory: Inventory) -> Revision | None:
+    """The request's revision. For a caller that bypasses the executor, it is named here by the same rule."""
+    if call.request.revision is not None:
+        return call.request.revision
+    slots = [(slot, slot.record) for slot in inventory.counted if slot.record is not None]
+    observed = ObservedService(
+        name=call.service.name,
+        observed_at=0,
+        source="",
+        status=ServiceStatus.UNKNOWN,
+        version=inventory.ran,
+        revisions=tuple(stored_in(inventory)),
+        instances=tuple(
+            ObservedInstance(
+                id=str(slot.index),
+                status=InstanceStatus.UP if slot.leader else InstanceStatus.DOWN,
+                version=record.version,
+                definition=record.definition,
+            )
+            for slot, record in slots
+        ),
+    )
+    return revisions.to_run(with_evidence(call.request, observed), call.service)
+
+
+def _runs(record: SlotRecord, revision: Revision | None) -> bool:
+    return revision is not None and revision.matches(revision_of(record))
 
 
 def _ending_s(spec: ProcessSpec) -> float:
@@ -463,10 +511,3 @@ def _at_once(spec: ProcessSpec, count: int) -> int:
     """Return a restart's batch size: one, unless `count` sequential stops could exceed the maximum deadline."""
     rounds = max(1, math.floor((_DEADLINE_MAX_S - _SLACK_S - count * _LAUNCH_S) / _ending_s(spec)))
     return max(1, math.ceil(count / rounds))
-
-
-def _as_version(service: Service, version: str) -> Service:
-    """The service as if declared with that version and its command."""
-    assert service.process is not None
-    spec = msgspec.structs.replace(service.process, command=service.process.command_of(version))
-    return msgspec.structs.replace(service, version=version, process=spec)

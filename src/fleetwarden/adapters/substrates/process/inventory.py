@@ -17,6 +17,7 @@ from fleetwarden.adapters.substrates.process.proc import Marked, ProcessId, Stat
 from fleetwarden.adapters.substrates.process.slots import (
     Emptied,
     EmptiedBy,
+    Revisions,
     ServiceFiles,
     SlotRecord,
     SlotState,
@@ -66,6 +67,8 @@ class Inventory(msgspec.Struct, frozen=True, kw_only=True):
     stop_key: str = ""
     doubt: str = ""  # why the service's state file is unreliable
     ran: str = ""  # last version, if all slots were removed
+    stopped_from: int | None = None
+    revisions: Revisions = Revisions()
 
     @property
     def counted(self) -> tuple[SlotView, ...]:
@@ -85,8 +88,17 @@ def take(
         _view(service, index, files.slots.get(index), table, boot=boot, busy=index in busy) for index in indices
     )
     presence, stop_key, problem = _presence(files, slots)
-    ran = files.emptied.version if isinstance(files.emptied, Emptied) else ""
-    return Inventory(service=service, slots=slots, presence=presence, stop_key=stop_key, doubt=problem, ran=ran)
+    emptied = files.emptied if isinstance(files.emptied, Emptied) else None
+    return Inventory(
+        service=service,
+        slots=slots,
+        presence=presence,
+        stop_key=stop_key,
+        doubt=problem,
+        ran="" if emptied is None else emptied.version,
+        stopped_from=None if emptied is None or any(slot.counts for slot in slots) else emptied.count,
+        revisions=files.revisions,
+    )
 
 
 def family(service: str, index: int, recorded: ProcessId | None, table: ProcessTable) -> dict[ProcessId, Stat]:

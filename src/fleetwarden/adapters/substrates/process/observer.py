@@ -1,4 +1,6 @@
-"""Read-only observer for local processes: reads the slot files and /proc, and runs health probes.
+"""Observer for local processes: reads the slot files and /proc, and runs health probes.
+
+It changes no process. Its only write stores an edited health check with the revision that it applies to.
 
 An observation has a time limit. A slower probe continues in the background and is collected by the next observation,
 never duplicated. A service's `observed_at` is that of its oldest reading.
@@ -6,13 +8,14 @@ never duplicated. A service's `observed_at` is that of its oldest reading.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future, wait
 from threading import Lock
 
 import msgspec
 
-from fleetwarden.adapters.substrates.process import health, probes
+from fleetwarden.adapters.substrates.process import health, probes, revisions
 from fleetwarden.adapters.substrates.process.health import ProbeHistory, ProbeResult
 from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotView
 from fleetwarden.adapters.substrates.process.proc import ProcessId, Stat, age_s
@@ -21,6 +24,7 @@ from fleetwarden.adapters.substrates.process.slots import SlotRecord, SlotState,
 from fleetwarden.adapters.substrates.process.spawning import port_in_use
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.adapters.substrates.status import roll_up
+from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import (
     HealthKind,
     InstanceStatus,
@@ -31,6 +35,7 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.rollouts.revisions import declared
 
 __all__ = ["ProcessObserver"]
 
@@ -101,11 +106,26 @@ class ProcessObserver:
     def _ask_all(
         self, service: Service, spec: ProcessSpec, inventory: Inventory, at: Micros
     ) -> list[tuple[ProcessId, _Asked]]:
-        if spec.health.kind is HealthKind.ALIVE:
+        if self._is_steady(service, inventory):
             return []
+        self._store_check(service, spec, inventory)
         return [
-            (slot.leader.id, self._ask(service, spec, slot, slot.leader, at)) for slot in inventory.slots if slot.leader
+            (slot.leader.id, self._ask(service, own, slot, slot.leader, at))
+            for slot in inventory.slots
+            if slot.leader
+            and (own := _with_own_check(service, spec, inventory, slot)).health.kind is not HealthKind.ALIVE
         ]
+
+    def _store_check(self, service: Service, spec: ProcessSpec, inventory: Inventory) -> None:
+        """Keep the declared check of a running revision for when another revision is declared."""
+        stored = revisions.stored_in(inventory).get(declared(service, service.version))
+        if stored is not None and stored.health != spec.health and any(slot.leader for slot in inventory.slots):
+            with contextlib.suppress(FleetError):  # the next observation tries again
+                revisions.remember(self._supervisor.slots, inventory, service, first=False)
+
+    def _is_steady(self, service: Service, inventory: Inventory) -> bool:
+        steady = self._steady.get(service.name)
+        return steady is not None and steady[0] is inventory and (steady[1] is service or steady[1] == service)
 
     def _ask(self, service: Service, spec: ProcessSpec, slot: SlotView, leader: Stat, at: Micros) -> _Asked:
         """Return the instance's in-flight probe, or start one."""
@@ -145,12 +165,13 @@ class ProcessObserver:
 
         Only a service without probes and dead slots is described by those two alone.
         """
-        steady = self._steady.get(service.name)
-        if steady is not None and steady[0] is inventory and (steady[1] is service or steady[1] == service):
+        if self._is_steady(service, inventory):
+            steady = self._steady[service.name]
             since = self._status_since(service.name, steady[2].status, at)
             return msgspec.structs.replace(steady[2], observed_at=at, since=since)
         observed = self._answer(service, spec, inventory, at)
-        if spec.health.kind is HealthKind.ALIVE and all(slot.leader for slot in inventory.slots):
+        checks = (_with_own_check(service, spec, inventory, slot).health for slot in inventory.slots)
+        if all(slot.leader for slot in inventory.slots) and all(check.kind is HealthKind.ALIVE for check in checks):
             self._steady[service.name] = inventory, service, observed
         return observed
 
@@ -159,7 +180,7 @@ class ProcessObserver:
         further: list[ObservedInstance] = []
         oldest = at
         for slot in inventory.counted:
-            instance, read_at = self._instance(service, spec, slot, at)
+            instance, read_at = self._instance(service, _with_own_check(service, spec, inventory, slot), slot, at)
             first.append(instance)
             further += self._others(slot)
             oldest = min(oldest, read_at)
@@ -183,6 +204,9 @@ class ProcessObserver:
             instances=(*first, *further),
             stop_key=inventory.stop_key,
             detail=detail,
+            stopped_from=inventory.stopped_from,
+            revisions=tuple(revisions.stored_in(inventory)),
+            withheld=inventory.revisions.withheld,
             since=self._status_since(service.name, status, oldest),
         )
 
@@ -286,6 +310,16 @@ class ProcessObserver:
                 since = at
             self._since[name] = (status, at, since)
             return since
+
+
+def _with_own_check(service: Service, spec: ProcessSpec, inventory: Inventory, slot: SlotView) -> ProcessSpec:
+    """The block with the health check of the slot's revision."""
+    check = (
+        spec.health
+        if slot.record is None
+        else revisions.health_of(service, inventory, revisions.revision_of(slot.record))
+    )
+    return spec if check is spec.health else msgspec.structs.replace(spec, health=check)
 
 
 def _leftovers_of_no_slot(inventory: Inventory) -> str:

@@ -1,4 +1,4 @@
-"""Durable process state: one JSON file per instance slot.
+"""Durable process state: one JSON file per instance slot, and one with the revisions that a service has run.
 
 A slot is written before its process is spawned and completed afterwards, so a crash between leaves a plan that names
 its action. Writes are atomic (temporary file, fsync, rename, folder fsync). An unreadable file is reported as such: it
@@ -22,17 +22,31 @@ import msgspec
 
 from fleetwarden.adapters.substrates.process.folder_cache import FolderCache
 from fleetwarden.adapters.substrates.process.proc import ProcessId
+from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Retryable
+from fleetwarden.domain.fleet import HealthCheck
 from fleetwarden.domain.identifiers import Micros
 
-__all__ = ["Emptied", "EmptiedBy", "LaunchSpec", "ServiceFiles", "SlotFiles", "SlotRecord", "SlotState", "Unreadable"]
+__all__ = [
+    "Emptied",
+    "EmptiedBy",
+    "LaunchSpec",
+    "Revisions",
+    "ServiceFiles",
+    "SlotFiles",
+    "SlotRecord",
+    "SlotState",
+    "StoredRevision",
+    "Unreadable",
+]
 
 _FORMAT = 1
 _EMPTIED = "emptied.json"
+_REVISIONS = "revisions.json"
 _HELD_S = 10.0  # writing a few small files takes milliseconds
 _HELD_STEP_S = 0.005
 _LOCKS = 64  # striped by service, so that one service's fsync does not delay the others
-R = TypeVar("R", bound="SlotRecord | Emptied")
+R = TypeVar("R", bound="SlotRecord | Emptied | Revisions")
 
 
 class SlotState(StrEnum):
@@ -99,6 +113,23 @@ class Emptied(msgspec.Struct, frozen=True, kw_only=True):
     key: str
     at: Micros
     version: str = ""
+    count: int | None = None  # of the slots that were removed
+    format: int = _FORMAT
+
+
+class StoredRevision(msgspec.Struct, frozen=True, kw_only=True):
+    """Everything that replicas of a revision are started and judged from. `health` is None until it is known."""
+
+    revision: Revision
+    launched: LaunchSpec
+    health: HealthCheck | None = None
+
+
+class Revisions(msgspec.Struct, frozen=True, kw_only=True):
+    """The revisions that a service has run, the last one started first. See `ObservedService` for `withheld`."""
+
+    stored: tuple[StoredRevision, ...] = ()
+    withheld: str = ""
     format: int = _FORMAT
 
 
@@ -113,6 +144,7 @@ class ServiceFiles(msgspec.Struct, frozen=True):
 
     slots: Mapping[int, SlotRecord | Unreadable]
     emptied: Emptied | Unreadable | None
+    revisions: Revisions = Revisions()
 
 
 class SlotFiles:
@@ -153,7 +185,7 @@ class SlotFiles:
                 if found is not None:
                     slots[int(stem)] = found
         emptied = _decode(folder / _EMPTIED, Emptied) if _EMPTIED in names else None
-        return ServiceFiles(dict(sorted(slots.items())), emptied)
+        return ServiceFiles(dict(sorted(slots.items())), emptied, self._revisions(service))
 
     def write(self, *records: SlotRecord) -> None:
         """Write records of one service. Each write is atomic, but a failure leaves the earlier ones in place."""
@@ -187,6 +219,16 @@ class SlotFiles:
     def remove_emptied(self, service: str) -> None:
         """Delete the marker, because the service has slots again."""
         self._unlink(service, self.folder / service / _EMPTIED)
+
+    def update_revisions(self, service: str, change: Callable[[Revisions], Revisions]) -> None:
+        """Read-modify-write the service's revisions, under the same lock as `update`."""
+        with self._alone(service):
+            _replace(self.folder / service / _REVISIONS, msgspec.json.encode(change(self._revisions(service))))
+
+    def _revisions(self, service: str) -> Revisions:
+        """An unreadable file counts as empty: slots have their own revisions, and any other is judged as a deploy."""
+        found = _decode(self.folder / service / _REVISIONS, Revisions)
+        return found if isinstance(found, Revisions) else Revisions()
 
     def _slot(self, service: str, index: int) -> SlotRecord | Unreadable | None:
         path = self._path(service, index)

@@ -7,7 +7,7 @@ the approval can only move to `closed`.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 import sqlalchemy as sa
@@ -17,6 +17,7 @@ from fleetwarden.domain.errors import Conflict, IllegalMove, NotFound, Refused
 from fleetwarden.domain.identifiers import Micros, rfc3339, show_id
 from fleetwarden.domain.lifecycles import APPROVAL, OPEN_APPROVALS, ApprovalState
 from fleetwarden.domain.policy.approvers import vote_problem
+from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import ApprovalDraft, Page
 from fleetwarden.store import schema
 from fleetwarden.store.repositories.audit import ledger
@@ -69,11 +70,9 @@ _UNDER_WAY = Statement(
     .where(_O.c.approval_seq == param("approval_seq"), one_of(_O.c.state, "running", "recovery_pending"))
     .limit(1)
 )
-_CAST = Statement(write(_V).on_conflict_do_nothing().returning(_V.c.seq))
-_IN_FAVOUR = Statement(
-    sa.select(_V.c.teams).where(
-        _V.c.approval_seq == param("approval_seq"), _V.c.decision == sa.literal_column("'approved'")
-    )
+_CAST = Statement(write(_V).returning(_V.c.seq))
+_CAST_ON = Statement(
+    sa.select(_V.c.decision, _V.c.teams).where(_V.c.approval_seq == param("approval_seq")).order_by(_V.c.seq)
 )
 _REPLACED = Statement(
     sa.update(_A)
@@ -87,8 +86,22 @@ _WARNED = Statement(
     .where(_A.c.seq == param("of"), _A.c.status == sa.literal_column("'pending'"))
     .returning(*_A.c)
 )
+_STORED_VOTES = Statement(sa.select(_A.c.votes, _A.c.amendments).where(_A.c.seq == param("seq")))
+_AMEND = Statement(
+    sa.update(_A).values(amendments=param("amendments", str)).where(_A.c.seq == param("of")).returning(*_A.c)
+)
 _LISTING = Listing(_A, at="created_at", target="target", kind="kind", state="status")
 
+
+class _Amendments(Record):
+    """Changes to an approval since it was sealed. Votes are identified by their place among those that were cast."""
+
+    needed: Needed | None = None
+    withdrawn: tuple[int, ...] = ()
+    tokens: Mapping[str, str] = {}
+
+
+_AMENDMENTS = msgspec.json.Decoder(_Amendments)
 _REQUEST = msgspec.json.Decoder(ActionRequest)
 _NEEDED = msgspec.json.Decoder(Needed)
 _VOTES = msgspec.json.Decoder(tuple[Vote, ...])
@@ -98,7 +111,9 @@ _NAMES = msgspec.json.Decoder(tuple[str, ...])
 @columns.reading("approval")
 def _approval(row: Row) -> ActionApproval:
     (seq, status, _kind, _target, request, digest, decision_seq, reason, waives, created_at, expires_at, *rest) = row
-    needed, votes, note, ended_at, superseded_by, warned_at = rest
+    needed, votes, note, ended_at, superseded_by, warned_at, amendments = rest
+    amended = _AMENDMENTS.decode(amendments)
+    valid = {place: vote for place, vote in enumerate(_VOTES.decode(votes)) if place not in amended.withdrawn}
     return ActionApproval(
         seq=seq,
         status=ApprovalState(status),
@@ -109,8 +124,9 @@ def _approval(row: Row) -> ActionApproval:
         waives=_NAMES.decode(waives),
         created_at=created_at,
         expires_at=expires_at,
-        needed=_NEEDED.decode(needed),
-        votes=_VOTES.decode(votes),
+        needed=amended.needed or _NEEDED.decode(needed),
+        votes=tuple(valid.values()),
+        vote_tokens=tuple(amended.tokens.get(str(place), "") for place in valid),
         note=note,
         ended_at=ended_at,
         superseded_by=superseded_by,
@@ -119,7 +135,7 @@ def _approval(row: Row) -> ActionApproval:
 
 
 class StoredApprovals:
-    """Implements `ports.stores.Approvals`."""
+    """Implements `ports.stores.AmendableApprovals`."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
@@ -143,6 +159,7 @@ class StoredApprovals:
             "ended_at": None,
             "superseded_by": None,
             "warned_at": None,
+            "amendments": "{}",
         }
         written = self._session.change(_INSERT, **values)
         if not written:
@@ -190,10 +207,11 @@ class StoredApprovals:
         if approval.status is not ApprovalState.PENDING:
             raise Conflict(f"{approval.id} is {approval.status.value}: it takes no more votes", code="already_decided")
         self._refuse_if_expired(approval)
+        self._refuse_second_vote(approval, vote)
         if vote.decision == "approved" and (problem := vote_problem(approval.needed, vote.teams)) is not None:
             hint = "use a token of that team (token create --teams); no role substitutes for it, not even admin"
             if approval.needed.nobody:
-                hint = "name a team under approvers: in the policy, then reject this request to get a new one"
+                hint = "name a team under approvers: in the policy"
             raise Refused(f"{vote.by} cannot approve {approval.id}: {problem}", code="not_an_approver", hint=hint)
         values = {
             "approval_seq": seq,
@@ -204,12 +222,35 @@ class StoredApprovals:
             "at": self._session.now(),
         }
         written = self._session.change(_CAST, **values)
-        if not written:
-            raise Conflict(f"{vote.by} has voted on {approval.id} already", code="already_voted")
         ledger.enter(self._session, "votes", {"seq": written[0][0], **values})
-        votes = (*approval.votes, msgspec.structs.replace(vote, at=self._session.now()))
+        votes = (*self._stored_votes(seq)[0], msgspec.structs.replace(vote, at=self._session.now()))
         rows = self._session.change(_VOTE, of=seq, votes=document("approval.votes", votes))
         return _approval(self._moved(rows, approval))
+
+    def amend(
+        self, seq: int, *, needed: Needed | None = None, withdraw: Collection[str] = (), token: str = ""
+    ) -> ActionApproval:
+        self.get(seq)  # locks the row
+        cast, before = self._stored_votes(seq)
+        after = _Amendments(
+            needed=needed or before.needed,
+            withdrawn=tuple(
+                place for place, vote in enumerate(cast) if place in before.withdrawn or vote.by in withdraw
+            ),
+            tokens={**before.tokens, str(len(cast) - 1): token} if token else before.tokens,
+        )
+        return _approval(self._session.change(_AMEND, of=seq, amendments=document("approval.amendments", after))[0])
+
+    def _stored_votes(self, seq: int) -> tuple[Sequence[Vote], _Amendments]:
+        """Every vote that was cast, withdrawn or not, and the amendments."""
+        [(votes, amendments)] = self._session.rows(_STORED_VOTES, seq=seq)
+        return _VOTES.decode(votes), _AMENDMENTS.decode(amendments)
+
+    @staticmethod
+    def _refuse_second_vote(approval: ActionApproval, vote: Vote) -> None:
+        """The approval's row is locked, so no other vote can arrive meanwhile."""
+        if any(earlier.by == vote.by for earlier in approval.votes):
+            raise Conflict(f"{vote.by} has voted on {approval.id} already", code="already_voted")
 
     def move(
         self,
@@ -289,9 +330,14 @@ class StoredApprovals:
             )
 
     def _refuse_without_quorum(self, approval: ActionApproval) -> None:
-        """Check the quorum against the votes table (one row per person), not the display copy on the approval."""
-        cast = [_NAMES.decode(teams) for (teams,) in self._session.rows(_IN_FAVOUR, approval_seq=approval.seq)]
-        in_favour = sum(vote_problem(approval.needed, teams) is None for teams in cast)
+        """Check the quorum against the votes table, not the display copy on the approval."""
+        withdrawn = self._stored_votes(approval.seq)[1].withdrawn
+        in_favour = sum(
+            decision == "approved"
+            and place not in withdrawn
+            and not vote_problem(approval.needed, _NAMES.decode(teams))
+            for place, (decision, teams) in enumerate(self._session.rows(_CAST_ON, approval_seq=approval.seq))
+        )
         if in_favour < approval.needed.count:
             raise Conflict(
                 f"{approval.id} has {in_favour} of the {approval.needed.count} approving votes that it needs",

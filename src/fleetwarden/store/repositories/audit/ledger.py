@@ -31,7 +31,7 @@ CHANGING: Mapping[str, frozenset[str]] = {
     "decisions": frozenset({"approval_seq", "action_seq"}),
     "executions": frozenset(),
     "journal": frozenset({"xact"}),
-    "approvals": frozenset({"status", "votes", "note", "ended_at", "superseded_by", "warned_at"}),
+    "approvals": frozenset({"status", "votes", "note", "ended_at", "superseded_by", "warned_at", "amendments"}),
     "votes": frozenset(),
     "ledger_events": frozenset(),
 }

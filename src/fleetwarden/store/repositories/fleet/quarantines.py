@@ -20,12 +20,17 @@ from fleetwarden.store.sql.statements import Listing, Row, Statement, param, wri
 __all__ = ["StoredQuarantines"]
 
 _Q = schema.quarantines
-_STANDS = _Q.c.cleared_at.is_(None)
+_ACTIVE = _Q.c.cleared_at.is_(None)
 _INSERT = Statement(write(_Q).on_conflict_do_nothing().returning(*_Q.c))
 _THAT = Statement(
-    sa.select(*_Q.c).where(_Q.c.service == param("service", str), _Q.c.version == param("version", str), _STANDS)
+    sa.select(*_Q.c).where(
+        _Q.c.service == param("service", str),
+        _Q.c.version == param("version", str),
+        _Q.c.definition == param("definition", str),
+        _ACTIVE,
+    )
 )
-_STANDING = Narrowable(_Q.c.service, sa.select(*_Q.c).where(_STANDS).order_by(_Q.c.seq).where)
+_STANDING = Narrowable(_Q.c.service, sa.select(*_Q.c).where(_ACTIVE).order_by(_Q.c.seq).where)
 _OF_SERVICE = Statement(
     sa.select(*_Q.c).where(_Q.c.service == param("service", str)).order_by(_Q.c.seq.desc()).limit(param("limit"))
 )
@@ -35,7 +40,7 @@ _GET = Statement(sa.select(*_Q.c).where(_Q.c.seq == param("seq")))
 _CLEAR = Statement(
     sa.update(_Q)
     .values(cleared_at=param("now"), cleared_by=param("by", str), note=param("why", str))
-    .where(_Q.c.seq == param("of"), _STANDS)
+    .where(_Q.c.seq == param("of"), _ACTIVE)
     .returning(*_Q.c)
 )
 _LISTING = Listing(_Q, at="at", target="service")
@@ -43,7 +48,7 @@ _LISTING = Listing(_Q, at="at", target="service")
 
 @columns.reading("quarantine")
 def _quarantine(row: Row) -> Quarantine:
-    seq, service, version, watch_seq, reason, at, cleared_at, cleared_by, note = row
+    seq, service, version, watch_seq, reason, at, cleared_at, cleared_by, note, definition = row
     return Quarantine(
         seq=seq,
         service=service,
@@ -54,6 +59,7 @@ def _quarantine(row: Row) -> Quarantine:
         cleared_at=cleared_at,
         cleared_by=cleared_by,
         note=note,
+        definition=definition,
     )
 
 
@@ -63,7 +69,7 @@ class StoredQuarantines:
     def __init__(self, session: Session) -> None:
         self._session = session
 
-    def add(self, service: str, version: str, *, watch_seq: int, reason: str) -> Quarantine:
+    def add(self, service: str, version: str, *, watch_seq: int, reason: str, definition: str = "") -> Quarantine:
         self._session.change(
             _INSERT,
             service=text("quarantine.service", service),
@@ -74,8 +80,9 @@ class StoredQuarantines:
             cleared_at=None,
             cleared_by="",
             note="",
+            definition=text("quarantine.definition", definition),
         )
-        row = self._session.row(_THAT, service=service, version=version)
+        row = self._session.row(_THAT, service=service, version=version, definition=definition)
         assert row is not None
         return _quarantine(row)
 

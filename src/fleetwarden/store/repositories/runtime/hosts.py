@@ -84,8 +84,10 @@ def _encoded(observed: ObservedService) -> str:
         "reverted",
         "scalers",
         "stopped_from",
+        "revisions",
+        "withheld",
     ):
-        if body[field] in ("", None) or body[field] is False:
+        if body[field] in ("", None, (), []) or body[field] is False:
             del body[field]
     return document("sight", body)
 

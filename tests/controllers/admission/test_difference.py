@@ -6,6 +6,7 @@ import pytest
 
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.domain.fleet import DesiredState
+from fleetwarden.domain.policy.lint import exemption_notes
 from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.ports.desired import OverrideDraft
 from tests.controllers.conftest import Bench
@@ -26,16 +27,17 @@ def stop_with_scaling(bench: Bench, tier: str) -> None:
     assert override(bench, None, DesiredState.STOPPED) == 0
 
 
-@pytest.mark.parametrize(("tier", "asked", "runs"), [("forbidden", 5, 0), ("forbidden", 2, 2), ("auto", 5, 5)])
+@pytest.mark.parametrize(("tier", "asked", "runs"), [("forbidden", 5, 2), ("forbidden", 2, 2), ("auto", 5, 5)])
 def test_a_start_with_a_higher_count_needs_the_tier_of_scaling(bench: Bench, tier: str, asked: int, runs: int) -> None:
     stop_with_scaling(bench, tier)
     assert override(bench, asked) == runs
 
 
-def test_it_is_asked_about_where_scaling_is_and_carried_out_once_granted(bench: Bench) -> None:
+def test_it_starts_as_it_last_ran_and_the_scale_waits_for_its_own_approval(bench: Bench) -> None:
     stop_with_scaling(bench, "approval_required")
-    assert override(bench, 5) == 0
+    assert override(bench, 5) == 2
     [asked] = bench.approvals()
+    assert asked.request.kind == "scale_service"
     bench.desk.grant(asked.seq, by="ann", reason="")
     bench.settle_down()
     assert len(bench.substrate.instances("web")) == 5
@@ -60,12 +62,13 @@ def test_a_grant_does_not_start_a_count_that_has_been_forbidden_since(bench):
     bench.policy(policy("kind: scale_service, tier: forbidden"))
     bench.desk.grant(bench.approvals()[0].seq, by="ann", reason="")
     bench.settle_down()
-    assert (len(bench.substrate.instances("web")), bench.approvals()[0].status) == (0, "voided")
+    assert (len(bench.substrate.instances("web")), bench.approvals()[0].status) == (2, "voided")
 
 
 def test_the_implied_kind_is_checked_again_at_the_fence(bench):
     stop_with_scaling(bench, "forbidden")
-    override(bench, 9)
+    draft = OverrideDraft(service="web", replicas=9, state=None, reason="", by="eve")
+    bench.store.transact("override", lambda tx: tx.service_overrides.put(draft))
     bench.policy(policy())
     assert bench.look().prepared
     bench.policy(policy("kind: scale_service, tier: forbidden"))
@@ -75,20 +78,29 @@ def test_the_implied_kind_is_checked_again_at_the_fence(bench):
 
 def test_the_rate_limit_of_the_implied_kind_applies(bench):
     stop_with_scaling(bench, "auto, rate_limit: {max: 0, window_s: 60}")
-    assert override(bench, 9) == 0
+    assert override(bench, 9) == 2
 
 
 @pytest.mark.parametrize(
-    ("rule", "left"),
+    ("rule", "default", "left"),
     [
-        ("kind: stop_service, tier: forbidden", 2),
-        ("kind: stop_service, tier: approval_required", 2),
-        ("kind: noop, tier: auto", 0),
+        ("kind: stop_service, tier: forbidden", "auto", 2),
+        ("kind: stop_service, tier: approval_required", "auto", 2),
+        ("kind: noop, tier: auto", "forbidden", 2),
+        ("kind: noop, tier: auto", "approval_required", 0),
     ],
 )
-def test_scaling_to_zero_answers_to_an_explicit_stop_rule_but_not_to_the_default(bench, rule, left):
-    bench.policy(policy("kind: scale_service, tier: auto", rule, default="forbidden"))
+def test_scaling_to_zero_is_a_stop_that_only_a_default_approval_does_not_hold(bench, rule, default, left):
+    bench.policy(policy("kind: scale_service, tier: auto", rule, default=default))
     assert override(bench, 0) == left
+
+
+@pytest.mark.parametrize(("kind", "counts"), [("stop_service", (2, 2)), ("start_service", (0, 0))])
+def test_a_freeze_of_a_kind_holds_a_scale_that_implies_it(bench, kind, counts):
+    bench.store.transact(
+        "freeze", lambda tx: tx.freezes.add(scope="kind", value=kind, owner="k", reason="", until=None)
+    )
+    assert (override(bench, 0), override(bench, 2)) == counts
 
 
 def test_scaling_from_zero_answers_to_an_explicit_start_rule(bench):
@@ -103,3 +115,17 @@ def test_the_autoscaler_reaches_its_minimum_of_zero_although_a_stop_is_forbidden
     world.load(0)
     world.round()
     assert world.count() == 0
+
+
+@pytest.mark.parametrize(
+    ("rules", "default", "noted"),
+    [
+        ((), "approval_required", ["stop_service", "start_service"]),
+        (("kind: stop_service, tier: approval_required",), "approval_required", ["start_service"]),
+        ((), "forbidden", []),
+    ],
+)
+def test_policy_check_names_what_the_default_tier_does_not_hold(bench, rules, default, noted):
+    checked = policy("kind: scale_service, tier: auto", *rules, default=default)
+    notes = exemption_notes(checked, bench.files.current().fleet)
+    assert [note.partition("rule for ")[2].split()[0] for note in notes] == noted

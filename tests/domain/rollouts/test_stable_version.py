@@ -1,4 +1,4 @@
-"""The first version of an adopted workload has passed no watch."""
+"""A version that was fully ready before a deploy is a rollback target, whether or not it passed a watch."""
 
 import pytest
 
@@ -11,8 +11,8 @@ ADOPTED = Service(name="web").with_spec(DockerSpec(container="web"))
 
 @pytest.mark.parametrize(
     ("service", "running", "quarantined", "target"),
-    [(ADOPTED, "ab", "", "a"), (ADOPTED, "a", "", ""), (ADOPTED, "b", "a", ""), (Service(name="web"), "b", "", "")],
+    [(ADOPTED, "ab", "", "a"), (ADOPTED, "a", "", ""), (ADOPTED, "b", "a", ""), (Service(name="web"), "b", "", "a")],
 )
-def test_it_is_the_last_resort_if_it_was_healthy_before_the_deploy(service, running, quarantined, target):
-    known = {"verdicts": [], "complete": {}, "quarantined": set(quarantined), "found_healthy": "a"}
+def test_it_is_the_target_if_it_was_healthy_before_the_deploy(service, running, quarantined, target):
+    known = {"verdicts": [], "complete": {}, "quarantined": set(quarantined), "ready_at": {"a": 1}}
     assert verified_before(service, leaving={"b"}, running=set(running), **known).version == target

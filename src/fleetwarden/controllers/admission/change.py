@@ -1,0 +1,128 @@
+"""The change that a request makes: its revision and its effects, completed from the service's history."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import msgspec
+
+from fleetwarden.controllers.state.versions import HISTORY_MAX, SEPARATOR, known_versions
+from fleetwarden.domain.actions import ActionRequest, Kind, Revision
+from fleetwarden.domain.fleet import Presence, Service
+from fleetwarden.domain.policy.difference import Effect, effects
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts import revisions
+from fleetwarden.domain.rollouts.rollback import verified_before
+from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["Change", "change_of", "is_first_start", "removed_twin"]
+
+
+class Change(Record, gc=False):
+    """A request with its revision named.
+
+    `quarantine` is why that revision may not start, and `irreversible` why the change cannot be undone, or "".
+    """
+
+    request: ActionRequest
+    effects: tuple[Effect, ...] = ()
+    quarantine: str = ""
+    irreversible: str = ""
+
+
+def change_of(tx: Tx, request: ActionRequest, service: Service) -> Change:
+    """Name the revision of a request for an actuator, and compare the states before and after it."""
+    facts, kind = request.evidence.facts, request.kind
+    revision, returns = revisions.to_run(request, service), False
+    quarantine = service.quarantine_of(revision) if revision is not None and _adds_it(request, service) else ""
+    if quarantine and revision is not None and kind not in ROLLOUTS and not service.capabilities.adopts:
+        stable = verified_before(service, leaving={revision.version}, running=(), **known_versions(tx, service, facts))
+        if stable.version:
+            revision, returns, quarantine = revisions.earlier(service, facts, stable.version), True, ""
+        elif not (service.quarantined or (kind == Kind.SCALE and facts.get("total"))):  # no deploy can reach it
+            revision, quarantine = revisions.declared(service, service.version), ""
+    elif kind == Kind.ROLLBACK and revision is not None:
+        returns = _has_run(tx, request, revision)
+    listed = None if revision is None else service.versions.get(revision.version)
+    request = msgspec.structs.replace(request, revision=revision, irreversible=bool(listed and listed.irreversible))
+    last_count = tx.allocations.all([service.name]).get(service.name) if kind == Kind.START else None
+    before, after, declared = revisions.states(request, service, last_count)
+    return Change(
+        request=request,
+        effects=tuple(effects(request, before, after, declared=declared, returns=returns)),
+        quarantine=quarantine,
+        irreversible=_irreversible(tx, request, service, before.revision, after.revision),
+    )
+
+
+def _adds_it(request: ActionRequest, service: Service) -> bool:
+    """Whether the request chooses it for new replicas. A repair does not, nor growth from a platform's template."""
+    if request.kind == Kind.SCALE and service.capabilities.async_rollout and request.evidence.facts.get("total"):
+        return False
+    return request.kind != Kind.RESTART and revisions.starts_replicas(request)
+
+
+def _has_run(tx: Tx, request: ActionRequest, revision: Revision) -> bool:
+    """Whether this revision has run here. Of a definition that is not stored, only a watch can show that."""
+    facts = request.evidence.facts
+    if any(known.revision.matches(revision) for known in revisions.known_from(facts)):
+        return True
+    watched = [
+        watch for watch in tx.watches.of_versions(request.target, HISTORY_MAX) if watch.version == revision.version
+    ]
+    if watched and watched[0].definition and revision.definition:
+        return watched[0].definition == revision.definition
+    history = tx.versions.of_service(request.target, HISTORY_MAX)
+    ran = {version for row in history for version in (row.version, *row.before.split(SEPARATOR))}
+    return revision.version in {facts.get("version"), *ran}
+
+
+def _irreversible(
+    tx: Tx, request: ActionRequest, service: Service, before: Revision | None, after: Revision | None
+) -> str:
+    """Why the change enters or leaves an irreversible version, or "". The requester's word is not needed."""
+    rollout = request.kind in ROLLOUTS
+    if after is None or not (rollout or (before is not None and before.version != after.version)):
+        return ""
+    if request.irreversible:
+        return f"version {after.version} is marked irreversible"
+    running = {known.revision.version for known in revisions.known_from(request.evidence.facts) if known.replicas}
+    left = {"" if before is None else before.version, *(running if rollout else ())}
+    if request.kind == Kind.ROLLBACK:  # its migration may have run without leaving a replica
+        left.add(service.version)
+    for version in sorted(left - {"", after.version}):
+        if _marked(tx, service, version):
+            return f"version {version}, which it would leave, is marked irreversible"
+    return ""
+
+
+def _marked(tx: Tx, service: Service, version: str) -> bool:
+    """A version that is no longer listed keeps the mark that it had when it was started."""
+    if version in service.versions:
+        return service.versions[version].irreversible
+    started = next((row for row in tx.versions.of_service(service.name, HISTORY_MAX) if row.version == version), None)
+    if started is None:
+        return False
+    request = tx.outbox.get(started.action_seq).request
+    return request.irreversible or request.params.get("irreversible") is True
+
+
+def removed_twin(tx: Tx, request: ActionRequest, removed: Collection[str]) -> str:
+    """Why a first start looks like the rename of one of the `removed` services, or ""."""
+    assert request.revision is not None
+    for name, last in tx.outbox.last_called_of_each(sorted(removed)).items():
+        ran = [known.revision for known in revisions.known_from(last.request.evidence.facts) if known.replicas]
+        if not any(each and each.definition == request.revision.definition for each in [last.request.revision, *ran]):
+            continue
+        if last.request.kind != Kind.STOP and last.request.params.get("replicas") != 0:
+            return f"{name} has the same definition, and was removed from the registry without being stopped"
+        if tx.service_overrides.standing([name]):
+            return f"{name} has the same definition, and was removed from the registry while an override stopped it"
+    return ""
+
+
+def is_first_start(request: ActionRequest) -> bool:
+    """Whether the request starts a new service from a declared definition."""
+    new = request.evidence.facts.get("presence") == Presence.NEVER_STARTED
+    return new and not request.dry_run and request.revision is not None and bool(request.revision.definition)

@@ -1,0 +1,29 @@
+"""Starting a service again: as declared if policy allows all that this changes, or else as it last ran."""
+
+from __future__ import annotations
+
+import msgspec
+
+from fleetwarden.controllers.admission.context import PolicyContext
+from fleetwarden.domain.actions import ActionRequest, Kind
+from fleetwarden.domain.reconciliation.backoff import SPAN, streak_of
+from fleetwarden.domain.rollouts.revisions import AS_BEFORE, states
+
+__all__ = ["starts_for"]
+
+
+def starts_for(context: PolicyContext, start: ActionRequest) -> list[ActionRequest]:
+    """The requests to make for this start. Both are made once starting it as it last ran has failed."""
+    tx, name = context.tx, start.target
+    service = context.configuration.last_good_fleet.services.get(name)
+    held = [other.kind for other, ruling in context.evaluate(start).implied if not ruling.allows]
+    if service is None or not {Kind.SCALE, Kind.DEPLOY}.intersection(held):
+        return [start]
+    before, _, _ = states(start, service, tx.allocations.all([name]).get(name))
+    plain = msgspec.structs.replace(
+        start,
+        key=f"{start.key}-as-before",
+        params={"replicas": before.count, AS_BEFORE: True},
+        reason=f"{start.reason}; started as it last ran, because policy holds back {' and '.join(held)}",
+    )
+    return [plain] if streak_of(plain, tx.executions.failing([name], tx.now() - SPAN)) is None else [start, plain]

@@ -1,0 +1,130 @@
+"""The kinds of a request, derived from the difference between the states before and after it.
+
+Kinds overlap in what they change. A request must be allowed under the kind of each difference that it makes, or the
+choice of kind would be a way around a rule.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from enum import Enum, auto
+
+import msgspec
+
+from fleetwarden.domain.actions import ActionRequest, Kind, Revision, Source, Tier, Verdict, stands_for_intent
+from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.policy.approvers import combined
+from fleetwarden.domain.policy.document import Policy, deciding_rule
+from fleetwarden.domain.policy.engine import Ruling
+from fleetwarden.domain.policy.rules import Rule
+from fleetwarden.domain.policy.validation import may_ask
+from fleetwarden.domain.records import Record
+
+__all__ = ["IMPLIED_KIND", "IMPLIES", "Effect", "Exemption", "State", "effects", "restated", "strictest"]
+
+IMPLIED_KIND = "implied_kind"  # in `Ruling.numbers`, where the ruling of an implied kind was the stricter one
+IMPLIES = "implies"  # in `Ruling.numbers`: every implied kind, which are those that its approval covers
+
+
+class State(Record, gc=False):
+    """What policy compares. A stopped service keeps its count. A revision of None is unknown or unchanged."""
+
+    running: bool
+    count: int | None = None
+    revision: Revision | None = None
+
+
+class Exemption(Enum):
+    """The approvals that an effect does without. Nothing exempts it from a freeze or a denial."""
+
+    NONE = auto()
+    DEFAULT_TIER = auto()  # where no rule matches, and the default tier is `approval_required`
+    EVERY_APPROVAL = auto()  # and it uses no budget
+
+
+class Effect(Record):
+    """A request restated as another kind."""
+
+    request: ActionRequest
+    description: str
+    exemption: Exemption = Exemption.NONE
+
+    def waives(self, policy: Policy, overrides: Sequence[Rule]) -> frozenset[str]:
+        """The checks that its exemption waives."""
+        if self.exemption is Exemption.EVERY_APPROVAL:
+            return frozenset({"tier", "blast", "window"})
+        by_default = self.exemption is Exemption.DEFAULT_TIER and policy.defaults.tier is Tier.APPROVAL_REQUIRED
+        return frozenset({"tier"} if by_default and deciding_rule(policy, overrides, self.request) is None else ())
+
+
+def effects(
+    request: ActionRequest, before: State, after: State, *, declared: State, returns: bool = False
+) -> Iterator[Effect]:
+    """The request under each other kind that its difference has.
+
+    `returns` says that the new revision has run here and is chosen for that reason.
+    """
+    name, by_scaling = request.target, request.kind == Kind.SCALE
+
+    def effect(kind: Kind, params: Mapping[str, JsonValue], text: str, exemption: Exemption) -> Iterator[Effect]:
+        if kind != request.kind:
+            up = (after.count or 0) > (before.count or 0) if kind == Kind.SCALE else after.running
+            direction = "" if kind in (Kind.DEPLOY, Kind.ROLLBACK) else "up" if up else "down"
+            yield Effect(request=restated(request, kind, params, direction), description=text, exemption=exemption)
+
+    def by_default(exempt: bool) -> Exemption:
+        return Exemption.DEFAULT_TIER if exempt else Exemption.NONE
+
+    own_edit = request.is_manual and request.kind in (Kind.START, Kind.RESTART)
+    if before.running != after.running and not stands_for_intent(request):
+        if after.running:
+            yield from effect(Kind.START, {"replicas": after.count or 1}, f"it starts {name}", by_default(by_scaling))
+        else:
+            yield from effect(Kind.STOP, {}, f"it stops {name}", by_default(by_scaling))
+    if after.running and after.count != before.count:
+        text = f"it changes the count of {name} from {before.count} to {after.count}"
+        exemption = by_default(own_edit and after.count == declared.count)
+        yield from effect(Kind.SCALE, {"replicas": after.count}, text, exemption)
+    if after.revision is None or before.revision is None or after.revision.matches(before.revision):
+        return
+    version = {"version": after.revision.version or "unversioned"}
+    if returns:  # stable replicas beside those of a failed revision replace none of them
+        exemption = Exemption.EVERY_APPROVAL if by_scaling and before.running else Exemption.NONE
+        yield from effect(Kind.ROLLBACK, version, f"it starts the stable version {version['version']}", exemption)
+    elif request.kind == Kind.ROLLBACK:
+        text = f"version {after.revision.version} of {name} is not known to have run here as it is now declared"
+        yield from effect(Kind.DEPLOY, version, text, Exemption.NONE)
+    elif before.revision.version in ("", after.revision.version):
+        yield from effect(Kind.DEPLOY, version, f"it applies an edited definition of {name}", by_default(own_edit))
+    else:
+        text = f"it replaces version {before.revision.version} of {name} by {version['version']}"
+        yield from effect(Kind.DEPLOY, version, text, Exemption.NONE)
+
+
+def restated(request: ActionRequest, kind: Kind, params: Mapping[str, JsonValue], direction: str = "") -> ActionRequest:
+    """A controller that never requests this kind, such as a playbook a deploy, is judged as the one that does."""
+    other = Source.DEPLOY_WATCH if kind == Kind.ROLLBACK else Source.RECONCILER
+    source = request.source if may_ask(request.source, kind) else other
+    return msgspec.structs.replace(request, kind=kind, params=params, direction=direction, source=source)
+
+
+def strictest(own: Ruling, implied: Ruling, effect: Effect) -> Ruling:
+    """Combine two rulings.  One approval covers the checks of both."""
+    if own.verdict is Verdict.DENY or implied.verdict is Verdict.ALLOW:
+        return own
+    if implied.verdict is Verdict.ALLOW_NOTIFY:
+        return (
+            msgspec.structs.replace(own, verdict=implied.verdict, notify=True) if own.verdict is Verdict.ALLOW else own
+        )
+    if own.verdict is implied.verdict:
+        checks = tuple(sorted({*own.queued_by, *implied.queued_by}))
+        if own.approvers == implied.approvers:
+            return msgspec.structs.replace(own, queued_by=checks, reason=f"{effect.description}; {own.reason}")
+        implied = msgspec.structs.replace(
+            implied, queued_by=checks, approvers=combined(implied.approvers, [own.approvers])
+        )
+    return msgspec.structs.replace(
+        implied,
+        reason=f"{effect.description}, so the rules of {effect.request.kind} apply: {implied.reason}",
+        numbers={**implied.numbers, IMPLIED_KIND: str(effect.request.kind)},
+    )

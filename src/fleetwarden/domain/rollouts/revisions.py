@@ -1,0 +1,192 @@
+"""Which revision a request runs, and the states before and after it.
+
+Everything here is computed from the request's evidence, so policy judges exactly what the actuator is told to run.
+A repair keeps its replica's revision. New replicas get the stable one: the candidate only once every replica runs it,
+and never one that has failed. Edits are applied by a deploy, a start and an operator's restart.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+
+from fleetwarden.domain.actions import ActionRequest, Kind, Revision
+from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Presence, Service
+from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.policy.difference import State
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.versions import definition, runnable
+
+__all__ = [
+    "AS_BEFORE",
+    "DEFINITION",
+    "FACT",
+    "Known",
+    "applies_edits",
+    "current",
+    "declared",
+    "earlier",
+    "known_from",
+    "known_in",
+    "starts_replicas",
+    "states",
+    "to_run",
+]
+
+DEFINITION = "definition"  # parameter of a controller's restart that applies an edited definition: its digest
+AS_BEFORE = "as_before"  # parameter of a controller's start that leaves edits and a new count to other requests
+FACT = "revisions"  # in the evidence, where its replicas alone do not show them
+
+
+class Known(Record, gc=False):
+    """A revision that runs or ran. `stored` says that the substrate can start it whatever is declared now."""
+
+    revision: Revision
+    replicas: int = 0
+    ready: int = 0
+    stored: bool = False
+
+    def fact(self) -> dict[str, JsonValue]:
+        counts = {"replicas": self.replicas, "ready": self.ready, "stored": self.stored}
+        return {"version": self.revision.version, "definition": self.revision.definition, **counts}
+
+
+def known_in(observed: ObservedService) -> list[Known]:
+    """The revisions of the observed replicas, in their order, then the other stored ones, the latest first."""
+    replicas = ((each.version, each.definition, each.status) for each in observed.instances)
+    return _counted(replicas, observed.revisions)
+
+
+def known_from(facts: Mapping[str, JsonValue]) -> list[Known]:
+    """Like `known_in`, from a request's evidence."""
+    if FACT in facts:
+        return [
+            Known(revision=_revision(each), replicas=each["replicas"], ready=each["ready"], stored=each["stored"])
+            for each in facts[FACT]
+        ]
+    replicas = facts.get("instances", ())
+    return _counted(
+        ((each.get("version", ""), each.get("definition", ""), each.get("status")) for each in replicas), ()
+    )
+
+
+def _revision(fact: Mapping[str, JsonValue]) -> Revision:
+    return Revision(version=fact.get("version") or "", definition=fact.get("definition", ""))
+
+
+def _counted(replicas: Iterable[tuple[str, str, str]], stored: Sequence[Revision]) -> list[Known]:
+    total, ready = Counter[Revision](), Counter[Revision]()
+    for version, digest, status in replicas:
+        if version or digest:
+            revision = Revision(version=version, definition=digest)
+            total[revision] += 1
+            ready[revision] += status == InstanceStatus.UP
+    return [
+        Known(revision=each, replicas=total[each], ready=ready[each], stored=each in stored)
+        for each in dict.fromkeys([*total, *stored])
+    ]
+
+
+def declared(service: Service, version: str) -> Revision:
+    """That version as the registry defines it now."""
+    return Revision(version=version, definition=definition(service, version))
+
+
+def current(service: Service, facts: Mapping[str, JsonValue]) -> Revision | None:
+    """The service's own revision: the most stable that runs, or else the last that ran. None if there never was one."""
+    known, version = known_from(facts), str(facts.get("version") or "")
+    running = [each for each in known if each.replicas]
+    if service.capabilities.async_rollout and version:
+        return Revision(version=version)  # the platform makes replicas from its template
+    if not running:
+        last = (each.revision for each in known if each.revision.version == version)
+        return next(last, Revision(version=version) if version else None)
+    candidate = declared(service, service.version)
+    return min(
+        running,
+        key=lambda each: (bool(service.quarantine_of(each.revision)), not each.ready, each.revision.matches(candidate)),
+    ).revision
+
+
+def earlier(service: Service, facts: Mapping[str, JsonValue], version: str) -> Revision:
+    """That version as it last ran without failing if the substrate has it stored, or else as declared."""
+    stored = [each.revision for each in known_from(facts) if each.stored and each.revision.version == version]
+    return min(stored, key=lambda each: bool(service.quarantine_of(each)), default=declared(service, version))
+
+
+def applies_edits(request: ActionRequest) -> bool:
+    """Whether a start or restart takes its definition from the registry, and not from what ran."""
+    if request.kind == Kind.START:
+        return AS_BEFORE not in request.params
+    return request.kind == Kind.RESTART and (request.is_manual or DEFINITION in request.params)
+
+
+def to_run(request: ActionRequest, service: Service) -> Revision | None:
+    """The revision of the replicas that the request starts, or that a stopped service comes back in.
+
+    None if each replica keeps its own, or if nothing identifies one.
+    """
+    facts, kind = request.evidence.facts, request.kind
+    if kind == Kind.DEPLOY:
+        return declared(service, str(request.params.get("version") or request.params.get("image") or ""))
+    if kind == Kind.ROLLBACK:
+        return earlier(service, facts, str(request.params.get("version", "")))
+    ran = _restarted(request) if kind == Kind.RESTART else []
+    if len({each.version for each in ran} if applies_edits(request) else ran) > 1:
+        return None
+    last = ran[0] if ran else current(service, facts)
+    if last is None:
+        first = declared(service, service.version)
+        return first if first.version or first.definition else None
+    if kind == Kind.STOP or request.params.get("replicas") == 0:
+        return last
+    stored = any(each.stored and each.revision == last for each in known_from(facts))
+    if stored and not (applies_edits(request) and runnable(service, last.version or service.version)):
+        return last
+    if not last.definition and not service.versions and not definition(service, last.version):
+        return last  # the substrate keeps its definition
+    keeps_version = last.version and service.version and runnable(service, last.version)
+    return declared(service, last.version if keeps_version else service.version)
+
+
+def _restarted(request: ActionRequest) -> list[Revision]:
+    """The revisions of the replicas that a restart replaces."""
+    facts, replica = request.evidence.facts, str(request.params.get("replica"))
+    named = known_from({"instances": [each for each in facts.get("instances", ()) if each.get("id") == replica]})
+    return [each.revision for each in named or known_from(facts) if each.replicas]
+
+
+def states(request: ActionRequest, service: Service, last_count: int | None) -> tuple[State, State, State]:
+    """The service before and after a request that names its revision, and as declared.
+
+    `last_count` is the last count that an action set. Before its first start, a service counts as declared.
+    """
+    facts, kind = request.evidence.facts, request.kind
+    total, count = facts.get("total"), request.params.get("replicas")
+    files = service.replicas if service.declared_replicas is None else service.declared_replicas
+    running = facts.get("presence", Presence.STARTED) == Presence.STARTED and total != 0
+    if total is None:  # no observation
+        running = kind != Kind.START
+    count_before = total if running else facts.get("stopped_from") or total or last_count or files
+    replaced = _restarted(request) if kind == Kind.RESTART else []
+    revision = next((each for each in replaced if each != request.revision), None) or (
+        request.revision if replaced else current(service, facts)
+    )
+    if revision is None and kind == Kind.ROLLBACK:
+        revision = declared(service, service.version)
+    before = State(running=running, count=count_before, revision=revision)
+    sets_count = kind in (Kind.START, Kind.SCALE) and type(count) is int
+    after = State(
+        running=count != 0 if kind == Kind.SCALE else kind == Kind.START or (running and kind != Kind.STOP),
+        count=count if sets_count else count_before,
+        revision=request.revision if starts_replicas(request) else None,
+    )
+    return before, after, State(running=True, count=files)
+
+
+def starts_replicas(request: ActionRequest) -> bool:
+    """Whether any replica may be started, as opposed to only stopped."""
+    if request.kind == Kind.SCALE:
+        count, total = request.params.get("replicas"), request.evidence.facts.get("total") or 0
+        return type(count) is int and count > total
+    return request.kind != Kind.STOP

@@ -1,0 +1,290 @@
+"""Which revision real processes run after edits, stops, failed releases and renames, judged by what they log."""
+
+import os
+import signal
+import time
+from pathlib import Path
+
+import pytest
+
+from fleetwarden.app.auth.identity import Caller, local_admin
+from fleetwarden.app.bootstrap import Plane
+from fleetwarden.app.settings import load_settings
+from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.ports.stores import Page
+
+PASSES = ("configuration", "fleet_reconciler", "worker", "action_executor", "deploy_watch")
+ROOMY = "rate_limit: {max: 99, window_s: 3600}, blast_radius: {max_targets: 99, window_s: 3600}"
+ANN = Caller(person="ann", token="", roles=("approver",))
+NO_DEPLOYS = "kind: deploy_service, tier: forbidden, final: true"
+
+
+class Host:
+    """A plane over real processes, stepped by hand. A replica exits at once if a file names its version or word."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.policy()
+        self.declare()
+        environment = {"FLEET_RECONCILER": "1", "FLEET_ACTUATOR": "process", "FLEET_DATA_DIR": str(folder)}
+        self.plane = Plane(load_settings(folder, environment))
+        self.plane.restraint._interval_s = 0.05
+        self.settles_at("1 old")
+
+    def policy(self, *rules, default="auto"):
+        listed = ", ".join(f"{{target: '*', {rule}}}" for rule in rules)
+        (self.folder / "policy.yml").write_text(
+            f"version: 1\ndefaults: {{tier: {default}, {ROOMY}}}\nrules: [{listed}]"
+        )
+
+    def declare(self, version="1", word="old", *, name="web", fields="", process=""):
+        script = f"echo $$ {{version}} {word} >> ran; test -e bad-{{version}} -o -e bad-{word} || exec sleep 120"
+        (self.folder / "fleet.yml").write_text(
+            f"version: 1\nservices:\n- {{name: {name}, version: '{version}', watch: {{window_s: 600, grace_s: 0}},"
+            f" process: {{command: [sh, -c, '{script}'], stop_grace_s: 1, {process}}}, {fields}}}"
+        )
+
+    def starts(self):
+        log = self.folder / "ran"
+        return [line.split(" ", 1) for line in log.read_text().splitlines()] if log.exists() else []
+
+    def pids(self):
+        return [int(pid) for pid, _ in self.starts() if _alive(pid)]
+
+    def running(self):
+        return [what for pid, what in self.starts() if _alive(pid)]
+
+    def step(self, times=1):
+        for name in PASSES * times:
+            self.plane.tick(name)
+            while self.plane.executor.executing():  # each call has a deadline
+                time.sleep(0.01)
+
+    def until(self, condition):
+        deadline = time.monotonic() + 60
+        while self.step() or not condition():
+            assert time.monotonic() < deadline, (self.starts(), self.plane.fleet.service(ANN, "web")["reason"])
+            time.sleep(0.02)
+
+    def settles_at(self, *running):
+        self.until(lambda: sorted(self.running()) == sorted(running))
+        self.step(4)
+        assert sorted(self.running()) == sorted(running)
+
+    def propose(self, kind, **params):
+        answer = self.plane.proposing.propose(
+            local_admin(), kind=f"{kind}_service", target="web", params=params, reason="x"
+        )
+        self.step(2)
+        return answer["decision"]
+
+    def pending(self):
+        return self.plane.store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
+
+    def grant(self, kind):
+        self.until(lambda: any(approval.request.kind == f"{kind}_service" for approval in self.pending()))
+        [approval] = [approval for approval in self.pending() if approval.request.kind == f"{kind}_service"]
+        self.plane.approving.answer(ANN, approval.id, decision="approved", reason=None)
+        return approval
+
+    def kill(self):
+        os.kill(pid := self.pids()[0], signal.SIGKILL)
+        self.until(lambda: not _alive(pid))
+
+    def status(self):
+        return self.plane.fleet.service(ANN, "web")
+
+    def close(self):
+        self.plane.stop()
+        for pid in self.pids():
+            os.kill(pid, signal.SIGKILL)
+
+
+def _alive(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+    except OSError:
+        return False
+
+
+@pytest.fixture
+def host(tmp_path):
+    made = Host(tmp_path)
+    yield made
+    made.close()
+
+
+def test_a_release_that_awaits_approval_leaves_the_old_version_its_own_health_check(host):
+    host.policy("kind: deploy_service, tier: approval_required")
+    check = "health: {{command: [test, -e, {}], start_grace_s: 0.5, failures: 1}}"
+    (host.folder / "ready-1").touch()
+    host.declare(process=check.format("ready-1"))  # applies at once
+    host.step(2)
+    host.declare("2", process=check.format("ready-2"))
+    host.until(host.pending)
+    host.step(4)
+    assert (host.status()["status"], len(host.starts())) == ("up", 1)
+    (host.folder / "ready-1").unlink()
+    host.until(lambda: len(host.starts()) > 1)
+    assert host.starts()[1][1] == "1 old"
+
+
+@pytest.mark.parametrize("listed", ["'1': {}, '2': {irreversible: true}", "'1': {}"], ids=["listed", "git revert"])
+def test_leaving_an_irreversible_version_requires_approval(host, listed):
+    host.declare("2", process="versions: {'1': {}, '2': {irreversible: true}}")
+    host.grant("deploy")
+    host.settles_at("2 old")
+    host.declare("1", process=f"versions: {{{listed}}}")
+    host.kill()
+    host.settles_at("2 old")
+    assert "which it would leave" in host.grant("deploy").reason
+    host.settles_at("1 old")
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize("off", ["desired: stopped", "replicas: 0"])
+def test_a_service_comes_back_as_it_last_ran_where_deploys_are_forbidden(host, off):
+    host.policy(NO_DEPLOYS)
+    host.declare(fields=off)
+    host.settles_at()
+    host.declare(word="new")
+    host.settles_at("1 old")
+
+
+def test_an_edit_that_a_start_left_out_is_proposed_by_itself(host):
+    host.policy("kind: deploy_service, tier: approval_required")
+    host.declare(fields="desired: stopped")
+    host.settles_at()
+    host.declare(word="new")
+    host.settles_at("1 old")
+    assert "edited definition" in host.grant("restart").reason
+    host.settles_at("1 new")
+
+
+def test_a_start_applies_an_edit_and_a_count_that_policy_allows(host):
+    host.declare(fields="desired: stopped")
+    host.settles_at()
+    host.declare(word="new", fields="replicas: 2")
+    host.settles_at("1 new", "1 new")
+    assert len(host.starts()) == 3
+
+
+def test_a_start_keeps_the_count_where_scaling_is_forbidden(host):
+    host.policy("kind: scale_service, tier: forbidden, final: true")
+    host.declare(fields="desired: stopped, replicas: 4")
+    host.settles_at()
+    host.declare(fields="replicas: 4")
+    host.settles_at("1 old")
+
+
+@pytest.mark.parametrize(
+    ("rules", "default", "frozen", "decision"),
+    [
+        ((NO_DEPLOYS,), "auto", False, "deny"),
+        (("kind: deploy_service, tier: approval_required",), "auto", False, "queue_approval"),
+        ((), "forbidden", False, "deny"),
+        ((), "auto", True, "deny"),
+        ((), "approval_required", False, "allow"),
+    ],
+)
+@pytest.mark.parametrize("kind", ["restart", "start"])
+def test_an_operators_request_that_applies_an_edit_is_a_deploy(host, kind, rules, default, frozen, decision):
+    if kind == "start":
+        host.propose("stop")
+    host.policy(f"kind: {kind}_service, tier: auto", *rules, default=default)
+    if frozen:
+        host.plane.administration.freeze(local_admin(), reason="x", for_s=None, scope="kind", value="deploy_service")
+    host.declare(word="new")
+    host.step()
+    assert host.propose(kind) == decision
+    host.settles_at(*(["1 new"] if decision == "allow" else ["1 old"] * (kind == "restart")))
+
+
+def test_a_rollback_restores_the_revision_that_ran_and_not_the_edited_one(host):
+    host.declare("2")
+    host.settles_at("2 old")
+    host.policy(NO_DEPLOYS)
+    host.declare("2", "new")
+    host.step()
+    assert host.propose("rollback") == "allow"
+    host.settles_at("1 old")
+
+
+def test_an_approved_restart_does_not_cover_a_deploy_that_it_has_come_to_imply(host):
+    host.declare("2")
+    host.settles_at("2 old")
+    host.declare("2", "new")
+    host.step()
+    host.propose("restart")
+    host.policy("kind: restart_service, tier: approval_required", "kind: deploy_service, tier: approval_required")
+    host.step()
+    host.propose("restart")
+    host.propose("rollback", version="1")
+    host.settles_at("1 old")
+    first = host.grant("restart")
+    host.until(lambda: [approval.seq > first.seq for approval in host.pending()] == [True])
+    assert host.running() == ["1 old"]
+
+
+def fail_a_release(host, *rules):
+    """Two replicas of 1, then a release of 2 that does not come up; its rollback waits for approval."""
+    health = "health: {command: [sh, -c, 'test ! -e bad-{version}'], start_grace_s: 5}"
+    host.declare(fields="replicas: 2", process=health)
+    host.settles_at("1 old", "1 old")
+    host.until(lambda: host.status()["ready"] == 2)
+    host.policy("kind: rollback_service, tier: approval_required", *rules)
+    (host.folder / "bad-2").touch()
+    host.declare("2", fields="replicas: 2", process=health)
+    host.until(host.pending)
+    return health
+
+
+def test_new_replicas_get_the_stable_revision_while_a_rollback_waits(host):
+    health = fail_a_release(host)
+    failed = len(host.starts())
+    host.declare("2", fields="replicas: 4", process=health)
+    host.settles_at("1 old", "1 old", "1 old")
+    assert [what for _, what in host.starts()[failed:]] == ["1 old", "1 old"]
+    assert host.status()["block"]["command"] == "fleetwarden approvals grant A-1"
+    host.grant("rollback")
+    host.settles_at(*["1 old"] * 4)
+
+
+def test_an_edited_revision_of_a_quarantined_version_is_deployed(host):
+    (host.folder / "bad-broken").touch()
+    host.declare("2", "broken", process="health: {command: [sh, -c, 'sleep 0.2; test ! -e bad-broken']}")
+    host.until(lambda: host.status()["reason_code"] == "version_quarantined")
+    host.settles_at("1 old")
+    host.declare("2", "fixed")
+    host.settles_at("2 fixed")
+    host.declare("2", "broken")
+    host.step()
+    assert host.propose("deploy", version="2") == "deny"
+
+
+def test_a_failed_revision_does_not_use_up_the_restarts_of_the_good_one(host):
+    host.policy("kind: restart_service, tier: auto, rate_limit: {max: 3, window_s: 3600}")
+    (host.folder / "bad-broken").touch()
+    host.declare(word="broken")
+    host.step()
+    host.propose("restart")
+    host.until(lambda: (host.status()["block"] or {}).get("cause") == "rate")
+    host.declare()
+    host.settles_at("1 old")
+    host.kill()
+    host.settles_at("1 old")
+    assert [what for _, what in host.starts()].count("1 broken") == 3
+
+
+@pytest.mark.parametrize("stop", [None, "declared", "override"])
+def test_a_rename_requires_approval_unless_the_old_service_was_declared_stopped(host, stop):
+    if stop == "override":
+        host.propose("stop")
+    elif stop:
+        host.declare(fields="desired: stopped")
+    host.settles_at(*["1 old"] * (stop is None))
+    host.declare(name="site")
+    host.until(lambda: host.pending() or len(host.starts()) == 2)
+    assert len(host.starts()) == (2 if stop == "declared" else 1)
+    notices = host.plane.store.read(lambda tx: tx.journal.list(Page(kind="notice", target="site", limit=9)))
+    assert any("web has the same definition" in notice.summary for notice in notices) == (stop != "declared")
