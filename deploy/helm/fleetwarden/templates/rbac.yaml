@@ -29,6 +29,8 @@ rules:
   - {apiGroups: [metrics.k8s.io], resources: [pods], verbs: [list]}
   {{- if eq $rbac.mode "act" }}
   - {apiGroups: [apps], resources: [deployments, statefulsets], verbs: [patch]}
+  # A rollback restores an earlier pod template.
+  - {apiGroups: [apps], resources: [replicasets, controllerrevisions], verbs: [list]}
   # Evidence, captured before a restart or rollout.
   - {apiGroups: [""], resources: [pods/log], verbs: [get]}
   # A failed pod blocks the rollback of a StatefulSet until it is deleted.

@@ -1,8 +1,9 @@
 """Swarm-specific behaviour on a real one-node Swarm."""
 
 import pytest
+from msgspec.structs import replace
 
-from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.reconciliation.planner import converge
 from tests.acceptance.cli.world import eventually
 from tests.docker_rig import IMAGE, NEXT_IMAGE
@@ -50,6 +51,19 @@ def test_a_rollback_after_a_scale_restores_the_recorded_image_and_keeps_the_coun
     assert bench.act(Kind.ROLLBACK, service, version="localhost/app:stable").ok
     await_version(bench, service, "localhost/app:stable", 2)
     assert [rig.version(task) for task in rig.tasks("web")] == ["1", "1"]
+
+
+def test_a_rollback_restores_the_whole_task_template_of_its_revision(bench, rig):
+    service = swarm(bench, "--update-monitor=1ms", "--env=MODE=good", replicas=1)
+    stable = Revision(version=IMAGE, definition=bench.see(service).template)
+    assert bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE).ok
+    await_version(bench, service, NEXT_IMAGE, 1)
+    rig.docker("service", "update", "--detach", "--env-add=MODE=bad", "web")
+    call = bench.call(Kind.ROLLBACK, service, version=IMAGE)
+    outcome = bench.actuator.actuate(replace(call, request=replace(call.request, revision=stable)))
+    assert "with the rest of its task template" in outcome.detail
+    await_version(bench, service, IMAGE, 1)
+    assert bench.see(service).template == stable.definition
 
 
 def test_a_paused_update_is_not_resumed_and_swarm_heals_first(bench, rig):

@@ -14,7 +14,7 @@ from fleetwarden.adapters.substrates.kubernetes import kubeconfig
 from fleetwarden.adapters.substrates.kubernetes.discovery import autoscaler_manifest
 from fleetwarden.adapters.substrates.kubernetes.objects import SCALERS
 from fleetwarden.adapters.substrates.kubernetes.readers import Clusters
-from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import InstanceStatus, Presence
 from tests.kubernetes_rig.cluster import MISSING, V1, V2, until, workload_spec
@@ -81,6 +81,34 @@ def test_a_conflict_without_a_spec_change_is_planned_again_a_bounded_number_of_t
     assert kube.image() == V1
     assert bench.act(Kind.ROLLBACK, bench.declare(), version=V2).ok
     assert ([status for status, _ in proxy.writes], kube.image()) == ([409] * 11 + [200], V2)
+
+
+def rollback_to(bench, service, template):
+    call = bench.call(Kind.ROLLBACK, service, version=V1)
+    revision = Revision(version=V1, definition=template)
+    return bench.actuator.actuate(replace(call, request=replace(call.request, revision=revision)))
+
+
+@pytest.mark.parametrize("kind", ["Deployment", STATEFUL])
+def test_a_rollback_restores_the_whole_pod_template_of_its_revision(bench, kube, kind):
+    kube.create(replicas=1, kind=kind)
+    service = bench.declare(kind=kind)
+    stable = bench.see(service).template
+    kube.kubectl("set", "image", f"{kind}/web", f"*={V2}")
+    assert "restored" not in rollback_to(bench, service, stable).detail  # the image was enough
+    broken = {"name": kube.get(kind=kind)["spec"]["template"]["spec"]["containers"][0]["name"], "image": V2}
+    broken["envFrom"] = [{"configMapRef": {"name": "missing"}}]
+    kube.patch({"spec": {"template": {"spec": {"containers": [broken]}}}}, kind=kind)
+    assert "restored the rest of its pod template" in rollback_to(bench, service, stable).detail
+    kube.settle(kind=kind)
+    assert (bench.see(service).template, bench.see(service).ready) == (stable, 1)
+
+
+def test_a_rollback_to_a_template_that_is_gone_sets_the_image_and_says_so(bench, kube):
+    kube.create(replicas=0)
+    kube.kubectl("set", "image", "deployment/web", f"*={V2}")
+    outcome = rollback_to(bench, bench.declare(), "0" * 32)
+    assert (outcome.ok, "were not restored" in outcome.detail, kube.image()) == (True, True, V1)
 
 
 def test_an_annotation_raises_the_generation_so_the_write_is_refused_and_can_be_requested_again(bench, kube):

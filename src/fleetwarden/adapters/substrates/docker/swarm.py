@@ -14,7 +14,7 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedS
 from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.domain.redaction import redact
 
-__all__ = ["FAILED", "SwarmService", "container_of", "image_of", "read_services"]
+__all__ = ["FAILED", "SwarmService", "container_of", "image_of", "read_services", "template_digest"]
 
 FAILED = ("failed", "rejected")
 _ENDED = (*FAILED, "complete", "shutdown", "orphaned")
@@ -26,6 +26,11 @@ def container_of(task: Json) -> str:
 
 def image_of(template: Json) -> str:
     return str(template.get("ContainerSpec", {}).get("Image", ""))
+
+
+def template_digest(template: Json) -> str:
+    """Identifies a task template through restarts, and in a task's copy of it, which omits the runtime."""
+    return digest({name: value for name, value in template.items() if name not in ("ForceUpdate", "Runtime")})[:23]
 
 
 class SwarmService:
@@ -112,6 +117,7 @@ class SwarmService:
             reverted="Swarm rolled the update back" if reverted else "",
             uid=self.body["ID"],
             precondition=self.precondition,
+            template=template_digest(self.spec["TaskTemplate"]),
         )
 
     def _slots(self, tasks: Sequence[Json]) -> dict[str, list[Json]]:

@@ -9,7 +9,7 @@ from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.engine import Json
 from fleetwarden.adapters.substrates.docker.images import swarm_image
 from fleetwarden.adapters.substrates.docker.operation import Operation
-from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of, image_of
+from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of, image_of, template_digest
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -39,13 +39,28 @@ def act_on_swarm(operation: Operation, service: SwarmService) -> None:
 
 
 def _set_image(operation: Operation, service: SwarmService, spec: Json) -> str:
-    image = spec["TaskTemplate"]["ContainerSpec"]["Image"] = swarm_image(operation)
+    spec["TaskTemplate"]["ContainerSpec"]["Image"] = swarm_image(operation)
+    rest = _restore_template(operation, service, spec)
+    image = image_of(spec["TaskTemplate"])
     in_use = {service.image, *(image_of(task["Spec"]) for task in service.running)}
     versions = {used: service.version(used) for used in sorted(in_use)} | {image: operation.version}
     spec["Labels"][labels.VERSIONS] = json.dumps(versions)
     if "com.docker.stack.image" in spec["Labels"]:  # `stack deploy` compares it with its file to detect a change
         spec["Labels"]["com.docker.stack.image"] = operation.version
-    return f"image {operation.version}"
+    return f"image {operation.version}{rest}"
+
+
+def _restore_template(operation: Operation, service: SwarmService, spec: Json) -> str:
+    """Complete a rollback with the rest of the named task template, which Swarm keeps in its task history."""
+    revision, current = operation.call.request.revision, spec["TaskTemplate"]
+    if revision is None or revision.definition in ("", template_digest(current)):
+        return ""
+    previous = (service.body.get("PreviousSpec") or {}).get("TaskTemplate", {})
+    for template in (previous, *(task["Spec"] for slot in service.slots.values() for task in slot)):
+        if template_digest(template) == revision.definition:
+            spec["TaskTemplate"] = {**template, "ForceUpdate": current.get("ForceUpdate", 0)}
+            return " with the rest of its task template"
+    return " (other fields differ from that revision, which Swarm no longer keeps)"
 
 
 def _set_count(operation: Operation, service: SwarmService, spec: Json) -> str:

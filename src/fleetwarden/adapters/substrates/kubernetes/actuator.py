@@ -16,6 +16,7 @@ import msgspec
 
 from fleetwarden.adapters.substrates.kubernetes import drain
 from fleetwarden.adapters.substrates.kubernetes.api import WRITE_TIMEOUT_S
+from fleetwarden.adapters.substrates.kubernetes.history import template_patch
 from fleetwarden.adapters.substrates.kubernetes.objects import ACTION, PODS, USED_VERSION, WORKLOADS, ZEROED, Workload
 from fleetwarden.adapters.substrates.kubernetes.readers import Clusters, Reader
 from fleetwarden.adapters.substrates.kubernetes.self_target import SelfTarget
@@ -106,6 +107,17 @@ class KubernetesActuator:
         _check_workload(request, call.service, workload, reader)
         drained = self._drain(request, call.service, workload, reader)
         patch, detail = _patch(call, workload)
+        if request.kind == Kind.ROLLBACK and request.revision is not None and request.revision.definition:
+            image_only = patch["spec"]["template"]
+            try:
+                template = template_patch(reader.api, spec, workload, request.revision.definition, image_only)
+            except OutcomeUnknown as error:  # of a dry run
+                raise NotCalled(str(error)) from error
+            except Refused as error:
+                detail += f"; other fields of the pod template differ from that revision and were not restored: {error}"
+            else:
+                patch["spec"]["template"] = template
+                detail += "" if template is image_only else ", and restored the rest of its pod template"
         self._check_deadline(call)
         written = reader.api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch)
         self._clusters.written[spec] = time.monotonic(), written

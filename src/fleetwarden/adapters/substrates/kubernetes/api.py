@@ -114,11 +114,17 @@ class Api:
         finally:
             response.close()
 
-    def patch(self, resource: Resource[T], namespace: str, name: str, patch: Mapping[str, Any]) -> T:
+    def patch(
+        self, resource: Resource[T], namespace: str, name: str, patch: Mapping[str, Any], *, dry_run: bool = False
+    ) -> T:
         response = self.request(
             "PATCH",
             resource.path(namespace, name),
-            params={"fieldManager": FIELD_MANAGER, "timeout": f"{WRITE_TIMEOUT_S:g}s"},
+            params={
+                "fieldManager": FIELD_MANAGER,
+                "timeout": f"{WRITE_TIMEOUT_S:g}s",
+                **({"dryRun": "All"} if dry_run else {}),
+            },
             headers={"Content-Type": "application/strategic-merge-patch+json"},
             json=patch,
             timeout=WRITE_TIMEOUT_S,

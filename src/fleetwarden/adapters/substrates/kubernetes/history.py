@@ -1,0 +1,71 @@
+"""Earlier pod templates of a workload, which Kubernetes keeps in its ReplicaSets or ControllerRevisions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from fleetwarden.adapters.substrates.kubernetes.api import Api
+from fleetwarden.adapters.substrates.kubernetes.objects import (
+    WORKLOADS,
+    Fields,
+    Object,
+    Resource,
+    Workload,
+)
+from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec
+from fleetwarden.domain.errors import Refused
+
+__all__ = ["template_patch"]
+
+
+class _Spec(Fields):
+    template: dict[str, Any]
+
+
+class _ReplicaSet(Object):
+    spec: _Spec
+
+
+class _Data(Fields):
+    spec: _Spec
+
+
+class _ControllerRevision(Object):
+    data: _Data
+
+
+_REPLICA_SETS = Resource("ReplicaSet", "/apis/apps/v1", "replicasets", _ReplicaSet)
+_CONTROLLER_REVISIONS = Resource("ControllerRevision", "/apis/apps/v1", "controllerrevisions", _ControllerRevision)
+
+
+def template_patch(
+    api: Api, spec: KubernetesSpec, workload: Workload, digest: str, image_patch: Mapping[str, Any]
+) -> Mapping[str, Any]:
+    """The patch of the pod template that gives it this digest: `image_patch` if that is enough.
+
+    The server renders each candidate in a dry run, because it stores the same template in several forms. Raises
+    Refused if the template is no longer kept or may not be read.
+    """
+
+    def restores(template: Mapping[str, Any]) -> bool:
+        patch = {"spec": {"template": template}}
+        rendered = api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch, dry_run=True)
+        return rendered.spec.template.digest == digest
+
+    if restores(image_patch):
+        return image_patch
+    [wanted] = image_patch["spec"]["containers"]
+    for template in _templates(api, spec, workload):
+        if any(wanted.items() <= container.items() for container in template["spec"]["containers"]):
+            template["metadata"].get("labels", {}).pop("pod-template-hash", None)
+            if restores(whole := {**template, "$patch": "replace"}):
+                return whole
+    raise Refused("Kubernetes no longer keeps that revision")
+
+
+def _templates(api: Api, spec: KubernetesSpec, workload: Workload) -> Iterator[dict[str, Any]]:
+    selector = str(workload.spec.selector)
+    if spec.workload_kind == STATEFUL_SET:
+        return (each.data.spec.template for each in api.list(_CONTROLLER_REVISIONS, spec.namespace, selector)[0])
+    return (each.spec.template for each in api.list(_REPLICA_SETS, spec.namespace, selector)[0])
