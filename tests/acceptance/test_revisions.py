@@ -200,6 +200,46 @@ def test_an_operators_request_that_applies_an_edit_is_a_deploy(host, kind, rules
     host.settles_at(*(["1 new"] if decision == "allow" else ["1 old"] * (kind == "restart")))
 
 
+def test_an_unlisted_irreversible_version_keeps_its_mark_through_a_restart_and_a_later_deploy(host):
+    host.declare("2", process="versions: {'1': {}, '2': {irreversible: true}}")
+    host.grant("deploy")
+    host.settles_at("2 old")
+    host.declare("3", fields="desired: stopped")
+    host.settles_at()
+    host.declare("3")
+    host.settles_at("2 old")
+    host.grant("deploy")
+    host.settles_at("3 old")
+    assert host.propose("rollback", version="2") == "queue_approval"
+    assert host.propose("rollback") == "queue_approval"  # version 1 has not seen the data that 2 left
+    assert [approval.request.params["version"] for approval in host.pending()] == ["1"]
+
+
+def test_an_operator_can_start_a_service_as_it_last_ran(host):
+    host.propose("stop")
+    host.policy(NO_DEPLOYS, "kind: scale_service, tier: forbidden")
+    host.declare(word="new", fields="replicas: 3")
+    host.step()
+    assert (host.propose("start"), host.propose("start", as_before=True)) == ("deny", "allow")
+    host.settles_at("1 old")
+
+
+def test_a_stop_and_a_start_do_not_leave_an_irreversible_version_that_was_partly_deployed(host):
+    health = "health: {command: [sh, -c, 'sleep 0.2; test ! -e bad-{version}']}"
+    listed = f"{health}, versions: {{'1': {{}}, '2': {{irreversible: true}}}}"
+    host.declare(fields="replicas: 2", process=listed)
+    host.settles_at("1 old", "1 old")
+    (host.folder / "bad-2").touch()
+    host.declare("2", fields="replicas: 2", process=listed)
+    host.grant("deploy")
+    host.until(lambda: "quarantine" in " ".join(host.status()["notes"]))
+    host.declare("2", fields="replicas: 2, desired: stopped", process=listed)
+    host.settles_at()
+    host.declare("2", fields="replicas: 2", process=listed)
+    host.until(lambda: host.status()["reason_code"] == "version_quarantined")
+    assert host.running() == []
+
+
 def test_a_rollback_restores_the_revision_that_ran_and_not_the_edited_one(host):
     host.declare("2")
     host.settles_at("2 old")

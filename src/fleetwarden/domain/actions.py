@@ -144,7 +144,7 @@ class ActionRequest(Record, gc=False):
     holds: bool = False  # an operator request that becomes desired state once executed
     break_glass: bool = False  # administrators only: passes freezes, windows and rate limits above 0
     revision: Revision | None = None
-    irreversible: bool = False  # the revision's version is marked so in the registry
+    irreversible: bool = False  # a start or rollout of a version that is marked so
 
     @property
     def asked_by(self) -> str:

@@ -30,6 +30,7 @@ from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.planner import PlannedAction, facts, start_count
 from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.rollouts.revisions import AS_BEFORE
 from fleetwarden.domain.rollouts.rollback import way_back
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -41,8 +42,10 @@ COMPLETED = {Kind.START.value: "replicas", Kind.ROLLBACK.value: "version"}  # pa
 
 # Where the rules of the implied kind are stricter, the caller is pointed to that kind.
 _OTHER_KIND: Mapping[tuple[str, str], str] = {
-    (Kind.START, Kind.SCALE): "start it with the count that it had (--replicas), then propose scale_service; or "
-    "restart_service for replicas that are down",
+    (
+        Kind.START,
+        Kind.SCALE,
+    ): "propose scale_service to change the count, or restart_service for replicas that are down",
     (Kind.ROLLBACK, Kind.DEPLOY): "declare the version, or roll back to one that ran: fleetwarden versions {}",
 }
 
@@ -137,8 +140,10 @@ class ProposalOperations:
     def _completed(self, kind: str, params: Mapping[str, JsonValue], service: Service) -> Mapping[str, JsonValue]:
         """Fill in defaults: the desired replica count for a start, the last verified version for a rollback."""
         if kind == Kind.START and "replicas" not in params:
-            count = start_count(service, self._seen(service)) if service.count_as_found else service.replicas
-            return {**params, "replicas": count}
+            as_before = params.get(AS_BEFORE) is True
+            seen = self._seen(service) if as_before or service.count_as_found else None
+            count = service.replicas if seen is None else start_count(service, seen)
+            return {**params, "replicas": (seen.stopped_from or seen.total or count) if seen and as_before else count}
         if kind == Kind.ROLLBACK and "version" not in params:
             return {**params, "version": self._verified(service)}
         return dict(params)
@@ -237,7 +242,8 @@ class ProposalOperations:
         if kind in (Kind.START, Kind.ROLLBACK):
             ruling = self._ruling(request)
             hint = _OTHER_KIND.get((kind, ruling.numbers.get(IMPLIED_KIND, "")))
-            if hint is not None:
+            as_declared = kind == Kind.START and params["replicas"] == service.replicas
+            if hint is not None and not as_declared:
                 raise Refused(
                     f"nothing was proposed: {ruling.reason}", code="other_kind", hint=hint.format(service.name)
                 )

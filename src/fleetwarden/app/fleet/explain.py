@@ -17,6 +17,7 @@ from fleetwarden.domain.actions import ActionDecision, Kind, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
+from fleetwarden.domain.lifecycles import IntentState
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge
@@ -51,8 +52,8 @@ class Explainer:
         seen, forecast = around.get(name), self._reconciler.forecast(name, around)
         request, ruling = forecast.request, forecast.ruling
         block = serializers.block(forecast.block)
-        if block is None and request is None and item["reason_code"] in ("not_ready", "intent_waits"):
-            block = item["block"]  # only a pass knows these
+        if block is None and request is None and _only_known_to_a_pass(item):
+            block = item["block"]
         off = [] if self._fleet.facts.reconciler_on else ["the reconciler is on (FLEET_RECONCILER=1)"]
         explanation: core.Explanation = {
             "service": name,
@@ -103,6 +104,12 @@ class Explainer:
         if decision is None:
             return None
         return {**_decision(decision), "rule_text": self._store.read(lambda tx: rule_text(tx, decision))}
+
+
+def _only_known_to_a_pass(item: core.Service) -> bool:
+    """Whether the last pass found that the plane is stopping, or that an intent which is still accepted must wait."""
+    accepted = item["intent"] is not None and item["intent"]["state"] == IntentState.INTENT_ACCEPTED
+    return accepted or item["reason_code"] == "not_ready"
 
 
 def _without_ruling(

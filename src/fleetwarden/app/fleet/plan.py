@@ -68,7 +68,7 @@ class PlanOperations:
                 for approval in plan.granted
             ],
             "at_rest": {
-                name: {"code": status.code, "reason": status.reason}
+                name: {"code": status.code, "reason": status.reason, "block": serializers.block(status.block)}
                 for name, status in sorted(plan.standings.items())
                 if name not in proposed and name not in deferred
             },

@@ -66,7 +66,7 @@ def propose(
 ) -> None:
     """Submit an action to the policy.
 
-    A stop or scale sets an override, which lasts until cleared. A rollback defaults to the last verified version.
+    A stop or scale sets an override, which lasts until cleared. A rollback defaults to the stable version.
     """
     ours = SHORT.get(kind, kind) in SHORT.values()
     if own and ours:

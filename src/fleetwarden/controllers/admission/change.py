@@ -3,10 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from itertools import takewhile
 
 import msgspec
 
-from fleetwarden.controllers.state.versions import HISTORY_MAX, SEPARATOR, known_versions
+from fleetwarden.controllers.state.versions import (
+    HISTORY_MAX,
+    SEPARATOR,
+    is_irreversible,
+    known_versions,
+    stable_template,
+)
 from fleetwarden.domain.actions import ActionRequest, Kind, Revision
 from fleetwarden.domain.fleet import Presence, Service
 from fleetwarden.domain.policy.difference import Effect, effects
@@ -44,8 +51,13 @@ def change_of(tx: Tx, request: ActionRequest, service: Service) -> Change:
             revision, quarantine = revisions.declared(service, service.version), ""
     elif kind == Kind.ROLLBACK and revision is not None:
         returns = _has_run(tx, request, revision)
-    listed = None if revision is None else service.versions.get(revision.version)
-    request = msgspec.structs.replace(request, revision=revision, irreversible=bool(listed and listed.irreversible))
+        if service.capabilities.async_rollout:
+            revision = Revision(
+                version=revision.version, definition=stable_template(tx, service.name, revision.version)
+            )
+    recorded = kind in (Kind.START, *ROLLOUTS)  # in the version history
+    marked = recorded and revision is not None and is_irreversible(tx, service, revision.version)
+    request = msgspec.structs.replace(request, revision=revision, irreversible=marked)
     last_count = tx.allocations.all([service.name]).get(service.name) if kind == Kind.START else None
     before, after, declared = revisions.states(request, service, last_count)
     return Change(
@@ -85,27 +97,19 @@ def _irreversible(
     rollout = request.kind in ROLLOUTS
     if after is None or not (rollout or (before is not None and before.version != after.version)):
         return ""
-    if request.irreversible:
+    if is_irreversible(tx, service, after.version):
         return f"version {after.version} is marked irreversible"
     running = {known.revision.version for known in revisions.known_from(request.evidence.facts) if known.replicas}
     left = {"" if before is None else before.version, *(running if rollout else ())}
     if request.kind == Kind.ROLLBACK:  # its migration may have run without leaving a replica
         left.add(service.version)
+    history = tx.versions.of_service(service.name, HISTORY_MAX) if request.kind != Kind.DEPLOY else ()
+    if any(row.version == after.version for row in history):
+        left.update(row.version for row in takewhile(lambda row: row.version != after.version, history))  # ran since
     for version in sorted(left - {"", after.version}):
-        if _marked(tx, service, version):
+        if is_irreversible(tx, service, version):
             return f"version {version}, which it would leave, is marked irreversible"
     return ""
-
-
-def _marked(tx: Tx, service: Service, version: str) -> bool:
-    """A version that is no longer listed keeps the mark that it had when it was started."""
-    if version in service.versions:
-        return service.versions[version].irreversible
-    started = next((row for row in tx.versions.of_service(service.name, HISTORY_MAX) if row.version == version), None)
-    if started is None:
-        return False
-    request = tx.outbox.get(started.action_seq).request
-    return request.irreversible or request.params.get("irreversible") is True
 
 
 def removed_twin(tx: Tx, request: ActionRequest, removed: Collection[str]) -> str:

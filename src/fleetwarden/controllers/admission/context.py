@@ -40,10 +40,11 @@ from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.policy.approvers import counted, needed_for
 from fleetwarden.domain.policy.budgets import BudgetLedger, Use
 from fleetwarden.domain.policy.circuit_breaker import Storms
-from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Effect, Exemption, strictest
+from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Exemption, strictest
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.reconciliation.ownership import not_ours
+from fleetwarden.domain.rollouts.revisions import AS_BEFORE
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Freeze, Tx
 
@@ -155,7 +156,7 @@ class PolicyContext:
             reason = f"a stored policy override cannot be read: {error}"
             return request, self._refuse(request, Cause.POLICY_ERROR, "error", reason, "internal error")
         if change.effects and ruling.verdict is not Verdict.DENY:
-            ruling = self._other_kinds(ruling, change.effects, approval)
+            ruling = self._other_kinds(ruling, change, approval)
         if ruling.verdict is not Verdict.DENY and not stands_for_intent(request):  # an intent can wait for its window
             total = request.evidence.facts.get("total")
             fleet = self.configuration.last_good_fleet
@@ -182,11 +183,11 @@ class PolicyContext:
             return self._walk(request, situation, budgets, granted | {"blast"}, exclude)
         return ruling
 
-    def _other_kinds(self, ruling: Ruling, effects: Sequence[Effect], approval: ActionApproval | None) -> Ruling:
+    def _other_kinds(self, ruling: Ruling, change: Change, approval: ActionApproval | None) -> Ruling:
         """An approval covers only the kinds that the request implied when it was made."""
         numbers = {} if approval is None else self.tx.decisions.get(approval.decision_seq).numbers
         approved = {*numbers.get(IMPLIES, ()), numbers.get(IMPLIED_KIND)}
-        judged = []
+        request, effects, judged = change.request, change.effects, []
         for effect in effects:
             other = effect.request
             waives = effect.waives(self.configuration.policy, self._rules)
@@ -197,6 +198,10 @@ class PolicyContext:
                 implied = self._walk(other, situation, self.budgets, waives | {"blast"}, None)
             ruling = strictest(ruling, implied, effect)
             judged += [] if effect.exemption is Exemption.EVERY_APPROVAL else [(other, implied)]
+        held = ruling.verdict is Verdict.DENY and ruling.numbers.get(IMPLIED_KIND) in (Kind.DEPLOY, Kind.SCALE)
+        if held and request.kind == Kind.START and request.is_manual and not request.params.get(AS_BEFORE):
+            hint = f"to start it as it last ran: fleetwarden start {request.target} --as-before"
+            ruling = msgspec.structs.replace(ruling, reason=f"{ruling.reason}; {hint}")
         kinds = [str(effect.request.kind) for effect in effects]
         return msgspec.structs.replace(ruling, implied=tuple(judged), numbers={**ruling.numbers, IMPLIES: kinds})
 

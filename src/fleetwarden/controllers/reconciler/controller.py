@@ -70,6 +70,8 @@ INTENT_CODES = {
 _CAUSES = {  # the statuses without a request that can leave a service down
     "not_ready": Cause.NOT_READY,
     "refused": Cause.UNSUPPORTED,
+    "unobserved": Cause.UNOBSERVED,
+    "unknown": Cause.UNOBSERVED,
     "version_quarantined": Cause.QUARANTINE,
     "foreign_held": Cause.DRIFT,
     "foreign_paused": Cause.DRIFT,

@@ -23,12 +23,14 @@ __all__ = [
     "HISTORY_MAX",
     "SEPARATOR",
     "failed_revisions",
+    "is_irreversible",
     "known_versions",
     "note_version",
     "redeploy_refusal",
     "rolled_back",
     "rollouts_under_way",
     "rollouts_watched",
+    "stable_template",
 ]
 
 SEPARATOR = ", "
@@ -116,10 +118,10 @@ HISTORY_MAX = 200
 
 def known_versions(tx: Tx, service: Service, facts: Mapping[str, JsonValue]) -> KnownVersions:
     """Read the service's latest 200 watch verdicts and rollouts. `service` is the effective one, seen in `facts`."""
-    complete: dict[str, bool] = {}
+    latest: dict[str, RanVersion] = {}
     ready_at: dict[str, Micros] = {}
     for ran in tx.versions.of_service(service.name, HISTORY_MAX):
-        complete.setdefault(ran.version, ran.complete)
+        latest.setdefault(ran.version, ran)
         replaced_one = ran.kind == Kind.DEPLOY and ran.before and SEPARATOR not in ran.before
         if replaced_one and ran.before not in ready_at:
             before = tx.outbox.get(ran.action_seq).request.evidence.facts
@@ -129,8 +131,9 @@ def known_versions(tx: Tx, service: Service, facts: Mapping[str, JsonValue]) -> 
         "quarantined": frozenset(
             version for version in service.aside if service.quarantine_of(revisions.earlier(service, facts, version))
         ),
-        "complete": complete,
+        "complete": {version: row.complete for version, row in latest.items()},
         "ready_at": ready_at,
+        "irreversible": frozenset(version for version, row in latest.items() if _marked(tx, service, version, row)),
         "stored": frozenset(known.revision.version for known in revisions.known_from(facts) if known.stored),
     }
 
@@ -139,3 +142,26 @@ def failed_revisions(tx: Tx, service: str) -> set[Revision]:
     """The revisions that failed one of the service's latest 200 watches."""
     failed = tx.watches.list(Page(target=service, state=WatchStatus.FAILED.value, limit=VERDICTS_MAX))
     return {Revision(version=watch.version, definition=watch.definition) for watch in failed}
+
+
+def stable_template(tx: Tx, service: str, version: str) -> str:
+    """The digest of the platform's template when a deploy last found this version fully ready, or ""."""
+    for ran in tx.versions.of_service(service, HISTORY_MAX):
+        if (ran.kind, ran.before) == (Kind.DEPLOY, version):
+            before = tx.outbox.get(ran.action_seq).request.evidence.facts
+            if before.get("status") == "up" and before.get("version") == version:
+                return str(before.get("template", ""))
+    return ""
+
+
+def is_irreversible(tx: Tx, service: Service, version: str) -> bool:
+    """A version that is no longer listed keeps the mark that it had when it was last started."""
+    history = tx.versions.of_service(service.name, HISTORY_MAX) if version and version not in service.versions else ()
+    return _marked(tx, service, version, next((row for row in history if row.version == version), None))
+
+
+def _marked(tx: Tx, service: Service, version: str, started: RanVersion | None) -> bool:
+    if version in service.versions or started is None:
+        return version in service.versions and service.versions[version].irreversible
+    request = tx.outbox.get(started.action_seq).request
+    return request.irreversible or request.params.get("irreversible") is True

@@ -411,6 +411,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
         "seen_by": observed.source,
         **({"stopped_from": observed.stopped_from} if observed.stopped_from else {}),
         **({revisions.FACT: [each.fact() for each in known]} if known else {}),
+        **({"template": observed.template} if observed.template else {}),
         **({"generation": observed.generation, "precondition": observed.precondition} if observed.precondition else {}),
         "instances": [
             {

@@ -23,7 +23,6 @@ __all__ = [
     "FACT",
     "Known",
     "applies_edits",
-    "current",
     "declared",
     "earlier",
     "known_from",
@@ -34,7 +33,7 @@ __all__ = [
 ]
 
 DEFINITION = "definition"  # parameter of a controller's restart that applies an edited definition: its digest
-AS_BEFORE = "as_before"  # parameter of a controller's start that leaves edits and a new count to other requests
+AS_BEFORE = "as_before"  # parameter of a start that leaves edits and a new count to other requests
 FACT = "revisions"  # in the evidence, where its replicas alone do not show them
 
 
@@ -92,8 +91,12 @@ def declared(service: Service, version: str) -> Revision:
     return Revision(version=version, definition=definition(service, version))
 
 
-def current(service: Service, facts: Mapping[str, JsonValue]) -> Revision | None:
-    """The service's own revision: the most stable that runs, or else the last that ran. None if there never was one."""
+def current(request: ActionRequest, service: Service) -> Revision | None:
+    """The service's own revision: the most stable that runs, or else the last that ran. None if there never was one.
+
+    A stop or start leaves only this one running, so it cannot prefer another to an irreversible one.
+    """
+    facts = request.evidence.facts
     known, version = known_from(facts), str(facts.get("version") or "")
     running = [each for each in known if each.replicas]
     if service.capabilities.async_rollout and version:
@@ -101,6 +104,9 @@ def current(service: Service, facts: Mapping[str, JsonValue]) -> Revision | None
     if not running:
         last = (each.revision for each in known if each.revision.version == version)
         return next(last, Revision(version=version) if version else None)
+    if request.kind in (Kind.START, Kind.STOP) or request.params.get("replicas") == 0:
+        marked = {name for name, listed in service.versions.items() if listed.irreversible}
+        running = [each for each in running if each.revision.version in marked] or running
     candidate = declared(service, service.version)
     return min(
         running,
@@ -117,7 +123,7 @@ def earlier(service: Service, facts: Mapping[str, JsonValue], version: str) -> R
 def applies_edits(request: ActionRequest) -> bool:
     """Whether a start or restart takes its definition from the registry, and not from what ran."""
     if request.kind == Kind.START:
-        return AS_BEFORE not in request.params
+        return not request.params.get(AS_BEFORE)
     return request.kind == Kind.RESTART and (request.is_manual or DEFINITION in request.params)
 
 
@@ -134,7 +140,7 @@ def to_run(request: ActionRequest, service: Service) -> Revision | None:
     ran = _restarted(request) if kind == Kind.RESTART else []
     if len({each.version for each in ran} if applies_edits(request) else ran) > 1:
         return None
-    last = ran[0] if ran else current(service, facts)
+    last = ran[0] if ran else current(request, service)
     if last is None:
         first = declared(service, service.version)
         return first if first.version or first.definition else None
@@ -170,7 +176,7 @@ def states(request: ActionRequest, service: Service, last_count: int | None) -> 
     count_before = total if running else facts.get("stopped_from") or total or last_count or files
     replaced = _restarted(request) if kind == Kind.RESTART else []
     revision = next((each for each in replaced if each != request.revision), None) or (
-        request.revision if replaced else current(service, facts)
+        request.revision if replaced else current(request, service)
     )
     if revision is None and kind == Kind.ROLLBACK:
         revision = declared(service, service.version)

@@ -35,6 +35,7 @@ class KnownVersions(TypedDict, total=False):
     complete: Mapping[str, bool]  # whether its latest rollout finished
     ready_at: Mapping[str, Micros]  # when a deploy last found it fully ready
     stored: Collection[str]  # the substrate can start it as it ran
+    irreversible: Collection[str]  # besides those that the registry marks now
 
 
 def rollback_target(
@@ -65,7 +66,7 @@ def verified_before(
 ) -> Target:
     """Return the stable version among those not in `leaving`."""
     for version in leaving:
-        if _irreversible(service, version):
+        if _irreversible(service, version, known):
             return Target(version="", reason=f"version {version}, which it would leave, is marked irreversible")
     latest: dict[str, DeployWatch] = {}
     for watch in known.get("verdicts", ()):
@@ -95,7 +96,7 @@ def _unfit(
         return f"{version} is already running"
     if not known.get("complete", {}).get(version, True):
         return f"the last roll-out of {version} was aborted"
-    if _irreversible(service, version):
+    if _irreversible(service, version, known):
         return f"{version} is marked irreversible"
     if version in known.get("stored", ()):
         return ""
@@ -107,6 +108,6 @@ def _unfit(
     return ""
 
 
-def _irreversible(service: Service, version: str) -> bool:
+def _irreversible(service: Service, version: str, known: KnownVersions) -> bool:
     spec = service.versions.get(version)
-    return spec is not None and spec.irreversible
+    return version in known.get("irreversible", ()) or (spec is not None and spec.irreversible)

@@ -317,7 +317,7 @@ class ProcessActuator:
             return
         if request.kind == Kind.START:
             edited = versions.definition(job.service, job.revision.version)
-            withheld = edited if revisions.AS_BEFORE in request.params else ""
+            withheld = edited if request.params.get(revisions.AS_BEFORE) else ""
         repairs = request.kind in (Kind.RESTART, Kind.SCALE) and job.revision in stored_in(job.inventory)
         first = not repairs or request.params.get("replicas") == 0
 
