@@ -105,6 +105,21 @@ COMPONENTS = {
             find=lambda: _on_path("prometheus"),
         ),
         Component(
+            name="redis",
+            used_for="scaling real Celery and RQ workers on their queues",
+            packages=("redis-server",),
+            elsewhere="redis-server 7 or newer on PATH",
+            find=lambda: _on_path("redis-server"),
+        ),
+        Component(
+            name="rabbitmq",
+            used_for="scaling on the queues of a real RabbitMQ",
+            packages=("rabbitmq-server",),
+            elsewhere="rabbitmq-server 3.10 or newer, and epmd, on PATH",
+            # Debian's wrapper on PATH would switch to the system's user and folders.
+            find=lambda: _on_path("/usr/lib/rabbitmq/bin/rabbitmq-server") or _on_path("rabbitmq-server"),
+        ),
+        Component(
             name="namespaces",
             used_for="planes on hosts of their own, as network namespaces",
             packages=("iproute2",),

@@ -66,6 +66,7 @@ def fleet() -> Schema:
             env_file=several(TEXT),
             health={"anyOf": [{"const": "alive"}, probe]},
             stop_grace_s=SECONDS,
+            stop_scope=choice(("all", "main")),
             versions=named(block(command=COMMAND, irreversible=FLAG)),
         ),
     ) | {"additionalProperties": OBJECT}  # the block of a substrate plug-in

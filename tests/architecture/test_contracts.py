@@ -83,6 +83,7 @@ def test_the_domain_imports_only_modules_without_io() -> None:
                 names = [node.module or ""]
             else:
                 continue
+            names = [name for name in names if name != "urllib.parse"]  # the part of urllib without I/O
             found += [f"{name_of(path)}:{node.lineno} {name}" for name in names if name.split(".")[0] not in allowed]
     assert found == []
 

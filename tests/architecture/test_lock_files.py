@@ -43,7 +43,13 @@ def test_the_lock_files_satisfy_pyproject_and_agree_with_each_other() -> None:
     runtime, everything = pinned(LOCKS[0]), pinned(LOCKS[1])
     assert (
         wanted(
-            project["dependencies"] + extras["postgres"] + extras["notify"] + extras["docker"] + extras["kubernetes"]
+            project["dependencies"]
+            + extras["postgres"]
+            + extras["notify"]
+            + extras["docker"]
+            + extras["kubernetes"]
+            + extras["redis"]
+            + extras["rabbitmq"]
         )
         - set(runtime)
         == set()

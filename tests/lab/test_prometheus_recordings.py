@@ -15,7 +15,8 @@ import pytest
 
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.signals.model import Aggregation, Definition, SignalKind, SignalScope
-from fleetwarden.domain.signals.parser import SignalsDocument, SourceSpec
+from fleetwarden.domain.signals.parser import SignalsDocument
+from fleetwarden.domain.signals.sources import SourceSpec
 from fleetwarden.lab.prometheus_recordings import Range, definitions_for, read_range, source_of
 
 S = 1_000_000

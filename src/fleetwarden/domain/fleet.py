@@ -154,13 +154,23 @@ class ProcessSpec(Record):
     health: HealthCheck = HealthCheck()
     stop_grace_s: float = 10.0  # SIGTERM, then SIGKILL after this long
     versions: Mapping[str, VersionSpec] = {}
+    stop_scope: str = "all"  # or "main": only the main process gets SIGTERM, and it stops its children itself
 
-    # Every field is part of the identity digest: adding one voids all pending approvals on upgrade.
+    # The identity digest covers every field, so a new one must be left out at its default, or upgrades void approvals.
     substrate: ClassVar[str] = "process"
     capabilities: ClassVar[Capabilities] = Capabilities(sole_writer=True, replicas_max=1_000)
 
     def identity(self, version: str, observed: ObservedService | None) -> Mapping[str, JsonValue]:  # noqa: ARG002
-        return {"host": self.host, "spec": digest([self, version])}
+        fields = msgspec.structs.asdict(self)
+        if self.stop_scope == "all":
+            del fields["stop_scope"]
+        return {"host": self.host, "spec": digest([fields, version])}
+
+    def scaling_advice(self) -> list[tuple[str, str]]:
+        words = {word.rpartition("/")[2] for word in self.command}
+        if self.stop_scope == "main" or "worker" not in words or words.isdisjoint(("celery", "rq")):
+            return []
+        return [("a scale-down sends SIGTERM to the processes that run its jobs", "set process.stop_scope: main")]
 
     def definition(self, version: str) -> str:
         """Probes and the stop grace are left out: an edit of only those applies to the replicas that run."""

@@ -17,7 +17,8 @@ from fleetwarden.adapters.signal_sources.prometheus_range import Span, known_end
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import Micros, rfc3339
 from fleetwarden.domain.signals.model import Aggregation, Definition, SignalKind, SignalScope
-from fleetwarden.domain.signals.parser import SignalsDocument, SourceSpec, url_problem
+from fleetwarden.domain.signals.parser import SignalsDocument
+from fleetwarden.domain.signals.sources import SourceSpec, url_problem
 from fleetwarden.lab.recordings import TICKS_MAX, Recording
 
 __all__ = ["Range", "definitions_for", "read_range", "source_of"]
@@ -53,10 +54,10 @@ def source_of(place: str, document: SignalsDocument, folder: Path) -> Prometheus
 
     Raises Misconfigured.
     """
-    if place in document.sources:
-        return PrometheusSource(document.sources[place], folder)
+    if place in document.prometheus:
+        return PrometheusSource(document.prometheus[place], folder)
     if not place.startswith(("http://", "https://")):
-        known = ", ".join(sorted(document.sources)) or "none"
+        known = ", ".join(sorted(document.prometheus)) or "none"
         raise Misconfigured(
             f"--prometheus {place!r} is neither a URL nor a source of signals.yml",
             hint=f"such as http://127.0.0.1:9090; sources: {known}",
@@ -64,7 +65,7 @@ def source_of(place: str, document: SignalsDocument, folder: Path) -> Prometheus
     url = place.rstrip("/")
     if (problem := url_problem(url)) is not None:
         raise Misconfigured(f"--prometheus: {problem}", hint="a source of signals.yml has its credentials in files")
-    same = next((source for source in document.sources.values() if source.url.rstrip("/") == url), None)
+    same = next((source for source in document.prometheus.values() if source.url.rstrip("/") == url), None)
     if same is not None:
         return PrometheusSource(msgspec.structs.replace(same, url=url), folder)
     return PrometheusSource(SourceSpec(name=url, url=url), folder)
@@ -88,8 +89,11 @@ def definitions_for(
                 aggregation=Aggregation.FLEET_TOTAL if declared is None else declared.aggregation,
                 query=queries[signal],
             )
-        elif declared is None or not declared.query:
-            reason = "is not declared for it in signals.yml" if declared is None else "has no query there: it is pushed"
+        elif declared is None or not declared.query or declared.lookup:
+            origin = f"read from {declared.source}" if declared is not None and declared.lookup else "pushed"
+            reason = (
+                "is not declared for it in signals.yml" if declared is None else f"has no query there: it is {origin}"
+            )
             raise Misconfigured(f"{signal} of {service} {reason}", hint=f"give one: --query '{signal}=sum(…)'")
         else:
             found[signal] = declared

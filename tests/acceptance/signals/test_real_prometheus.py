@@ -32,7 +32,8 @@ from fleetwarden.domain.signals.model import (
     SignalKind,
     SignalScope,
 )
-from fleetwarden.domain.signals.parser import SourceSpec, read_signals_file
+from fleetwarden.domain.signals.parser import read_signals_file
+from fleetwarden.domain.signals.sources import SourceSpec
 from fleetwarden.domain.signals.validation import check
 from fleetwarden.ports.stores import Page
 from tests.prometheus import Exporter, eventually, exporter, prometheus

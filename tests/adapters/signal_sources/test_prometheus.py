@@ -16,9 +16,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from fleetwarden.adapters.signal_sources import prometheus
+from fleetwarden.adapters.signal_sources import batches, prometheus
 from fleetwarden.adapters.signal_sources import prometheus as adapter
-from fleetwarden.adapters.signal_sources.prometheus import MARK, QUERIES_MAX, PrometheusSource, expression, read_all
+from fleetwarden.adapters.signal_sources.batches import QUERIES_MAX, read_all
+from fleetwarden.adapters.signal_sources.prometheus import MARK, PrometheusSource, expression
 from fleetwarden.adapters.signal_sources.workers import SLOTS, QueryWorkers
 from fleetwarden.controllers.autoscaler.inputs import _is_partial
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
@@ -34,7 +35,7 @@ from fleetwarden.domain.signals.model import (
     SignalKind,
     SignalScope,
 )
-from fleetwarden.domain.signals.parser import SourceSpec
+from fleetwarden.domain.signals.sources import SourceSpec
 from fleetwarden.domain.signals.validation import check
 
 NOW = 1_790_000_000.0
@@ -159,8 +160,10 @@ def test_an_average_of_fewer_series_than_ready_replicas_shrinks_nothing(
         name="a", observed_at=0, source="t", status=ServiceStatus.UP, presence=Presence.STARTED,
         ready=ready, existing=ready, total=ready,
     )  # fmt: skip
-    assert _is_partial(sample, seen) is not shrinks
-    assert not _is_partial(msgspec.structs.replace(sample, series=0), seen)  # nobody counted: pushed, or of one's own
+    assert _is_partial(sample, None, seen) is not shrinks
+    assert not _is_partial(
+        msgspec.structs.replace(sample, series=0), None, seen
+    )  # nobody counted: pushed, or of one's own
 
 
 def test_series_of_several_versions_are_of_none_of_them() -> None:
@@ -214,7 +217,7 @@ def test_sources_that_hang_share_the_time_of_one_batch(monkeypatch: pytest.Monke
 
 
 def test_a_source_that_hangs_on_many_questions_keeps_no_other_one_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(adapter, "BATCH_S", 3.0)
+    monkeypatch.setattr(batches, "BATCH_S", 3.0)
     with socket.socket() as silent, answering([value("a", "1"), at("a", str(NOW))]) as url:
         silent.bind(("127.0.0.1", 0))
         silent.listen()

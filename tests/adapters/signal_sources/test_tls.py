@@ -21,7 +21,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from fleetwarden.adapters.signal_sources.prometheus import MARK, PrometheusSource, read_all
+from fleetwarden.adapters.signal_sources.batches import read_all
+from fleetwarden.adapters.signal_sources.prometheus import MARK, PrometheusSource
 from fleetwarden.domain.signals.model import (
     Aggregation,
     Definition,
@@ -32,7 +33,7 @@ from fleetwarden.domain.signals.model import (
     SignalKind,
     SignalScope,
 )
-from fleetwarden.domain.signals.parser import SourceSpec
+from fleetwarden.domain.signals.sources import SourceSpec
 
 AT = 1_790_000_000.0
 PAIR = Pair(service="web", signal="q")

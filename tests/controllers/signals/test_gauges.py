@@ -13,7 +13,8 @@ from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.signals.builtin import shipped_signals, with_shipped
-from fleetwarden.domain.signals.parser import SignalsDocument, SourceSpec
+from fleetwarden.domain.signals.parser import SignalsDocument
+from fleetwarden.domain.signals.sources import SourceSpec
 from fleetwarden.ports.stores import WorkDraft
 from fleetwarden.testing import FakeClock, FakeSubstrate
 

@@ -8,36 +8,29 @@ a cache replayed or mixed up.
 
 from __future__ import annotations
 
-import base64
 import math
 import re
-import ssl
-import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import Future, wait
 from pathlib import Path
-from threading import Lock
-from typing import Any
 
-import httpx2
 import msgspec
 import structlog
 
-from fleetwarden.adapters.signal_sources.workers import SLOTS, QueryWorkers
-from fleetwarden.domain.autoscaling.parser import SIGNALS_MAX
+from fleetwarden.adapters.signal_sources.batches import QUERY_S, BatchedSource, no_sample
+from fleetwarden.adapters.signal_sources.http_client import HttpClient
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.signals.attestation import Rejection
 from fleetwarden.domain.signals.model import Aggregation, Definition, NoSample, Pair, Reading, Sample, SampleFault
-from fleetwarden.domain.signals.parser import SourceSpec
+from fleetwarden.domain.signals.sources import SourceSpec
 from fleetwarden.ports.signal_pages import ResponseValidator
 
-__all__ = ["BATCH_S", "QUERIES_MAX", "PrometheusSource", "expression", "read_all"]
+__all__ = [
+    "PrometheusSource",
+    "expression",
+]
 
 log = structlog.get_logger(__name__)
-QUERIES_MAX = 64  # distinct queries per batch; the rest are rotated
-BATCH_S = 10.0
-QUERY_S = 5.0
 SERIES_MAX = 100
 VECTOR_SERIES_MAX = 50_000
 ANSWER_BYTES_MAX = 64 * 1024 * 1024
@@ -72,34 +65,6 @@ class _Response(msgspec.Struct):
 
 
 _ANSWER = msgspec.json.Decoder(_Response)
-
-
-class _PendingBatch:
-    """One source's pending batch: its queries, their futures and the readings known so far."""
-
-    def __init__(
-        self, wanted: Mapping[str, tuple[Definition, list[Pair]]], validator: ResponseValidator | None
-    ) -> None:
-        self.wanted = wanted
-        self.validator = validator
-        self.futures: dict[str, Future[_Response]] = {}
-        self.answers: dict[Pair, Reading] = {}
-
-
-def read_all(
-    asked: Sequence[tuple[PrometheusSource, Mapping[Pair, Definition]]],
-    *,
-    within_s: float = BATCH_S,
-    validator: ResponseValidator | None = None,
-) -> list[tuple[dict[Pair, Reading], str]]:
-    """Read several sources concurrently, within `within_s` seconds (at most BATCH_S) in total.
-
-    Results are as from `PrometheusSource.read`. All queries start before any wait, so a hung source does not delay
-    others. Without a `validator` the samples are returned unchecked.
-    """
-    until = time.monotonic() + min(within_s, BATCH_S)
-    batches = [source.begin(pairs, validator) for source, pairs in asked]
-    return [source.collect(batch, until) for (source, _), batch in zip(asked, batches, strict=True)]
 
 
 def expression(definition: Definition, *, counted: bool = False, digest: str = "") -> str:
@@ -157,78 +122,21 @@ def _stale(series: _Series, definition: Definition) -> bool:
         return False
 
 
-class PrometheusSource:
-    """One Prometheus server. `folder` is the base for its secret files.
-
-    Concurrency and per-batch query limits are divided `among` this many servers, so a hung one uses only its own share.
-    """
+class PrometheusSource(BatchedSource[_Response]):
+    """One Prometheus server. `folder` is the base for its secret files."""
 
     def __init__(self, spec: SourceSpec, folder: Path, *, among: int = 1) -> None:
-        self.name = spec.name
-        self._queries = max(SIGNALS_MAX, QUERIES_MAX // among)  # all signals of one service fit into one batch
-        self._spec = spec
-        self._folder = folder
-        self._lock = Lock()
-        self._turn = 0
-        self._askers = QueryWorkers(spec.name, SLOTS // among)
-        self._client: httpx2.Client | None = None
-        self._client_of: tuple[Any, ...] = ()
-
-    def read(self, pairs: Mapping[Pair, Definition]) -> tuple[dict[Pair, Reading], str]:
-        """Read these pairs within BATCH_S seconds. Also return the source-level error, or ""."""
-        return read_all([(self, pairs)])[0]
-
-    def begin(self, pairs: Mapping[Pair, Definition], validator: ResponseValidator | None = None) -> _PendingBatch:
-        """Start the queries without waiting."""
-        wanted: dict[str, tuple[Definition, list[Pair]]] = {}
-        for pair, definition in pairs.items():
-            wanted.setdefault(definition.name, (definition, []))[1].append(pair)
-        batch = _PendingBatch(wanted, validator)
-        names = sorted(wanted, key=lambda name: (min(pair.service for pair in wanted[name][1]), name))
-        chosen = self._rotated(names)
-        for name in names:
-            if name not in chosen:
-                reason = (
-                    f"{len(names)} queries exceed the limit of {self._queries} per batch: deferred to a later batch"
-                )
-                none = {pair: _none(pair, SampleFault.NOT_ASKED, reason, self.name) for pair in wanted[name][1]}
-                batch.answers |= none
-        calls = self._askers.ask([self._asking(wanted[name][0], validator) for name in chosen])
-        batch.futures = dict(zip(chosen, calls, strict=True))
-        return batch
-
-    def collect(self, begun: _PendingBatch, until: float) -> tuple[dict[Pair, Reading], str]:
-        """Collect the results available by the monotonic time `until`; see `read`."""
-        wait(begun.futures.values(), timeout=max(0.0, until - time.monotonic()))
-        readings, faults = dict(begun.answers), []
-        for name, future in begun.futures.items():
-            definition, pairs = begun.wanted[name]
-            found, fault = self._judge(definition, pairs, future, begun.validator)
-            readings |= found
-            faults.append(fault)
-        failed = [fault for fault in faults if fault]
-        return readings, failed[0] if failed and len(failed) == len(faults) else ""
+        super().__init__(spec.name, among=among)
+        self._http = HttpClient(spec, folder)
 
     def close(self) -> None:
-        """Close threads and connections. A hung call is left to its daemon thread."""
-        self._askers.close()
-        with self._lock:
-            client, self._client = self._client, None
-        if client is not None:
-            client.close()
+        super().close()
+        self._http.close()
 
-    def _rotated(self, names: Sequence[str]) -> list[str]:
-        """Select this batch's queries round-robin, up to the source's share.
-
-        They are ordered by service and batches overlap, so all of a service's signals eventually share a batch. An
-        unqueried signal would block scaling down.
-        """
-        if len(names) <= self._queries:
-            return list(names)
-        with self._lock:
-            first = self._turn % len(names)
-            self._turn = first + max(1, self._queries - SIGNALS_MAX)
-        return [names[(first + n) % len(names)] for n in range(self._queries)]
+    def _calls(
+        self, definitions: Sequence[Definition], validator: ResponseValidator | None
+    ) -> list[Callable[[], _Response]]:
+        return [self._asking(definition, validator) for definition in definitions]
 
     def _asking(self, definition: Definition, validator: ResponseValidator | None) -> Callable[[], _Response]:
         digest = "" if validator is None else validator.digest(definition)
@@ -259,32 +167,7 @@ class PrometheusSource:
 
     def fetch(self, path: str, form: Mapping[str, str], *, within_s: float) -> tuple[int, bytes]:
         """POST one form: the status and the whole body.  Raises Retryable with what went wrong."""
-        end = time.monotonic() + within_s
-        late = f"{self.name} did not respond within {within_s:g} s"
-        try:
-            request = self._session().stream(
-                "POST",
-                f"{self._spec.url}{path}",
-                data=dict(form),
-                headers=dict(self._spec.headers) | self._headers(),
-                timeout=within_s,
-            )
-            with request as response:
-                body = bytearray()
-                for chunk in response.iter_bytes():
-                    body += chunk
-                    if len(body) > ANSWER_BYTES_MAX:
-                        raise Retryable(f"{self.name} returned more than {ANSWER_BYTES_MAX} bytes")
-                    if time.monotonic() > end:
-                        raise Retryable(late, code="timed_out")
-                return response.status_code, bytes(body)
-        except httpx2.TimeoutException as error:
-            raise Retryable(late, code="timed_out") from error
-        except (httpx2.HTTPError, httpx2.InvalidURL, OSError, ValueError) as error:
-            message = f"{self.name} cannot be queried: {type(error).__name__}: {error}"[:300]
-            if "CERTIFICATE_VERIFY_FAILED" in str(error):  # the client wraps the ssl error
-                raise Retryable(message, code=Rejection.ATTESTATION.value) from error
-            raise Retryable(message) from error
+        return self._http.fetch(path, form, within_s=within_s, bytes_max=ANSWER_BYTES_MAX)
 
     def _decoded(self, status: int, body: bytes) -> _Response:
         try:
@@ -296,61 +179,12 @@ class PrometheusSource:
             raise Retryable(f"{self.name} answered {status}: {message}"[:300])
         return response
 
-    def _session(self) -> httpx2.Client:
-        """The shared client, which is thread-safe; made anew when a file of its certificates has changed."""
-        files = tuple(self._path(name) for name in (self._spec.ca_file, self._spec.cert_file, self._spec.key_file))
-        state = tuple(None if path is None else (path, path.stat().st_mtime_ns) for path in files)
-        with self._lock:
-            if self._client is None or state != self._client_of:
-                ca, cert, key = files
-                context = httpx2.create_ssl_context() if ca is None else ssl.create_default_context(cafile=ca)
-                if cert is not None:
-                    context.load_cert_chain(str(cert), str(key))
-                self._client = httpx2.Client(verify=context, timeout=QUERY_S, trust_env=False, follow_redirects=False)
-                self._client_of = state
-            return self._client
-
-    def _headers(self) -> dict[str, str]:
-        if self._spec.bearer_file:
-            return {"Authorization": f"Bearer {self._secret(self._spec.bearer_file)}"}
-        if self._spec.password_file:
-            password = self._secret(self._spec.password_file)
-            pair = base64.b64encode(f"{self._spec.username}:{password}".encode()).decode()
-            return {"Authorization": f"Basic {pair}"}
-        return {}
-
-    def _secret(self, name: str) -> str:
-        path = self._path(name)
-        assert path is not None
-        secret = path.read_text(encoding="utf-8").strip()
-        if not secret.isascii() or not secret.isprintable():  # a transport would refuse it, and show it in its error
-            raise Retryable(f"{self.name} cannot be queried: {name} is not one line of printable ASCII")
-        return secret
-
-    def _path(self, name: str) -> Path | None:
-        return self._folder / name if name else None
-
-    def _judge(
-        self,
-        definition: Definition,
-        pairs: Sequence[Pair],
-        future: Future[_Response],
-        validator: ResponseValidator | None,
+    def _readings(
+        self, definition: Definition, pairs: Sequence[Pair], response: _Response, validator: ResponseValidator | None
     ) -> tuple[dict[Pair, Reading], str]:
-        """The readings of one query, and why it failed as a whole."""
-        if not future.done():
-            future.cancel()
-            reason = f"{self.name} did not respond within {BATCH_S:g} s"
-            return {pair: _none(pair, SampleFault.TIMED_OUT, reason, self.name) for pair in pairs}, reason
-        error = future.exception()
-        if error is not None:
-            code = error.code if isinstance(error, Retryable) else ""
-            fault = SampleFault.TIMED_OUT if code == "timed_out" else SampleFault.SOURCE_FAILED
-            rejection = code if code == Rejection.ATTESTATION else ""
-            return {pair: _none(pair, fault, str(error), self.name, rejection) for pair in pairs}, str(error)
-        found = _readings(definition, pairs, future.result(), self.name)
+        found = _readings(definition, pairs, response, self.name)
         if validator is not None:
-            found = validator.validated(definition, _echoed(future.result(), validator.digest(definition)), found)
+            found = validator.validated(definition, _echoed(response, validator.digest(definition)), found)
         return found, _unusable(found.values())
 
 
@@ -376,19 +210,21 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Response, 
         warning = "isPartial is set"
     if warning is not None:
         message = f"{'the response may be partial' if series else 'nothing but warnings'}: {warning}"[:200]
-        return {pair: _none(pair, SampleFault.WARNINGS, message, source) for pair in pairs}
+        return {pair: no_sample(pair, SampleFault.WARNINGS, message, source) for pair in pairs}
     if not series:
-        return {pair: _none(pair, SampleFault.MISSING, "the query has no result", source) for pair in pairs}
+        return {pair: no_sample(pair, SampleFault.MISSING, "the query has no result", source) for pair in pairs}
     limit = VECTOR_SERIES_MAX if definition.by else SERIES_MAX
     valued = sum(entry.metric.get(MARK) not in ("at", "count") for entry in series)
     if valued > limit:
         message = f"{valued} series, {limit} are allowed"
-        return {pair: _none(pair, SampleFault.TOO_MANY_SERIES, message, source) for pair in pairs}
+        return {pair: no_sample(pair, SampleFault.TOO_MANY_SERIES, message, source) for pair in pairs}
     if (
         len({frozenset(entry.metric.items()) for entry in series if entry.metric.get(MARK) not in ("at", "count")})
         < valued
     ):
-        return {pair: _none(pair, SampleFault.MISMATCH, "the response repeats a label set", source) for pair in pairs}
+        return {
+            pair: no_sample(pair, SampleFault.MISMATCH, "the response repeats a label set", source) for pair in pairs
+        }
     values: dict[str, list[float]] = {}
     times: dict[str, float] = {}
     versions: dict[str, set[str]] = {}
@@ -427,15 +263,15 @@ def _reading(
     found = values.get(key)
     if not found and values.keys() == {""}:
         message = f"no series in the response has the label {definition.by}: keep it in the query's aggregation"
-        return _none(pair, SampleFault.MISSING, message, source, Rejection.SCOPE.value)
+        return no_sample(pair, SampleFault.MISSING, message, source, Rejection.SCOPE.value)
     if not found:
         message = (
             (f"the response has no series with {definition.by}={key}") if definition.by else "the query has no result"
         )
-        return _none(pair, SampleFault.MISSING, message, source)
+        return no_sample(pair, SampleFault.MISSING, message, source)
     if key not in times or math.isnan(times[key]):
         message = "the scrape time of its source metric is unknown"
-        return _none(pair, SampleFault.STALE, message, source, Rejection.MISSING_TIMESTAMP.value)
+        return no_sample(pair, SampleFault.STALE, message, source, Rejection.MISSING_TIMESTAMP.value)
     mean = definition.aggregation is Aggregation.PER_REPLICA
     value = sum(found) / len(found) if mean else sum(found)
     if (lowest := min(found)) < 0:  # a negative value must not lower a sum unnoticed
@@ -453,7 +289,3 @@ def _reading(
         version="+".join(sorted(known)[:4]),  # a mix matches no version, which blocks scaling down
         series=counts.get(key, len(found)),
     )
-
-
-def _none(pair: Pair, fault: SampleFault, reason: str, source: str, code: str = "") -> NoSample:
-    return NoSample(service=pair.service, signal=pair.signal, fault=fault, reason=reason, source=source, code=code)

@@ -5,6 +5,7 @@ An injected provider takes precedence over `signals.yml` and the settings. There
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -16,6 +17,7 @@ from fleetwarden.app.autoscaling.signals import Signals
 from fleetwarden.app.autoscaling.status import ScalingViews
 from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.admission.preconditions import IntentLimits
+from fleetwarden.controllers.autoscaler import wake_from_zero
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.autoscaler.report import AutoscaleEvaluation, ServiceEvaluation
 from fleetwarden.controllers.autoscaler.trigger import AUTOSCALER, AutoscaleTrigger
@@ -107,6 +109,9 @@ class Autoscaling:
             ticks=lambda: self._built.ticks if self._built else 0,
             retry_at=lambda: self._built.retry_at if self._built else None,
         )
+        self._zero = wake_from_zero.ZeroPoller(
+            wakes, lambda: self.autoscaler.sleeping, self.sources.poll, time.monotonic
+        )
         file = self.sources.file
         document = self.sources.document
         intake = SignalIntake(store, configuration, document, self.sources.authenticator, taken=self.reactive.pushed)
@@ -162,6 +167,13 @@ class Autoscaling:
                 name=REACTIVE,
                 interval_s=1.0,
                 run=lambda _: self.reactive.run(took_s(AUTOSCALER)),
+                leased=False,
+                vital=False,
+            ),
+            Subscription(
+                name=wake_from_zero.CADENCE,
+                interval_s=wake_from_zero.INTERVAL_S,
+                run=lambda _: self._zero.run(),
                 leased=False,
                 vital=False,
             ),

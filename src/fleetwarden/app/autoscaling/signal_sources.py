@@ -11,13 +11,16 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from threading import Lock
+from typing import Any
 
 import msgspec
 import structlog
 
 from fleetwarden.adapters.files.reloading import SignalsFile
 from fleetwarden.adapters.signal_sources.attestation import KeyedAuthenticator
-from fleetwarden.adapters.signal_sources.prometheus import PrometheusSource, read_all
+from fleetwarden.adapters.signal_sources.batches import BatchedSource, read_all
+from fleetwarden.adapters.signal_sources.direct import DirectSource
+from fleetwarden.adapters.signal_sources.prometheus import PrometheusSource
 from fleetwarden.adapters.signal_sources.sequential import as_provider
 from fleetwarden.adapters.signal_sources.usage import UsageSignals
 from fleetwarden.app.settings import Settings
@@ -36,6 +39,7 @@ from fleetwarden.ports.stores import Store
 __all__ = ["DefinedSignals", "SignalSources", "build"]
 
 log = structlog.get_logger(__name__)
+POLL_S_MAX = 1.0
 OWN = (PUSHED, LOCAL)  # sources without a server
 
 
@@ -58,7 +62,7 @@ class DefinedSignals:
         self._usage = usage
         self._pushed = PushedSignals(store, monotonic=time.monotonic, caps=lambda: document().caps)
         self._lock = Lock()
-        self._known: dict[str, PrometheusSource] = {}
+        self._known: dict[str, BatchedSource[Any]] = {}
         self._digest = ""
         self._store = store
         self._resume: dict[str, str] = {}
@@ -99,15 +103,28 @@ class DefinedSignals:
             raise Retryable("; ".join(failed))
         return readings
 
+    def poll(self, pairs: Sequence[Pair]) -> dict[Pair, Reading]:
+        """A quick and unvalidated read of those pairs whose source always has the current value."""
+        document, by_source = self._document(), dict[str, dict[Pair, Definition]]()
+        for pair in pairs:
+            if (definition := document.definition(pair.service, pair.signal)) is not None and definition.lookup:
+                by_source.setdefault(definition.source, {})[pair] = definition
+        servers = [(self._source(document, name), definitions) for name, definitions in by_source.items()]
+        results = read_all(servers, within_s=min(POLL_S_MAX, document.caps.timeout_s))
+        return {pair: reading for found, _ in results for pair, reading in found.items()}
+
+    def _now(self) -> Micros:
+        return self._store.read(lambda tx: tx.now())
+
     def rejections(self) -> Counter[tuple[str, str]]:
-        """Count the rejected samples of Prometheus sources since the start, by source and code."""
+        """Count the rejected samples of queried sources since the start, by source and code."""
         with self._lock:
             return self._rejections.copy()
 
     def _read_servers(
-        self, servers: Sequence[tuple[PrometheusSource, Mapping[Pair, Definition]]], caps: SignalCaps
+        self, servers: Sequence[tuple[BatchedSource[Any], Mapping[Pair, Definition]]], caps: SignalCaps
     ) -> list[tuple[dict[Pair, Reading], str]]:
-        validator = QueriedSamples(self._store.read(lambda tx: tx.now()), caps, time.monotonic, self._resume)
+        validator = QueriedSamples(self._now(), caps, time.monotonic, self._resume)
         results = read_all(servers, within_s=caps.timeout_s, validator=validator)
         rejections = Counter(
             (reading.source, reading.code)
@@ -145,8 +162,8 @@ class DefinedSignals:
         for source in known:
             source.close()
 
-    def _source(self, document: SignalsDocument, name: str) -> PrometheusSource:
-        """Return the named Prometheus client, rebuilding the clients when the document changes."""
+    def _source(self, document: SignalsDocument, name: str) -> BatchedSource[Any]:
+        """Return the named source's client, rebuilding the clients when the document changes."""
         with self._lock:
             if self._digest != document.digest:
                 old, self._known, self._digest = list(self._known.values()), {}, document.digest
@@ -154,7 +171,11 @@ class DefinedSignals:
                     source.close()
             if name not in self._known:
                 spec, source_count = document.sources[name], len(document.sources)
-                self._known[name] = PrometheusSource(spec, self._folder, among=source_count)
+                self._known[name] = (
+                    PrometheusSource(spec, self._folder, among=source_count)
+                    if name in document.prometheus
+                    else DirectSource(spec, self._folder, self._now, among=source_count)
+                )
             return self._known[name]
 
 
@@ -174,6 +195,10 @@ class SignalSources:
         self.file = file
         self.authenticator = authenticator
         self.close = close
+
+    def poll(self, pairs: Sequence[Pair]) -> Mapping[Pair, Reading]:
+        """See `DefinedSignals.poll`. An injected provider is not polled."""
+        return self.provider.poll(pairs) if pairs and isinstance(self.provider, DefinedSignals) else {}
 
     def declared(self, service: str, signal: str) -> Definition | None:
         """Return the signal's definition for this service, or None."""

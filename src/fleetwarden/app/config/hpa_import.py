@@ -110,7 +110,7 @@ def _autoscalers(name: str, text: str, problems: list[Problem]) -> Iterator[Node
 
 
 def _signals_file(items: Sequence[ImportedHpa]) -> dict[str, JsonValue]:
-    sources: dict[str, str] = {}  # names by URL
+    sources: list[dict[str, JsonValue]] = []
     signals = {}
     for item in items:
         for signal in item.signals:
@@ -121,12 +121,14 @@ def _signals_file(items: Sequence[ImportedHpa]) -> dict[str, JsonValue]:
             }
             if signal.aggregation is Aggregation.PER_REPLICA:
                 entry["aggregated"] = True  # one value for the workload, as an HPA's metrics adapter gives
-            if signal.age_of:
-                source = sources.setdefault(signal.source, f"imported{len(sources) + 1}")
-                entry |= {"source": source, "query": signal.query, "age_of": signal.age_of}
+            if signal.age_of or signal.lookup:
+                source = {"url": signal.source, **signal.source_keys}
+                sources += [] if source in sources else [source]
+                entry["source"] = f"imported{sources.index(source) + 1}"
+                entry |= signal.lookup or {"query": signal.query, "age_of": signal.age_of}
             if signal.age_of or signal.source != LOCAL:
                 signals[signal.name] = {**entry, "unit": signal.unit, "services": [item.service]}
-    return {"sources": {name: {"url": url} for url, name in sources.items()}, "signals": signals}
+    return {"sources": {f"imported{number}": source for number, source in enumerate(sources, 1)}, "signals": signals}
 
 
 def _commented(text: str) -> str:

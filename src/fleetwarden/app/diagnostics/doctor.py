@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from fleetwarden.adapters.files.reloading import EVENTS, NOTIFY, PLAYBOOKS, SIGNALS, EventsFile, SignalsFile
+from fleetwarden.adapters.signal_sources.direct import library_problem
 from fleetwarden.app.config.check import check_notify, check_playbooks
 from fleetwarden.app.config.scaling_advice import scaling_advice
 from fleetwarden.app.config.selection import SelectedConfiguration
@@ -157,6 +158,13 @@ def _signals(settings: Settings) -> list[Finding]:
     file = _signals_file(settings)
     hint = "correct it; until then a running plane keeps the last good one, and a new one has no signals"
     found = [Finding(check="signals", level="error", told=str(problem), hint=hint) for problem in file.problems]
+    for spec in file.current().sources.values():
+        if problem := library_problem(spec):
+            found.append(Finding(check="signals", level="error", told=problem, hint="until then it yields no data"))
+        elif spec.url.startswith("amqp"):
+            warning = f"{spec.name} is read over AMQP, which counts no message that a worker is processing"
+            hint = "use the management API: {type: rabbitmq, url: http://HOST:15672}"
+            found.append(Finding(check="signals", level="warning", told=warning, hint=hint))
     known = len(file.current().definitions)
     message = "1 signal is declared" if known == 1 else f"{known} signals are declared"
     return found or [Finding(check="signals", level="ok", told=message)]

@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Mapping
 from threading import Lock
 
 import msgspec
+import numpy as np
 import structlog
 
 from fleetwarden.controllers.autoscaler.inputs import OF_THE_SOURCE, Declared, TickInputs, collect_inputs
@@ -30,7 +31,7 @@ from fleetwarden.controllers.state.intent_approvals import PendingScaleApprovals
 from fleetwarden.controllers.state.versions import rollouts_under_way, rollouts_watched
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts, Words, compile_blocks
-from fleetwarden.domain.autoscaling.tracking.state import BLIND_US, TrackingState
+from fleetwarden.domain.autoscaling.tracking.state import BLIND_US, Ints, TrackingState
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Fleet, Service
@@ -50,6 +51,17 @@ CHUNK = 64  # proposals per transaction
 LIST_MAX = 1_000  # batch limit with a raised budget; commit 1 waits behind a batch, and its start window is short
 CHUNKS_MAX = 16  # batches per tick, to bound the time spent when all services are blocked
 SIGNALS = "signals"
+_WAKEABLE = (
+    Reason.INACTIVE,
+    Reason.SCALE_UP,
+    Reason.SCALE_DOWN,
+    Reason.STABILIZING,
+    Reason.WINDOW,
+    Reason.SKIP_COOLDOWN,
+    Reason.SKIP_METRICS,
+    Reason.NOT_ASKED,
+    Reason.NO_NEWS,
+)
 
 
 class Autoscaler:
@@ -103,6 +115,7 @@ class Autoscaler:
         self._status = ""
         self._why = ""  # why the last tick evaluated nothing
         self._evaluated: tuple[int, Micros] = (0, 0)  # number and time of the last tick that evaluated
+        self.sleeping: Mapping[Pair, float] = {}  # at zero since the last tick, with their activation thresholds
         self.ticks = 0
         self.paused = False
         self.last: AutoscaleEvaluation | None = None
@@ -127,6 +140,7 @@ class Autoscaler:
     def run(self, fence: LeaseFence) -> AutoscaleEvaluation:
         """One tick under the autoscaler's lease.  Raises Fenced, StoreUnavailable."""
         self.ticks += 1
+        self.sleeping = {}
         envelopes = self._health.envelopes()
         if self.paused or (blocked := envelopes.autoscaling_blocked()):
             reason = "this plane is stopping" if self.paused else blocked
@@ -171,8 +185,17 @@ class Autoscaler:
         self._questions.look(self._table, inputs.columns, verdicts, observation.at, fence)
         movers, results, waiting = self._put(services, observation, inputs, verdicts, fence)
         snapshot = TickSnapshot(self._table, inputs, verdicts, results, self._movers.cooling, waiting, observation.at)
+        self.sleeping = self._sleeping(inputs.columns.current, verdicts)
         self._shortfalls.note(snapshot, inputs.columns, services, fence)
         return self._keep(self._report(snapshot, movers, fence), fence)
+
+    def _sleeping(self, current: Ints, verdicts: Verdicts) -> dict[Pair, float]:
+        """The signals of services that have or will have no replica, and that demand would start."""
+        table = self._table
+        rows = ((current == 0) | (verdicts.desired == 0)) & np.isin(verdicts.reason, _WAKEABLE)
+        numbers = np.flatnonzero(rows[table.pair_row])
+        thresholds = table.activation[table.pair_row[numbers]].tolist()
+        return {self._pairs[number]: threshold for number, threshold in zip(numbers.tolist(), thresholds, strict=True)}
 
     def _taken_over(self, fence: LeaseFence) -> None:
         """Discard tracking state if the shards changed, or if another plane has held the lease and consumed samples.

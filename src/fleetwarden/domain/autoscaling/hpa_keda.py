@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from fleetwarden.domain.autoscaling.hpa_metrics import Conversion, ImportedSignal, add_resource
+from fleetwarden.domain.autoscaling.keda_queues import QUEUE_TRIGGERS, TriggerType
 from fleetwarden.domain.parsing.nodes import Node, located
 from fleetwarden.domain.parsing.values import quoted
 from fleetwarden.domain.signals.model import Aggregation, SignalKind
@@ -14,7 +15,7 @@ __all__ = ["KEDA_FIELDS", "convert_scaled_object"]
 
 _SOURCE = "set authentication and TLS on the source in signals.yml"
 _NOT_CONVERTED = {
-    "pollingInterval": "FLEET_AUTOSCALER_INTERVAL applies to all services",
+    "pollingInterval": "FLEET_AUTOSCALER_INTERVAL applies to all services; queues are polled each second at zero",
     "cooldownPeriod": "scaling to zero follows behavior.scaleDown",
     "initialCooldownPeriod": "scaling to zero follows behavior.scaleDown",
     "idleReplicaCount": "the service stays at min when idle",
@@ -23,7 +24,7 @@ _NOT_CONVERTED = {
     "useCachedMetrics": "every tick reads the source",
     "ignoreNullValues": "an empty result is no data, never zero",
     "timeout": "queries time out after 5 s",
-    **dict.fromkeys(("authenticationRef", "authModes", "unsafeSsl", "awsRegion", "identityOwner"), _SOURCE),
+    **dict.fromkeys(("authenticationRef", "authModes", "authMode", "unsafeSsl", "awsRegion", "identityOwner"), _SOURCE),
     **dict.fromkeys(
         ("customHeaders", "cortexOrgID", "namespace", "queryParameters"), "check the source in signals.yml"
     ),
@@ -51,7 +52,7 @@ def convert_scaled_object(result: Conversion, spec: Mapping[str, Node]) -> Node 
         add_resource(result, "", located("memory", ""), "AverageValue", located(_UNREACHABLE, ""))
         result.notes.append("a scaling block needs a signal: its target is out of reach, so only the schedules count")
         result.scaling["activation"] = _UNREACHABLE
-    elif result.scaling["min"] == 0 and not any(signal.query for signal in result.signals):
+    elif result.scaling["min"] == 0 and not any(signal.query or signal.lookup for signal in result.signals):
         result.scaling["min"] = 1
         result.notes.append("min is 1, not 0: cpu and memory cannot wake a service that has no pods")
     if result.scaling["min"] != 0:
@@ -90,8 +91,11 @@ def _trigger(result: Conversion, label: str, node: Node) -> None:
         _prometheus(result, f"{label}.metadata", trigger)
     elif kind.text == "cron":
         _cron(result, f"{label}.metadata", trigger["metadata"])
+    elif kind.text in QUEUE_TRIGGERS:
+        _queue(result, f"{label}.metadata", trigger, QUEUE_TRIGGERS[kind.text])
     elif kind.text not in ("cpu", "memory"):
-        remedy = "expected prometheus, cpu, memory or cron. Remove the trigger, and add its metric as a signal"
+        known = ", ".join(("prometheus", *QUEUE_TRIGGERS, "cpu", "memory"))
+        remedy = f"expected {known} or cron. Remove the trigger, and add its metric as a signal"
         result.problem(kind, f"{label}: type {quoted(kind)} cannot be converted; {remedy}")
     elif keys := result.fields(f"{label}.metadata", trigger["metadata"], ("value",), ("type", "containerName")):
         target_type = trigger.get("metricType") or keys.get("type")
@@ -102,21 +106,58 @@ def _trigger(result: Conversion, label: str, node: Node) -> None:
             add_resource(result, label, kind, target_type.text, keys["value"], container)
 
 
+def _as_total(result: Conversion, label: str, trigger: Mapping[str, Node], threshold: Node | None) -> None:
+    """Check that the trigger's value is divided among the replicas, and take its activation threshold."""
+    if "metricType" in trigger and trigger["metricType"].text != "AverageValue":
+        reason = "only metricType AverageValue is converted; define a per_replica signal for this query in signals.yml"
+        result.problem(trigger["metricType"], reason)
+    activation = 0 if threshold is None else result.quantity(label, threshold)
+    if result.scaling.setdefault("activation", activation) != activation:
+        result.scaling["activation"] = min(activation, result.scaling["activation"])
+        result.notes.append("a service has one activation threshold: the lowest is used")
+
+
+def _queue(result: Conversion, label: str, trigger: Mapping[str, Node], kind: TriggerType) -> None:
+    optional = (*kind.optional, *kind.targets, kind.activation, "metricName")
+    required = (*kind.required, *(kind.targets if kind.target is None else ()))
+    if not (keys := _fields(result, label, trigger["metadata"], required, optional)):
+        return
+    try:
+        queue = kind.convert({key: node.text for key, node in keys.items() if node.text or key in required})
+    except ValueError as error:
+        result.problem(trigger["metadata"], f"{label}: {error}")
+        return
+    _as_total(result, label, trigger, keys.get(kind.activation))
+    named = trigger.get("name") or keys.get("metricName")
+    name = result.signal_name(f"{result.service}_{named.text if named else queue.name}")
+    queue.with_secret_file(f"{result.service}-{trigger['type'].text}.password")
+    result.notes += [f"{name}: {note}" for note in queue.notes]
+    result.notes += [f"{name}: set the user of its source" for key in keys if key == "usernameFromEnv"]
+    target = next((keys[key] for key in kind.targets if key in keys), located(kind.target, ""))
+    result.signals.append(
+        ImportedSignal(
+            name=name,
+            kind=SignalKind.QUEUE,
+            unit="items",
+            aggregation=Aggregation.FLEET_TOTAL,
+            target=result.quantity(f"{label} target", target),
+            about=f"{trigger['type'].text} trigger of {result.service}",
+            source=queue.source.pop("url"),
+            source_keys=queue.source,
+            lookup=queue.lookup,
+        )
+    )
+
+
 def _prometheus(result: Conversion, label: str, trigger: Mapping[str, Node]) -> None:
     required, optional = ("serverAddress", "query", "threshold"), ("metricName", "activationThreshold")
     if not (keys := _fields(result, label, trigger["metadata"], required, optional)):
         return
-    if "metricType" in trigger and trigger["metricType"].text != "AverageValue":
-        reason = "only metricType AverageValue is converted; define a per_replica signal for this query in signals.yml"
-        result.problem(trigger["metricType"], reason)
+    _as_total(result, label, trigger, keys.get("activationThreshold"))
     query = keys["query"].text.strip()
     scraped = (match[0] for match in _PROMQL.finditer(query[:4096]) if match["metric"] and ":" not in match["metric"])
     if (age_of := " ".join(next(scraped, "up").split())) == "up":
         result.notes.append(f"{label}.query names no scraped metric: set age_of to the one behind it, in place of up")
-    activation = result.quantity(label, keys["activationThreshold"]) if "activationThreshold" in keys else 0
-    if result.scaling.setdefault("activation", activation) != activation:
-        result.scaling["activation"] = min(activation, result.scaling["activation"])
-        result.notes.append("a service has one activation threshold: the lowest is used")
     named = trigger.get("name") or keys.get("metricName")
     result.signals.append(
         ImportedSignal(

@@ -35,7 +35,10 @@ _RESOURCES = {"cpu": (SignalKind.CPU, "percent", 100), "memory": (SignalKind.RAM
 
 
 class ImportedSignal(Record):
-    """A signal and its target.  `source` is `local` for a built-in one, `pushed`, or the URL of a Prometheus."""
+    """A signal and its target.  `source` is `local` for a built-in one, `pushed`, or the URL of a server.
+
+    `source_keys` are that server's other keys in `signals.yml`, and `lookup` the signal's own if it is no Prometheus.
+    """
 
     name: str
     kind: SignalKind
@@ -46,6 +49,8 @@ class ImportedSignal(Record):
     source: str = PUSHED
     query: str = ""
     age_of: str = ""
+    source_keys: Mapping[str, JsonValue] = {}
+    lookup: Mapping[str, JsonValue] = {}
 
 
 class Conversion(Findings):

@@ -13,7 +13,7 @@ from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, is_version_1, number, quoted, text, texts, word
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.signals.parser import read_headers, read_tls, url_problem
+from fleetwarden.domain.signals.sources import read_headers, read_tls, url_problem
 
 __all__ = ["EventSource", "EventsDocument", "Polling", "read_events_file"]
 

@@ -65,9 +65,9 @@ def _definition(name: str, unit: str, service: str) -> Definition:
 
 
 def with_shipped(document: SignalsDocument, service: str) -> SignalsDocument:
-    """Add the built-in definitions, using the document's first source if it has one. `service` may be ""."""
+    """Add the built-in definitions, using the document's first Prometheus if it has one. `service` may be ""."""
     built_in = shipped_signals(service) if service else {}
-    if (source := next(iter(document.sources), None)) is not None:
+    if (source := next(iter(document.prometheus), None)) is not None:
         built_in = {name: _scraped(gauge, source) for name, gauge in built_in.items()}
         built_in[_CPU.name] = msgspec.structs.replace(_CPU, source=source)
     return msgspec.structs.replace(document, definitions={**built_in, **document.definitions})

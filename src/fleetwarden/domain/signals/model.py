@@ -17,6 +17,7 @@ __all__ = [
     "SKEW_MAX_S",
     "Aggregation",
     "Definition",
+    "Lookup",
     "NoSample",
     "Pair",
     "Reading",
@@ -125,6 +126,22 @@ class NoSample(Record):
 Reading = Sample | NoSample
 
 
+class Lookup(Record):
+    """What a source other than Prometheus counts. `form` is the signal's key, such as `list`, and `names` its values.
+
+    `within` is the consumer group of a stream, or the path of an HTTP request.
+    """
+
+    form: str
+    names: tuple[str, ...]
+    within: str = ""
+
+    @property
+    def text(self) -> str:
+        """The form that is stored with decisions."""
+        return f"{self.form} {', '.join(self.names)}" + (f" in {self.within}" if self.within else "")
+
+
 class Definition(Record):
     """A signal's definition, set by the deployment and never by a caller.
 
@@ -147,5 +164,6 @@ class Definition(Record):
     services: tuple[str, ...] = ()
     series_vary: bool = False
     aggregated: bool = False
+    lookup: Lookup | None = None
     file: str = ""
     line: int = 0

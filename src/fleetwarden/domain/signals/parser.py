@@ -13,32 +13,25 @@ from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, is_version_1, number, quoted, text, word
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.signals.lookups import LOOKUP_KEYS, QUERY_BYTES_MAX, read_lookup
 from fleetwarden.domain.signals.model import AGE_MAX_S, Aggregation, Definition, SignalKind, SignalScope
 from fleetwarden.domain.signals.query import GLOBAL_CAPS, SignalCaps, credential_problem, read_caps
+from fleetwarden.domain.signals.sources import SourceSpec, SourceType, read_source
 
 __all__ = [
     "LOCAL",
     "PUSHED",
-    "QUERY_BYTES_MAX",
     "AttestationKey",
     "SignalsDocument",
-    "SourceSpec",
-    "read_headers",
     "read_signals_file",
-    "read_tls",
-    "url_problem",
     "without_a_file",
 ]
 
 LOCAL = "local"  # the plane's own gauges; not usable in a file
 PUSHED = "pushed"  # pseudo-source for pushed samples
-QUERY_BYTES_MAX = 4096
 SOURCES_MAX = 16
 SIGNALS_MAX = 4096
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:-]{0,127}")
-_URL = re.compile(
-    r"https?://[A-Za-z0-9.\-]+(?::[0-9]{1,5})?(?:/[A-Za-z0-9._~/\-]*)?|https?://\[[0-9A-Fa-f:.]+\](?::[0-9]{1,5})?/?"
-)
 _LABEL = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,127}")
 _SELECTOR = re.compile(r"[A-Za-z_:][A-Za-z0-9_:]*(?:\s*\{[^{}]*\})?\s*")
 _SCRAPED = re.compile(r"[A-Za-z_][A-Za-z0-9_]*(?:\s*\{[^{}]*\})?\s*")  # recorded series carry the rule's time
@@ -55,22 +48,9 @@ _SIGNAL = (
     "services",
     "series_vary",
     "aggregated",
+    *LOOKUP_KEYS,
 )
-
-
-class SourceSpec(Record):
-    """One Prometheus.  Secrets are in files, which are read again when they change."""
-
-    name: str
-    url: str
-    bearer_file: str = ""
-    username: str = ""
-    password_file: str = ""
-    ca_file: str = ""
-    cert_file: str = ""
-    key_file: str = ""
-    headers: tuple[tuple[str, str], ...] = ()
-    line: int = 0
+_DIRECT_DEFAULTS = {"kind": "queue", "aggregation": "fleet_total", "unit": "items"}
 
 
 class AttestationKey(Record):
@@ -89,6 +69,11 @@ class SignalsDocument(Record):
     keys: Mapping[str, tuple[AttestationKey, ...]] = {}
     caps: SignalCaps = GLOBAL_CAPS
     digest: str = ""
+
+    @property
+    def prometheus(self) -> Mapping[str, SourceSpec]:
+        """The sources that are Prometheus servers."""
+        return {name: spec for name, spec in self.sources.items() if spec.type is SourceType.PROMETHEUS}
 
     def definition(self, service: str, signal: str) -> Definition | None:
         """Return the signal's definition for this service, or None."""
@@ -157,93 +142,13 @@ def _sources(found: Findings, node: Node | None) -> dict[str, SourceSpec]:
     sources = {}
     for key, value in _mapping(found, node, "sources", SOURCES_MAX):
         name, path = str(key.value), f"sources.{key.value}"
-        keys = found.keys(value, ("url", "bearer_file", "basic", "tls", "headers"))
         if name == PUSHED:
             found.problem(key, f"{path}: that name is for samples that services push; it needs no entry")
-            continue
-        if name == LOCAL:
+        elif name == LOCAL:
             found.problem(key, f"{path}: that name is for the plane's own gauges; choose another one")
-            continue
-        url = text(found, f"{path}.url", keys["url"]) if "url" in keys else None
-        if "url" not in keys:
-            found.problem(value, f"{path}: url is missing, such as http://127.0.0.1:9090")
-        elif url is not None and (problem := url_problem(url)):
-            found.problem(keys["url"], f"{path}.url: {problem}")
-        basic = _part(found, keys, "basic", path, ("username", "password_file"), all_needed=True)
-        tls = read_tls(found, keys, path)
-        if basic and "bearer_file" in keys:
-            found.problem(keys["bearer_file"], f"{path}: bearer_file and basic are mutually exclusive")
-        bearer = text(found, f"{path}.bearer_file", keys["bearer_file"]) if "bearer_file" in keys else ""
-        sources[name] = SourceSpec(
-            name=name,
-            url=(url or "").rstrip("/"),
-            bearer_file=bearer or "",
-            username=basic.get("username", ""),
-            password_file=basic.get("password_file", ""),
-            ca_file=tls.get("ca_file", ""),
-            cert_file=tls.get("cert_file", ""),
-            key_file=tls.get("key_file", ""),
-            headers=read_headers(found, keys, path),
-            line=value.line,
-        )
+        else:
+            sources[name] = read_source(found, name, value)
     return sources
-
-
-def read_tls(found: Findings, keys: Mapping[str, Node], path: str) -> dict[str, str]:
-    """The file names under the optional `tls` key."""
-    tls = _part(found, keys, "tls", path, ("ca_file", "cert_file", "key_file"))
-    if "cert_file" in tls and "key_file" not in tls:
-        found.problem(keys["tls"], f"{path}.tls: a cert_file needs its key_file")
-    return tls
-
-
-def read_headers(found: Findings, keys: Mapping[str, Node], path: str) -> tuple[tuple[str, str], ...]:
-    """The HTTP headers under the optional `headers` key."""
-    if (node := keys.get("headers")) is None:
-        return ()
-    if not node.mapping:
-        found.problem(node, f"{path}.headers: expected a mapping such as {{X-Scope-OrgID: team}}")
-        return ()
-    for name, value in node.pairs():
-        if not re.fullmatch("[A-Za-z0-9_-]+", name.text) or not re.fullmatch("[!-~]+( +[!-~]+)*", value.text):
-            found.problem(name, f"{path}.headers: {quoted(name)} needs a valid name and a value in printable ASCII")
-        elif name.text.lower() == "authorization":
-            found.problem(name, f"{path}.headers: keep credentials in a file, with bearer_file or basic")
-    return tuple((name.text, value.text) for name, value in node.pairs())
-
-
-def _part(
-    found: Findings,
-    keys: Mapping[str, Node],
-    name: str,
-    about: str,
-    known: tuple[str, ...],
-    *,
-    all_needed: bool = False,
-) -> dict[str, str]:
-    if name not in keys:
-        return {}
-    node = keys[name]
-    if not node.mapping:
-        found.problem(node, f"{about}.{name}: {described(node)}, expected a mapping")
-        return {}
-    parts = found.keys(node, known)
-    if all_needed:
-        for field in known:
-            if field not in parts:
-                found.problem(node, f"{about}.{name}: {field} is missing")
-    return {field: text(found, f"{about}.{name}.{field}", value) or "" for field, value in parts.items()}
-
-
-def url_problem(url: str) -> str | None:
-    """Return why this is not a valid Prometheus URL, without echoing any secret, or None."""
-    if "@" in url.split("//", 1)[-1].split("/", 1)[0]:
-        return "a password in a URL would appear in logs: use basic or bearer_file"
-    if "?" in url or "#" in url:
-        return "the URL must have no query string: /api/v1/query is appended to it"
-    if not _URL.fullmatch(url):
-        return f"{url!r} is not a URL such as http://127.0.0.1:9090"
-    return None
 
 
 def _definitions(found: Findings, node: Node | None, sources: Mapping[str, SourceSpec]) -> dict[str, Definition]:
@@ -260,28 +165,34 @@ def _definitions(found: Findings, node: Node | None, sources: Mapping[str, Sourc
 def _definition(own: Findings, name: str, node: Node, sources: Mapping[str, SourceSpec]) -> Definition | None:
     path = f"signals.{name}"
     keys = own.keys(node, _SIGNAL)
+    source = _source_of(own, path, node, keys.get("source"), sources)
+    direct = source is not None and source in sources and sources[source].type is not SourceType.PROMETHEUS
+    choices: dict[str, str | None] = dict(_DIRECT_DEFAULTS) if direct else {}
     for needed in ("kind", "aggregation", "unit"):
-        if needed not in keys:
+        if needed not in keys and not direct:
             own.problem(node, f"{path}: {needed} is missing")
-    choices: dict[str, str | None] = {}
     for field, known in (("kind", list(SignalKind)), ("aggregation", list(Aggregation)), ("scope", list(SignalScope))):
         if field in keys:
             choices[field] = word(own, f"{path}.{field}", keys[field], [choice.value for choice in known])
-    unit = text(own, f"{path}.unit", keys["unit"], longest=64) if "unit" in keys else None
+    unit = text(own, f"{path}.unit", keys["unit"], longest=64) if "unit" in keys else choices.get("unit")
     age = AGE_MAX_S
     if "max_age_s" in keys:
         age = number(own, f"{path}.max_age_s", keys["max_age_s"], 1, AGE_MAX_S) or AGE_MAX_S
     services = _services(own, path, keys.get("services"))
-    source, query, by, age_of = _query_fields(own, path, node, keys, sources)
+    lookup = read_lookup(own, path, node, keys, sources[source].type) if direct and source else None
+    query, by, age_of = (
+        (lookup.text if lookup else "", "", "") if direct else _query_fields(own, path, node, keys, source)
+    )
     vary, aggregated = (_switch(own, f"{path}.{key}", keys.get(key)) for key in ("series_vary", "aggregated"))
     if source == PUSHED and "series_vary" in keys:
         own.problem(keys["series_vary"], f"{path}.series_vary: pushed samples have no series")
     if aggregated and choices.get("aggregation") == Aggregation.FLEET_TOTAL:
         own.problem(keys["aggregated"], f"{path}.aggregated: it applies to aggregation: per_replica only; remove it")
     scope = choices.get("scope") or SignalScope.SERVICE.value
-    if not own.problems and choices["aggregation"] == Aggregation.PER_REPLICA.value and source != PUSHED and not by:
+    unlabelled = not (by or direct or source == PUSHED)
+    if not own.problems and choices["aggregation"] == Aggregation.PER_REPLICA.value and unlabelled:
         own.problem(node, f"{path}: per_replica needs by, the label that identifies the service of a series")
-    if not own.problems and not by and source != PUSHED and len(services) != 1:
+    if not own.problems and unlabelled and len(services) != 1:
         own.problem(node, f"{path}: without by it applies to exactly one service: services: [{{name}}]")
     if own.problems or unit is None:
         return None
@@ -291,7 +202,8 @@ def _definition(own: Findings, name: str, node: Node, sources: Mapping[str, Sour
         unit=unit,
         scope=SignalScope(scope),
         aggregation=Aggregation(str(choices["aggregation"])),
-        source=source,
+        source=source or "",
+        lookup=lookup,
         query=query,
         by=by,
         age_of=age_of,
@@ -325,22 +237,32 @@ def _services(own: Findings, about: str, node: Node | None) -> tuple[str, ...]:
     return tuple(dict.fromkeys(names))
 
 
+def _source_of(
+    own: Findings, about: str, node: Node, named: Node | None, sources: Mapping[str, SourceSpec]
+) -> str | None:
+    """The named source, else the first Prometheus, else the first of all. None if the named one is unknown."""
+    source = None if named is None else text(own, f"{about}.source", named)
+    if named is not None and source is not None and source != PUSHED and source not in sources:
+        own.problem(named, f"{about}.source: {source!r} is not one of {', '.join([*sources, PUSHED])}")
+        return None
+    if not (source or sources):
+        own.problem(node, f"{about}: no source: declare one under sources:, or write source: {PUSHED}")
+    return source or min(sources, key=lambda name: sources[name].type is not SourceType.PROMETHEUS, default="")
+
+
 def _query_fields(
-    own: Findings, about: str, node: Node, keys: Mapping[str, Node], sources: Mapping[str, SourceSpec]
-) -> tuple[str, str, str, str]:
-    """Parse a definition's source, query, label and age selector."""
-    named = text(own, f"{about}.source", keys["source"]) if "source" in keys else None
-    source = named or next(iter(sources), "")
-    if "source" in keys and named is not None and source != PUSHED and source not in sources:
-        own.problem(keys["source"], f"{about}.source: {source!r} is not one of {', '.join([*sources, PUSHED])}")
-        return source, "", "", ""
+    own: Findings, about: str, node: Node, keys: Mapping[str, Node], source: str | None
+) -> tuple[str, str, str]:
+    """Parse the query, label and age selector of a Prometheus signal. A pushed one has none."""
+    if source is None:
+        return "", "", ""
+    for field in (field for field in LOOKUP_KEYS if field in keys):
+        own.problem(keys[field], f"{about}.{field}: it needs a source of type redis, rabbitmq or json")
     if source == PUSHED:
         for field in ("query", "by", "age_of"):
             if field in keys:
                 own.problem(keys[field], f"{about}.{field}: pushed samples are not queried")
-        return source, "", "", ""
-    if not source:
-        own.problem(node, f"{about}: no source: declare one under sources:, or write source: {PUSHED}")
+        return "", "", ""
     query = text(own, f"{about}.query", keys["query"], longest=QUERY_BYTES_MAX, lines=True) if "query" in keys else None
     if "query" not in keys:
         own.problem(node, f"{about}: query is missing")
@@ -359,7 +281,7 @@ def _query_fields(
         )
         own.problem(keys["query"], f"{about}: {reason}")
     _no_credentials(own, about, keys)
-    return source, query or "", by or "", age_of or ""
+    return query or "", by or "", age_of or ""
 
 
 def _no_credentials(own: Findings, about: str, keys: Mapping[str, Node]) -> None:

@@ -384,7 +384,11 @@ class ProcessActuator:
         """Terminate all processes in these slots."""
         recorded = {slot.index: self._recorded(slot) for slot in slots}
         ending = self._endings.end(
-            job.service.name, recorded, grace_s=job.spec.stop_grace_s, deadline=job.call.deadline
+            job.service.name,
+            recorded,
+            grace_s=job.spec.stop_grace_s,
+            deadline=job.call.deadline,
+            main_first=job.spec.stop_scope == "main",
         )
         job.account.end(ending)
         for slot in slots:

@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping
 from fleetwarden.adapters.substrates.process.placeholders import KNOWN, escape, placeholders
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, ProcessSpec, VersionSpec
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import close, described, number, quoted, text, texts, whole
+from fleetwarden.domain.parsing.values import close, described, number, quoted, text, texts, whole, word
 from fleetwarden.domain.registry.substrates import read_host
 
 __all__ = [
@@ -87,7 +87,7 @@ def _one(findings: Findings, name: str, node: Node, check: Check) -> VersionSpec
 PORT_MAX = 65_535
 STOP_GRACE_S = 10.0
 STOP_GRACE_S_MAX = 300.0
-_KNOWN_KEYS = ("command", "port", "cwd", "env", "env_file", "host", "health", "stop_grace_s", "versions")
+_KNOWN_KEYS = ("command", "port", "cwd", "env", "env_file", "host", "health", "stop_grace_s", "stop_scope", "versions")
 _HEALTH_KINDS = ("http", "tcp", "command")
 _HEALTH_OPTIONS = ("timeout_s", "failures", "start_grace_s")
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -123,6 +123,7 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
     grace: float | None = STOP_GRACE_S
     if "stop_grace_s" in keys:
         grace = number(findings, "stop_grace_s", keys["stop_grace_s"], 0, STOP_GRACE_S_MAX)
+    scope = word(findings, "stop_scope", keys["stop_scope"], ("all", "main")) if "stop_scope" in keys else None
     if len(findings.problems) > before or command is None or grace is None:
         return None
     return ProcessSpec(
@@ -133,6 +134,7 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
         host=host,
         health=health,
         stop_grace_s=grace,
+        stop_scope=scope or "all",
         versions=versions,
     )
 

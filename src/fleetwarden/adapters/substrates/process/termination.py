@@ -56,10 +56,17 @@ class Terminator:
         return found
 
     def end(
-        self, service: str, recorded: Mapping[int, ProcessId | None], *, grace_s: float, deadline: float
+        self,
+        service: str,
+        recorded: Mapping[int, ProcessId | None],
+        *,
+        grace_s: float,
+        deadline: float,
+        main_first: bool = False,
     ) -> Termination:
         """Terminate the slots' processes, with `grace_s` between SIGTERM and SIGKILL. `deadline` is monotonic.
 
+        With `main_first`, the other processes get SIGTERM only once the recorded ones have ended.
         Raises Refused (`self_target`) or Retryable, but only before the first signal.
         """
         alive = self._members(service, recorded)
@@ -71,7 +78,8 @@ class Terminator:
         run = _TerminationRun(self._signaller)
         kill_at = min(started + grace_s, deadline - min(KILL_WAIT_S, (deadline - started) / 2))
         give_up = min(deadline, kill_at + KILL_WAIT_S)
-        run.send(alive.values(), signal.SIGTERM)
+        mains = alive.keys() & recorded.values() if main_first else set()
+        run.send([alive[main] for main in mains] or alive.values(), signal.SIGTERM, groups=not mains)
         step, never = _STEP_FIRST_S, Event()
         while True:
             now = self._clock.monotonic()
@@ -86,6 +94,9 @@ class Terminator:
                 return run.ending(alive)
             if now >= kill_at:
                 run.send(alive.values(), signal.SIGKILL)
+            elif mains and mains.isdisjoint(alive):
+                mains = set()
+                run.send(alive.values(), signal.SIGTERM)
             until = give_up if now >= kill_at else kill_at
             self._clock.wait(never, min(step, until - now))
             step = min(step * 2, _STEP_MAX_S)
@@ -100,11 +111,11 @@ class _TerminationRun:
         self._killed: dict[int, None] = {}
         self.trouble = ""
 
-    def send(self, stats: Iterable[Stat], number: signal.Signals) -> None:
+    def send(self, stats: Iterable[Stat], number: signal.Signals, *, groups: bool = True) -> None:
         """Signal each group whose leader is listed, then the remaining processes individually."""
         reached: set[int] = set()
         for stat in sorted(stats, key=lambda stat: (stat.group != stat.pid, stat.ticks)):
-            leads = stat.group == stat.pid
+            leads = groups and stat.group == stat.pid
             if leads or stat.group not in reached:
                 if not self._sent(stat, number, group=leads):
                     continue

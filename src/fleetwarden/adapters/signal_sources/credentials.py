@@ -1,0 +1,54 @@
+"""A source's secrets and certificates, from files that may be replaced at any time."""
+
+from __future__ import annotations
+
+import ssl
+from pathlib import Path
+
+import httpx2
+
+from fleetwarden.domain.errors import Retryable
+from fleetwarden.domain.signals.attestation import Rejection
+from fleetwarden.domain.signals.sources import SourceSpec
+
+__all__ = ["Credentials", "failure"]
+
+
+def failure(source: str, error: BaseException) -> Retryable:
+    """The error for a source that could not be queried."""
+    detail = " ".join((str(error) or repr(error)).split())
+    message = f"{source} cannot be queried: {type(error).__name__}: {detail}"[:300]
+    if "CERTIFICATE_VERIFY_FAILED" in detail:  # clients wrap the ssl error
+        return Retryable(message, code=Rejection.ATTESTATION.value)
+    return Retryable(message)
+
+
+class Credentials:
+    """File names are relative to `folder`. The methods raise OSError for a file that cannot be read."""
+
+    def __init__(self, spec: SourceSpec, folder: Path) -> None:
+        self._spec = spec
+        self._folder = folder
+
+    def path(self, name: str) -> str | None:
+        return str(self._folder / name) if name else None
+
+    def secret(self, name: str) -> str | None:
+        if not name:
+            return None
+        secret = (self._folder / name).read_bytes().decode(errors="replace").strip()
+        if not secret.isascii() or not secret.isprintable():  # a transport would refuse it, and show it in its error
+            raise Retryable(f"{self._spec.name} cannot be queried: {name} is not one line of printable ASCII")
+        return secret
+
+    def certificates_state(self) -> tuple[int, ...]:
+        """It changes when a certificate file does."""
+        names = (self._spec.ca_file, self._spec.cert_file, self._spec.key_file)
+        return tuple((self._folder / name).stat().st_mtime_ns for name in names if name)
+
+    def tls(self) -> ssl.SSLContext:
+        ca, cert = self.path(self._spec.ca_file), self.path(self._spec.cert_file)
+        context = httpx2.create_ssl_context() if ca is None else ssl.create_default_context(cafile=ca)
+        if cert is not None:
+            context.load_cert_chain(cert, self.path(self._spec.key_file))
+        return context

@@ -1,0 +1,142 @@
+"""Counts waiting and running jobs in Redis: lists, streams, and the queues of Celery and RQ."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from threading import Lock
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+import msgspec
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+from fleetwarden.adapters.signal_sources.batches import QUERY_S
+from fleetwarden.adapters.signal_sources.credentials import Credentials, failure
+from fleetwarden.domain.errors import NotFound
+from fleetwarden.domain.signals.model import Lookup
+from fleetwarden.domain.signals.sources import SourceSpec
+
+__all__ = ["RedisQueues"]
+
+ENTRIES_MAX: Final = 1_000  # read one by one; beyond that, an upper bound is used
+_SIZE: Final = {b"list": "LLEN", b"none": "LLEN", b"zset": "ZCARD", b"set": "SCARD", b"hash": "HLEN"}
+_CELERY_PRIORITIES: Final = (
+    "",
+    *(f"{separator}{level}" for separator in ("\x06\x16", ":") for level in range(1, 10)),
+)
+_CELERY_UNACKED: Final = "unacked"
+
+
+class RedisQueues:
+    """Redis deletes an empty list, so a missing key counts as 0."""
+
+    def __init__(self, spec: SourceSpec, folder: Path) -> None:
+        self._spec = spec
+        self._credentials = Credentials(spec, folder)
+        self._lock = Lock()
+        self._client: redis.Redis | None = None
+        self._client_of: object = None
+
+    def measure(self, lookup: Lookup) -> float:
+        try:
+            client = self._connected()
+            if lookup.form == "stream":
+                return sum(_stream(client, name, lookup.within) for name in lookup.names)
+            return {"list": _collections, "celery": _celery, "rq": _rq}[lookup.form](client, lookup.names)
+        except (redis.RedisError, OSError, ValueError) as error:
+            raise failure(self._spec.name, error) from error
+
+    def close(self) -> None:
+        with self._lock:
+            client, self._client = self._client, None
+        if client is not None:
+            client.close()
+
+    def _connected(self) -> redis.Redis:
+        """The shared client, made anew when its password or certificates have changed."""
+        spec, files, url = self._spec, self._credentials, urlsplit(self._spec.url)
+        password = files.secret(spec.password_file)
+        state = password, files.certificates_state()
+        if state != self._client_of:
+            self.close()
+        with self._lock:
+            self._client_of = state
+            self._client = self._client or redis.Redis(
+                host=url.hostname or "",
+                port=url.port or 6379,
+                db=int(url.path.strip("/") or 0),
+                username=spec.username or None,
+                password=password,
+                protocol=2,
+                socket_timeout=QUERY_S,
+                socket_connect_timeout=QUERY_S,
+                retry=Retry(NoBackoff(), 0),
+                ssl=url.scheme == "rediss",
+                ssl_check_hostname=True,
+                ssl_ca_certs=files.path(spec.ca_file),
+                ssl_certfile=files.path(spec.cert_file),
+                ssl_keyfile=files.path(spec.key_file),
+            )
+            return self._client
+
+
+def _at_once(client: redis.Redis, commands: Sequence[Sequence[object]]) -> list[Any]:
+    """One transaction, so that a job that moves between two keys is counted once."""
+    with client.pipeline(transaction=True) as pipeline:
+        for command in commands:
+            pipeline.execute_command(*command)  # type: ignore[no-untyped-call]
+        return pipeline.execute()
+
+
+def _collections(client: redis.Redis, keys: Sequence[str]) -> int:
+    commands = []
+    for key, kind in zip(keys, _at_once(client, [("TYPE", key) for key in keys]), strict=True):
+        if kind not in _SIZE:
+            raise NotFound(f"{key} is a {kind.decode()}; list counts lists, sets, sorted sets and hashes")
+        commands.append((_SIZE[kind], key))
+    return int(sum(_at_once(client, commands)))
+
+
+def _rq(client: redis.Redis, queues: Sequence[str]) -> int:
+    """Queued, being handed over, started, and scheduled for a time that has come."""
+    commands: list[Sequence[object]] = []
+    for name in queues:
+        commands += [("LLEN", f"rq:queue:{name}"), ("LLEN", f"rq:queue:{name}:intermediate")]
+        commands += [("ZCARD", f"rq:wip:{name}"), ("ZCOUNT", f"rq:scheduled:{name}", 0, time.time())]
+    return int(sum(_at_once(client, commands)))
+
+
+def _celery(client: redis.Redis, queues: Sequence[str]) -> int:
+    """Waiting at any priority, or delivered and not acknowledged. All queues share one hash for the latter."""
+    lists = [("LLEN", f"{name}{priority}") for name in queues for priority in _CELERY_PRIORITIES]
+    *waiting, unacked = _at_once(client, [*lists, ("HLEN", _CELERY_UNACKED)])
+    if 0 < unacked <= ENTRIES_MAX:
+        *waiting, entries = _at_once(client, [*lists, ("HVALS", _CELERY_UNACKED)])
+        unacked = sum(_may_belong(entry, queues) for entry in entries)
+    return int(sum(waiting) + unacked)
+
+
+def _may_belong(entry: bytes, queues: Sequence[str]) -> bool:
+    """An entry is [message, exchange, routing key]. Only the default exchange's key is known to be a queue."""
+    try:
+        _, exchange, key = msgspec.json.decode(entry, type=tuple[msgspec.Raw, str | None, str | None])
+    except msgspec.MsgspecError:
+        return True
+    return key in queues or (bool(exchange) and exchange != key)
+
+
+def _stream(client: redis.Redis, stream: str, group: str) -> int:
+    """The entries that the group has not acknowledged. Until the group exists, all of them wait."""
+    [length] = _at_once(client, [("XLEN", stream)])
+    groups: Any = client.xinfo_groups(stream) if length and group else ()
+    info = next((entry for entry in groups if entry["name"] == group.encode()), None)
+    if info is None:
+        return int(length)
+    if (lag := info.get("lag")) is None:  # before Redis 7, and after deletions
+        unread: Any = client.xrange(stream, b"(" + info["last-delivered-id"], count=ENTRIES_MAX)
+        lag = len(unread) if len(unread) < ENTRIES_MAX else length
+    return int(info["pending"] + min(lag, length))
