@@ -13,6 +13,10 @@ SECOND = 1_000_000
 Row = Mapping[str, Any]
 
 
+def _needed(row: Row) -> Row:
+    return json.loads(row["amendments"]).get("needed") or json.loads(row["needed"])
+
+
 class ApprovalsAuditor:
     """`find` records a violation. `open_s`: the approval expiry."""
 
@@ -21,6 +25,7 @@ class ApprovalsAuditor:
         self._open = None if open_s is None else int(open_s * SECOND)
         self._rows: dict[int, dict[str, Any]] = {}
         self._votes: dict[int, dict[str, dict[str, Any]]] = {}  # approval → person → vote
+        self._withdrawn: set[tuple[int, str]] = set()
         self._no: set[tuple[int, str]] = set()
         self._approvers: Row | None = None
         self._overridden: set[str] = set()  # services with a runtime policy override
@@ -51,7 +56,7 @@ class ApprovalsAuditor:
         """An acknowledged vote must be stored."""
         seq, by = event.data["approval"], event.data["by"]
         self.figures[event.data["what"]] += 1
-        if by not in self._votes.get(seq, ()):
+        if by not in self._votes.get(seq, ()) and (seq, by) not in self._withdrawn:
             self._find(f"{by} heard that the yes to A-{seq} was taken, and there is no such vote")
 
     def _on_vote(self, event: Any) -> None:
@@ -77,7 +82,7 @@ class ApprovalsAuditor:
 
     @staticmethod
     def _may(row: Row, teams: list[str]) -> bool:
-        needed = json.loads(row["needed"])
+        needed = _needed(row)
         if needed.get("nobody"):
             return False
         return not needed.get("teams") or bool(set(needed["teams"]) & set(teams))
@@ -92,6 +97,8 @@ class ApprovalsAuditor:
             self._judge_new(f"A-{seq}", row)
         elif old["needed"] != row["needed"] or old["expires_at"] != row["expires_at"]:
             self._find(f"A-{seq} needs others, or has more time, than when it was filed")
+        elif old["amendments"] != row["amendments"]:
+            self._judge_amendment(f"A-{seq}", row, old)
         elif old["status"] != row["status"]:
             self.figures[f"{old['status']} to {row['status']}"] += 1
             self._judge_end(f"A-{seq}", row, old["status"])
@@ -99,6 +106,22 @@ class ApprovalsAuditor:
     def _judge_new(self, name: str, row: Row) -> None:
         if self._open is not None and row["expires_at"] != row["created_at"] + self._open:
             self._find(f"{name} waits for {(row['expires_at'] - row['created_at']) / SECOND:g} s")
+        self._judge_approvers(name, row)
+
+    def _judge_amendment(self, name: str, row: Row, old: Row) -> None:
+        """Approvers change only to those of the rule, and a vote is withdrawn only if they exclude it."""
+        if _needed(row) != _needed(old):
+            self.figures["approvers changed"] += 1
+            self._judge_approvers(name, row)
+        before, after = (set(json.loads(each["amendments"]).get("withdrawn", ())) for each in (old, row))
+        for place in sorted(after - before):
+            vote = json.loads(row["votes"])[place]
+            self._withdrawn.add((row["seq"], vote["by"]))
+            del self._votes[row["seq"]][vote["by"]]
+            if self._may(row, vote["teams"]):
+                self._find(f"the vote of {vote['by']} on {name} was withdrawn, although it counts")
+
+    def _judge_approvers(self, name: str, row: Row) -> None:
         if self._approvers is None or row["target"] in self._overridden:
             return
         teams, owner = self._approvers["teams"], self._approvers["owners"].get(row["target"])
@@ -108,10 +131,10 @@ class ApprovalsAuditor:
             teams = (owner,) if owner else ()
         elif not teams:
             teams = None
-        needed = json.loads(row["needed"])
+        needed = _needed(row)
         told = None if needed.get("nobody") else tuple(needed.get("teams", ()))
         if (needed.get("count", 1), told) != (self._approvers["count"], teams):
-            self._find(f"{name} needs {row['needed']}, its rule says {self._approvers['count']} of {teams}")
+            self._find(f"{name} needs {needed}, its rule says {self._approvers['count']} of {teams}")
 
     def _judge_end(self, name: str, row: Row, before: str) -> None:
         to, seq = row["status"], row["seq"]
@@ -136,7 +159,7 @@ class ApprovalsAuditor:
 
     @staticmethod
     def _count(row: Row) -> int:
-        return int(json.loads(row["needed"]).get("count", 1))
+        return int(_needed(row).get("count", 1))
 
     def _denied(self, seq: int) -> bool:
         return any(vote["decision"] == "denied" for vote in self._votes.get(seq, {}).values())
@@ -148,12 +171,14 @@ class ApprovalsAuditor:
         fresh, self._fresh = self._fresh, set()
         for seq in sorted(fresh):
             row, cast = self._rows[seq], self._votes.get(seq, {})
-            shown = [(vote["by"], vote["decision"]) for vote in json.loads(row["votes"])]
+            withdrawn = json.loads(row["amendments"]).get("withdrawn", ())
+            votes = [vote for place, vote in enumerate(json.loads(row["votes"])) if place not in withdrawn]
+            shown = [(vote["by"], vote["decision"]) for vote in votes]
             if sorted(shown) != sorted((by, vote["decision"]) for by, vote in cast.items()):
                 self._find(f"A-{seq} shows the votes {shown}, cast were {sorted(cast)}")
             if row["status"] == "pending" and self._denied(seq):
                 self._find(f"somebody said no to A-{seq}, and it still waits")
-            if row["status"] == "pending":
+            if row["status"] == "pending" and _needed(row) == json.loads(row["needed"]):  # else a voter confirms it
                 yes = [by for by, vote in cast.items() if vote["decision"] == "approved"]
                 if len(yes) >= self._count(row):
                     self._find(f"A-{seq} has all the votes that it needs, and still waits")

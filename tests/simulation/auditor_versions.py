@@ -133,7 +133,7 @@ class VersionsAuditor:
         self._back[row["seq"]] = self._fit(row)
 
     def _fit(self, watch: Row) -> set[str]:
-        """The valid rollback targets of a failed watch: those that passed their last watch and were fully deployed."""
+        """A failed watch's valid rollback targets: those that were fully deployed and ready, and have not failed."""
         service = watch["service"]
         final = self._final.get(service, set())
         if watch["kind"] == ROLLBACK or watch["version"] in final:
@@ -143,6 +143,10 @@ class VersionsAuditor:
             told = one["proven"] or (one["changes_version"] and one["status"] == "failed")
             if one["service"] == service and told and one["seq"] != watch["seq"]:
                 newest.setdefault(one["version"], bool(one["proven"]))
+        for entry in self._ran.get(service, ()):
+            before = json.loads(self._records[entry["action_seq"]]["request"])["evidence"]["facts"]
+            if entry["kind"] == "deploy_service" and before["status"] == "up" and before["version"]:
+                newest.setdefault(before["version"], True)
         whole = {entry["version"]: bool(entry["complete"]) for entry in self._ran.get(service, ())}
         held = self._standing(service) | final | {watch["version"]}
         return {entry for entry, well in newest.items() if well and whole.get(entry, True)} - held
@@ -156,8 +160,8 @@ class VersionsAuditor:
             self.figures[f"{row['kind']} by {request['source']}"] += 1
         elif row["kind"] != "start_service" or row["dry_run"]:
             return
-        else:  # a start keeps the version that ran last
-            version = request["evidence"]["facts"].get("version") or version
+        elif request["revision"] is not None:
+            version = request["revision"]["version"]
         if version in self._standing(service):
             self._find(f"{name} ({row['kind']}) starts version {version} of {service}, which is set aside")
         if request["source"] == "reconciler" and row["kind"] == "deploy_service":
@@ -182,7 +186,7 @@ class VersionsAuditor:
 
     # ------------------------------------------------------------------------------------------- rollbacks
     def _judge_rollback(self, row: Row) -> None:
-        """A rollback is requested only after a failed watch, and only to a verified version."""
+        """A rollback is requested only after a failed watch, and only to a stable version."""
         service, name = row["target"], f"D-{row['seq']}"
         version = json.loads(row["request"])["params"]["version"]
         changes = [

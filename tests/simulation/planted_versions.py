@@ -49,7 +49,6 @@ class QuarantinedIsStarted(OnVersions):
 
     def into(self, history: History) -> None:
         self.replace(quarantine.QuarantineState, "of", lambda *_: {})
-        self.replace(quarantine, "refused", lambda *_: "")
 
 
 class BackToWhatRanBefore(OnVersions):

@@ -24,7 +24,7 @@ _WATCHED: dict[str, tuple[str, ...]] = {
     ),
     "approvals": (
         "seq", "status", "kind", "target", "request", "digest", "decision_seq", "waives", "created_at", "expires_at",
-        "votes", "ended_at", "superseded_by", "note", "needed",
+        "votes", "ended_at", "superseded_by", "note", "needed", "amendments",
     ),
     "votes": ("seq", "approval_seq", "person", "decision", "teams", "at"),
     "outbox": (
