@@ -253,17 +253,18 @@ def test_a_rollback_restores_the_revision_that_ran_and_not_the_edited_one(host):
 def test_an_approved_restart_does_not_cover_a_deploy_that_it_has_come_to_imply(host):
     host.declare("2")
     host.settles_at("2 old")
-    host.declare("2", "new")
-    host.step()
-    host.propose("restart")
+    host.declare("1", "new")
+    host.settles_at("1 new")
+    host.propose("rollback", version="2")
     host.policy("kind: restart_service, tier: approval_required", "kind: deploy_service, tier: approval_required")
+    host.declare("1", "newer")
     host.step()
     host.propose("restart")
     host.propose("rollback", version="1")
-    host.settles_at("1 old")
+    host.settles_at("1 new")
     first = host.grant("restart")
     host.until(lambda: [approval.seq > first.seq for approval in host.pending()] == [True])
-    assert host.running() == ["1 old"]
+    assert host.running() == ["1 new"]
 
 
 def fail_a_release(host, *rules):
@@ -288,6 +289,35 @@ def test_new_replicas_get_the_stable_revision_while_a_rollback_waits(host):
     assert host.status()["block"]["command"] == "fleetwarden approvals grant A-1"
     host.grant("rollback")
     host.settles_at(*["1 old"] * 4)
+
+
+@pytest.mark.parametrize("kinds", [["restart"], ["stop", "start"]], ids=" and ".join)
+def test_after_a_rollback_no_request_brings_back_the_failed_releases_definition(host, kinds):
+    (host.folder / "bad-broken").touch()
+    host.declare("2", "broken", process="health: {command: [sh, -c, 'sleep 0.2; test ! -e bad-broken']}")
+    host.until(lambda: host.status()["reason_code"] == "version_quarantined")
+    assert [host.propose(kind) for kind in kinds] == ["allow"] * len(kinds)
+    host.settles_at("1 old")
+    assert [what for _, what in host.starts()][-2:] == ["1 old", "1 old"]
+
+
+def test_a_pending_rollback_is_the_remedy_of_a_failed_release_until_the_file_is_reverted(host):
+    host.plane.restraint._interval_s = 60
+    host.policy("kind: rollback_service, tier: approval_required")
+    (host.folder / "bad-2").touch()
+    host.declare("2")
+    host.until(lambda: host.pending() and host.status()["reason_code"] == "waits_for" and len(host.starts()) > 2)
+    assert host.status()["block"]["command"] == "fleetwarden approvals grant A-1"
+    assert host.plane.explaining.explain(ANN, "web")["block"] == host.status()["block"]
+    host.declare("1")
+    host.settles_at("1 old")
+    host.until(lambda: not host.pending())
+
+
+def test_a_count_that_is_held_does_not_hold_a_deploy(host):
+    host.policy("kind: scale_service, tier: forbidden")
+    host.declare("2", fields="replicas: 4")
+    host.settles_at("2 old")
 
 
 def test_an_edited_revision_of_a_quarantined_version_is_deployed(host):

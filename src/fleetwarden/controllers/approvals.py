@@ -50,6 +50,7 @@ from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, IntentSta
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.planner import with_evidence
+from fleetwarden.domain.rollouts.versions import running, unclear
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import DecisionDraft, Store, Tx, WorkDraft, WorkItem
@@ -479,7 +480,11 @@ def _conclusive(
     request: ActionRequest, service: Service | None, observed: ObservedService | None
 ) -> ObservedService | None:
     """The observation by which a pending request may be withdrawn. An outage of a running service may still pass."""
-    if request.source != Source.RECONCILER or service is None or observed is None:
+    if service is None or observed is None:
+        return None
+    if request.kind == Kind.ROLLBACK and request.source == Source.DEPLOY_WATCH:
+        return None if unclear(observed) or not service.aside or service.aside.keys() & running(observed) else observed
+    if request.source != Source.RECONCILER:
         return None
     return observed if observed.status is ServiceStatus.UP or service.desired is DesiredState.STOPPED else None
 

@@ -120,7 +120,10 @@ def removed_twin(tx: Tx, request: ActionRequest, removed: Collection[str]) -> st
         if not any(each and each.definition == request.revision.definition for each in [last.request.revision, *ran]):
             continue
         if last.request.kind != Kind.STOP and last.request.params.get("replicas") != 0:
-            return f"{name} has the same definition, and was removed from the registry without being stopped"
+            return (
+                f"{name} has the same definition, and was removed from the registry without being stopped (to stop it "
+                "first, declare it again with desired: stopped)"
+            )
         if tx.service_overrides.standing([name]):
             return f"{name} has the same definition, and was removed from the registry while an override stopped it"
     return ""

@@ -120,14 +120,9 @@ class ProposalFilter:
         if request.kind == Kind.RESTART and (until := known.rollbacks.get(request.target)) is not None:
             reason = "its version failed, and the rollback takes precedence over a repair"
             return _block(request, Cause.ROLLBACK, reason, until)
-        if (
-            service is not None
-            and (approval := known.pending_rollbacks.get(request.target))
-            and _futile(request, service)
-        ):
-            reason = f"its version failed, other replicas serve, and the rollback waits for approval {approval}"
-            return _block(request, Cause.APPROVAL, reason, ref=approval)
-        return self._rejected(request, known) or self._failing(request, known)
+        block = self._rejected(request, known) or self._failing(request, known)
+        approval = known.pending_rollbacks.get(request.target)
+        return block if service is None or approval is None else _behind_rollback(request, service, approval, block)
 
     def _rejected(self, request: ActionRequest, known: _Known) -> Block | None:
         """Defer a request that an approver recently rejected."""
@@ -184,11 +179,21 @@ def _block(request: ActionRequest, cause: Cause, reason: str, until: Micros | No
     return Block(cause=cause, reason=reason, service=request.target, kind=request.kind, until=until, ref=ref)
 
 
-def _futile(request: ActionRequest, service: Service) -> bool:
-    """Whether the request restarts a failed revision that has no ready replica, while another revision has."""
+def _behind_rollback(request: ActionRequest, service: Service, approval: str, block: Block | None) -> Block | None:
+    """The remedy for a failed revision is its pending rollback.
+
+    Its repair is not tried if it has no ready replica while another revision has. Otherwise it keeps its backoff.
+    """
     revision = revisions.to_run(request, service) if request.kind == Kind.RESTART else None
+    if revision is None or not service.quarantine_of(revision):
+        return block
     ready = [known.revision for known in revisions.known_from(request.evidence.facts) if known.ready]
-    return revision is not None and bool(service.quarantine_of(revision) and ready) and revision not in ready
+    reason = f"version {revision.version} failed, and its rollback waits for approval {approval}"
+    if ready and revision not in ready:
+        return _block(request, Cause.APPROVAL, reason, ref=approval)
+    return (
+        None if block is None else _block(request, Cause.APPROVAL, f"{reason}; {block.reason}", block.until, approval)
+    )
 
 
 def _watched_repairs(tx: Tx, targets: Iterable[str]) -> dict[str, Micros]:

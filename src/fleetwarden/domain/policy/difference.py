@@ -67,9 +67,9 @@ def effects(
     name, by_scaling = request.target, request.kind == Kind.SCALE
 
     def effect(kind: Kind, params: Mapping[str, JsonValue], text: str, exemption: Exemption) -> Iterator[Effect]:
-        if kind != request.kind:
-            up = (after.count or 0) > (before.count or 0) if kind == Kind.SCALE else after.running
-            direction = "" if kind in (Kind.DEPLOY, Kind.ROLLBACK) else "up" if up else "down"
+        up = (after.count or 0) > (before.count or 0) if kind == Kind.SCALE else after.running
+        direction = "" if kind in (Kind.DEPLOY, Kind.ROLLBACK) else "up" if up else "down"
+        if kind != request.kind or (request.direction, direction) == ("up", "down"):  # fewer than before the stop
             yield Effect(request=restated(request, kind, params, direction), description=text, exemption=exemption)
 
     def by_default(exempt: bool) -> Exemption:
@@ -81,7 +81,7 @@ def effects(
             yield from effect(Kind.START, {"replicas": after.count or 1}, f"it starts {name}", by_default(by_scaling))
         else:
             yield from effect(Kind.STOP, {}, f"it stops {name}", by_default(by_scaling))
-    if after.running and after.count != before.count:
+    if after.running and after.count != before.count and not stands_for_intent(request):
         text = f"it changes the count of {name} from {before.count} to {after.count}"
         exemption = by_default(own_edit and after.count == declared.count)
         yield from effect(Kind.SCALE, {"replicas": after.count}, text, exemption)

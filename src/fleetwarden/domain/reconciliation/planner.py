@@ -212,7 +212,8 @@ def _at_rest(service: Service, observed: ObservedService) -> PlannedAction | NoA
     if observed.total == 0:
         return _settled(service, "scaled_to_zero", "0 replicas", service.count_wish)
     if (older := versions.older_definition(service, observed)) is not None:
-        if observed.withheld != (edited := versions.definition(service, observed.version)):
+        edited = versions.definition(service, observed.version)
+        if observed.withheld != edited or not revisions.is_edited_in_place(service, observed.version):
             return NoAction(code="older_definition", reason=older)
         reason = "it was started as it last ran, without the edited definition"
         return PlannedAction(kind=Kind.RESTART, params={DEFINITION: edited}, reason=reason)
@@ -239,12 +240,12 @@ def beside(need: PlannedAction, service: Service, observed: ObservedService) -> 
     """Return a fallback action in case `need` is not admitted.
 
     A failed replica is first restarted in its current version. If policy no longer allows that, the version may be at
-    fault, so the declared one is deployed. A scale that is denied or pending approval does not block a repair.
+    fault, so the declared one is deployed. A scale that is denied or pending approval blocks no repair or deploy.
     """
     if need.kind is Kind.SCALE:
         bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
-        repair = _repair(service, observed, bad) if bad and service.replicas else None
-        return repair if isinstance(repair, PlannedAction) else None
+        other = (_repair(service, observed, bad) if bad else _at_rest(service, observed)) if service.replicas else None
+        return other if isinstance(other, PlannedAction) and (bad or other.kind is Kind.DEPLOY) else None
     differs = versions.differing(service, observed) if need.kind is Kind.RESTART else None
     return None if differs is None or service.rolled_back or service.quarantined else _rollout(service, differs)
 
@@ -254,7 +255,7 @@ def with_edited_definition(need: PlannedAction, service: Service, observed: Obse
     for replica in observed.instances if need.kind is Kind.RESTART else ():
         if replica.definition and str(need.params.get("replica", replica.id)) == replica.id:
             declared = versions.definition(service, replica.version)
-            if declared != replica.definition:
+            if declared != replica.definition and revisions.is_edited_in_place(service, replica.version):
                 reason = f"{need.reason}; its last definition failed, so the edited one is tried"
                 return PlannedAction(kind=need.kind, params={**need.params, DEFINITION: declared}, reason=reason)
     return None

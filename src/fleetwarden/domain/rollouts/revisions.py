@@ -25,6 +25,7 @@ __all__ = [
     "applies_edits",
     "declared",
     "earlier",
+    "is_edited_in_place",
     "known_from",
     "known_in",
     "starts_replicas",
@@ -127,6 +128,11 @@ def applies_edits(request: ActionRequest) -> bool:
     return request.kind == Kind.RESTART and (request.is_manual or DEFINITION in request.params)
 
 
+def is_edited_in_place(service: Service, version: str) -> bool:
+    """Whether edits apply to replicas of this version. While another is declared, they belong to its deploy."""
+    return not (version and service.version) or (version == service.version and not service.quarantined)
+
+
 def to_run(request: ActionRequest, service: Service) -> Revision | None:
     """The revision of the replicas that the request starts, or that a stopped service comes back in.
 
@@ -147,7 +153,7 @@ def to_run(request: ActionRequest, service: Service) -> Revision | None:
     if kind == Kind.STOP or request.params.get("replicas") == 0:
         return last
     stored = any(each.stored and each.revision == last for each in known_from(facts))
-    if stored and not (applies_edits(request) and runnable(service, last.version or service.version)):
+    if stored and not (applies_edits(request) and is_edited_in_place(service, last.version)):
         return last
     if not last.definition and not service.versions and not definition(service, last.version):
         return last  # the substrate keeps its definition
@@ -173,7 +179,8 @@ def states(request: ActionRequest, service: Service, last_count: int | None) -> 
     running = facts.get("presence", Presence.STARTED) == Presence.STARTED and total != 0
     if total is None:  # no observation
         running = kind != Kind.START
-    count_before = total if running else facts.get("stopped_from") or total or last_count or files
+    at_zero = kind == Kind.SCALE and facts.get("presence", Presence.STARTED) == Presence.STARTED
+    count_before = total if running or at_zero else facts.get("stopped_from") or total or last_count or files
     replaced = _restarted(request) if kind == Kind.RESTART else []
     revision = next((each for each in replaced if each != request.revision), None) or (
         request.revision if replaced else current(request, service)

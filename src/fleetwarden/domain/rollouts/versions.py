@@ -99,4 +99,5 @@ def older_definition(service: Service, observed: ObservedService) -> str | None:
 
 def _is_older(service: Service, instance: ObservedInstance) -> bool:
     alive = instance.status in (InstanceStatus.UP, InstanceStatus.STARTING)
-    return alive and instance.definition != definition(service, instance.version)
+    own = instance.version in ("", service.version) or not service.version  # edits belong to the declared version
+    return alive and own and instance.definition != definition(service, instance.version)
