@@ -170,7 +170,7 @@ def _collect_services(
     memory: TrackingState,
     now: Micros,
 ) -> None:
-    columns = inputs.columns
+    columns, warmups, totals = inputs.columns, table.warmup_us.tolist(), memory.total.tolist()
     for row, name in enumerate(table.names):
         service, seen = services.get(name), observed.get(name)
         if (skip := _skip_reason(service, seen, rollouts, watched)) is not None:
@@ -179,8 +179,9 @@ def _collect_services(
             inputs.grow_only[row] = Reason.PREVENTED if service.paused else Reason.SKIP_ROLLOUT
             inputs.skipped[row] = service.paused or watched[name]
             columns.no_down[table.pairs_of(row)] = True
-        _observe(columns, row, service, seen, now, warmup=bool(table.warmup_us[row]))
-        _fewer(table, memory, row, seen, now)
+        _observe(columns, row, service, seen, now, warmup=bool(warmups[row]))
+        if seen is not None and seen.total != totals[row]:
+            _recount(table, memory, row, seen, now)
 
 
 def _hold(table: BlockTable, columns: Seen, failed: set[int], now: Micros) -> None:
@@ -201,7 +202,9 @@ def _average(
     seen: ObservedService | None,
 ) -> float:
     """The per-replica value to scale on."""
-    if seen is None or not seen.total or (reported := averages.reporting(sample, definition, seen)) >= seen.total:
+    if seen is None or (seen.ready >= seen.total and not 0 < sample.series < seen.total):  # the usual case
+        return sample.value
+    if (reported := averages.reporting(sample, definition, seen)) >= seen.total:
         return sample.value
     row, target = int(table.pair_row[number]), float(table.pair_target[number])
     value = averages.corrected(sample.value, target, reported, seen, float(table.lower_edge[row]))
@@ -309,7 +312,7 @@ def _observe(
     columns.existing[row] = seen.existing
     empty = seen.total == 0 and service is not None and in_service(service, seen)
     columns.status[row] = Words.UP if empty else _STATUS[seen.status]  # 0 of 0 is scaled to zero, not down
-    if seen.status is ServiceStatus.DOWN and any(replica.unready for replica in seen.instances):
+    if not seen.ready and seen.status is ServiceStatus.DOWN and any(replica.unready for replica in seen.instances):
         columns.status[row] = Words.DEGRADED  # overload can fail every readiness probe
     if warmup:
         start_times = [instance.started_at for instance in seen.instances if instance.started_at is not None]
@@ -319,10 +322,8 @@ def _observe(
             columns.youngest_us[row] = 0
 
 
-def _fewer(table: BlockTable, memory: TrackingState, row: int, seen: ObservedService | None, now: Micros) -> None:
+def _recount(table: BlockTable, memory: TrackingState, row: int, seen: ObservedService, now: Micros) -> None:
     """Record the replica count, so that a scale-down explains a drop in series."""
-    if seen is None:
-        return
     if seen.total < (before := int(memory.total[row])):
         memory.series.fewer_replicas(table.pairs_of(row), before, seen.total, now)
     memory.total[row] = seen.total
