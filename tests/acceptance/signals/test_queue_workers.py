@@ -24,28 +24,20 @@ class Workers:
     def __init__(self, kind, world, stack):
         self.world, self.sent, folder = world, 0, world.folder / "broker"
         folder.mkdir()
-        shutil.copy(Path(__file__).with_name("queue_jobs.py"), world.config)
+        for name in ("queue_jobs.py", "careful_worker.py"):
+            shutil.copy(Path(__file__).with_name(name), world.config)
         self.log, self.hold = world.config / "jobs.log", world.config / "hold"
         self.log.touch()
         self.broker = stack.enter_context((rabbitmq_server if kind == "rabbitmq" else redis_server)(folder))
         url = f"{'amqp' if kind == 'rabbitmq' else 'redis'}://127.0.0.1:{self.broker.port}"
         source, self.process = {"url": url}, {"stop_scope": "main", "stop_grace_s": 120}
-        if kind == "rq":  # RQ parks a job that it has just taken when SIGTERM arrives, and retries it a minute later
+        if kind == "rq":
             queue = rq.Queue(connection=stack.enter_context(redis.Redis.from_url(url)))
             self.enqueue, signal = (
-                lambda *args: queue.enqueue("queue_jobs.work", *args, retry=rq.Retry(1)),
+                lambda *args: queue.enqueue("queue_jobs.work", *args),
                 {"rq": "default"},
             )
-            self.process["command"] = [
-                "rq",
-                "worker",
-                "--url",
-                url,
-                "--maintenance-interval",
-                "5",
-                "--worker-ttl",
-                "20",
-            ]
+            self.process["command"] = ["rq", "worker", "--url", url, "--worker-class", "careful_worker.Worker"]
         else:
             app = stack.enter_context(celery.Celery(broker=url, set_as_current=False))
             stack.callback(lambda: app.pool.force_close_all())  # noqa: PLW0108 -- the pool is made on first use
