@@ -70,6 +70,17 @@ def test_a_scale_from_zero_does_not_leave_a_failed_irreversible_version_without_
     assert running(stage) == ["1"] * 2
 
 
+def test_a_scale_after_a_stop_is_compared_with_the_count_before_it(stage):
+    stage.set_policy(Policy(rules=(Rule("scale", "forbidden", "down"),)))
+    stage.edit(desired="stopped")
+    stage.run(2)
+    assert running(stage) == []
+    stage.edit(desired="running")
+    stage.request("scale", replicas=1)
+    stage.run(2)
+    assert running(stage) == ["1"] * 2
+
+
 def test_the_oracle_reports_each_kind_that_a_plane_does_against_the_recorded_policy(stage):
     requests = {
         "restart": {}, "scale": {"replicas": 3}, "stop": {}, "start": {"replicas": 3}, "deploy": {"version": "2"},
