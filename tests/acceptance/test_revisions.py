@@ -314,6 +314,49 @@ def test_a_pending_rollback_is_the_remedy_of_a_failed_release_until_the_file_is_
     host.until(lambda: not host.pending())
 
 
+@pytest.mark.parametrize(("version", "replicas"), [("1", 1), ("1", 2), ("", 1)])
+def test_an_edit_that_fails_after_a_restart_is_rolled_back(host, version, replicas):
+    def declare(word):
+        health = f"health: {{command: [sh, -c, 'sleep 0.2; test ! -e bad-{word}']}}"
+        host.declare(word=word, name="app", fields=f"replicas: {replicas}", process=f"env: {{APP: x}}, {health}")
+        if not version:
+            text = (host.folder / "fleet.yml").read_text()
+            (host.folder / "fleet.yml").write_text(text.replace(" version: '1',", "").replace("{version}", "1"))
+
+    declare("good")
+    host.settles_at("1 old", *["1 good"] * replicas)
+    (host.folder / "bad-broken").touch()
+    declare("broken")
+    host.step()
+    host.plane.proposing.propose(local_admin(), kind="restart_service", target="app", params={}, reason="x")
+    host.until(lambda: "1 broken" in [what for _, what in host.starts()])
+    host.settles_at("1 old", *["1 good"] * replicas)
+
+
+def test_a_rollback_without_a_version_undoes_the_last_edit(host):
+    host.declare(word="wrong")
+    host.step()
+    host.propose("restart")
+    host.settles_at("1 wrong")
+    assert host.propose("rollback") == "allow"
+    host.settles_at("1 old")
+
+
+def test_a_stop_and_a_start_keep_the_hold_of_a_manual_rollback(host):
+    host.declare("2")
+    host.settles_at("2 old")
+    for kind in ("rollback", "stop", "start"):
+        host.propose(kind)
+    host.settles_at("1 old")
+    assert host.status()["reason_code"] == "version_rolled_back"
+
+
+def test_a_start_that_replaces_a_dead_replica_is_a_restart(host):
+    host.policy("kind: restart_service, tier: forbidden")
+    host.kill()
+    assert host.propose("start") == "deny"
+
+
 def test_a_count_that_is_held_does_not_hold_a_deploy(host):
     host.policy("kind: scale_service, tier: forbidden")
     host.declare("2", fields="replicas: 4")
@@ -333,7 +376,10 @@ def test_an_edited_revision_of_a_quarantined_version_is_deployed(host):
 
 
 def test_a_failed_revision_does_not_use_up_the_restarts_of_the_good_one(host):
-    host.policy("kind: restart_service, tier: auto, rate_limit: {max: 3, window_s: 3600}")
+    host.policy(
+        "kind: restart_service, tier: auto, rate_limit: {max: 3, window_s: 3600}",
+        "kind: rollback_service, tier: forbidden",
+    )
     (host.folder / "bad-broken").touch()
     host.declare(word="broken")
     host.step()

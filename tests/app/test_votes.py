@@ -102,14 +102,14 @@ def test_a_pending_request_follows_its_rules_approvers(site):
     assert [grant(site, voter(site, person, teams=("dba",))) for person in ("cat", "dan")] == ["noted", "granted"]
 
 
-def test_a_voter_can_confirm_a_vote_once_the_quorum_is_lowered(site):
+def test_a_request_goes_ahead_once_its_votes_satisfy_a_lowered_quorum(site):
     ann = voter(site, "ann")
     grant(site, ann)
     with pytest.raises(Conflict, match="already voted"):
         grant(site, ann)
     require(site, "{count: 1}")
     site.run()
-    assert grant(site, ann) == "granted"
+    assert site.calls() == ["restart"]
 
 
 def test_refused_votes_and_overrides_are_journaled_once(site):

@@ -38,6 +38,7 @@ from fleetwarden.domain.actions import (
     ActionRequest,
     Kind,
     LeaseFence,
+    Needed,
     Source,
     Verdict,
     Vote,
@@ -50,7 +51,8 @@ from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, IntentSta
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reconciliation.planner import with_evidence
-from fleetwarden.domain.rollouts.versions import running, unclear
+from fleetwarden.domain.rollouts.revisions import known_in
+from fleetwarden.domain.rollouts.versions import unclear
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import DecisionDraft, Store, Tx, WorkDraft, WorkItem
@@ -299,12 +301,14 @@ class ApprovalService:
         if block is not None and block.final:
             return partial(self._withdraw, tx, approval, block.reason, allowed=False)
         needed = approval.needed if subject.ruling is None else context.quorum(approval, subject.ruling)
-        self_approval = context.configuration.policy.options.allow_self_approval
-        return (
-            None
-            if needed == approval.needed
-            else partial(require_approvers, tx, approval, needed, self_approval=self_approval)
-        )
+        return None if needed == approval.needed else partial(self._change_quorum, context, approval, needed)
+
+    def _change_quorum(self, context: PolicyContext, approval: ActionApproval, needed: Needed) -> None:
+        tx, self_approval = context.tx, context.configuration.policy.options.allow_self_approval
+        approval = require_approvers(tx, approval, needed, self_approval=self_approval)
+        if len(approval.votes) >= needed.count and tx.now() < approval.expires_at:
+            tx.approvals.move(approval.seq, came_from=ApprovalState.PENDING, to=ApprovalState.GRANTED)
+            tx.after_commit(self._wakes.reconciler(approval.request.target))
 
     def _withdraw(self, tx: Tx, approval: ActionApproval, reason: str, *, allowed: bool) -> None:
         self._note(tx, approval, "reconciler", "withdrew", reason)
@@ -483,7 +487,8 @@ def _conclusive(
     if service is None or observed is None:
         return None
     if request.kind == Kind.ROLLBACK and request.source == Source.DEPLOY_WATCH:
-        return None if unclear(observed) or not service.aside or service.aside.keys() & running(observed) else observed
+        failing = any(known.replicas and service.quarantine_of(known.revision) for known in known_in(observed))
+        return None if failing or unclear(observed) or not service.aside else observed
     if request.source != Source.RECONCILER:
         return None
     return observed if observed.status is ServiceStatus.UP or service.desired is DesiredState.STOPPED else None

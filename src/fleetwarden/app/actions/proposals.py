@@ -29,7 +29,7 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.planner import PlannedAction, facts, start_count
-from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.rollouts import revisions, versions
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
 from fleetwarden.domain.rollouts.rollback import way_back
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -38,7 +38,7 @@ from fleetwarden.ports.system import IdSource
 
 __all__ = ["ProposalOperations"]
 
-COMPLETED = {Kind.START.value: "replicas", Kind.ROLLBACK.value: "version"}  # parameters with a computed default
+COMPLETED = {Kind.START.value: ("replicas",), Kind.ROLLBACK.value: ("version", "definition")}  # computed defaults
 
 # Where the rules of the implied kind are stricter, the caller is pointed to that kind.
 _OTHER_KIND: Mapping[tuple[str, str], str] = {
@@ -138,18 +138,18 @@ class ProposalOperations:
         return self._store.read(lambda tx: inputs.open(tx, [request.target]).evaluate(request))
 
     def _completed(self, kind: str, params: Mapping[str, JsonValue], service: Service) -> Mapping[str, JsonValue]:
-        """Fill in defaults: the desired replica count for a start, the last verified version for a rollback."""
+        """Fill in defaults: the desired replica count for a start, the stable revision for a rollback."""
         if kind == Kind.START and "replicas" not in params:
             as_before = params.get(AS_BEFORE) is True
             seen = self._seen(service) if as_before or service.count_as_found else None
             count = service.replicas if seen is None else start_count(service, seen)
             return {**params, "replicas": (seen.stopped_from or seen.total or count) if seen and as_before else count}
-        if kind == Kind.ROLLBACK and "version" not in params:
-            return {**params, "version": self._verified(service)}
+        if kind == Kind.ROLLBACK and not params.keys() & {"version", revisions.DEFINITION}:
+            return {**params, **self._stable(service)}
         return dict(params)
 
-    def _verified(self, service: Service) -> str:
-        """Return the rollback target version.
+    def _stable(self, service: Service) -> Mapping[str, JsonValue]:
+        """Return the parameters of the default rollback.
 
         Raises Refused if there is none or the running version came from a rollback, and Conflict while an action is
         open.
@@ -168,6 +168,14 @@ class ProposalOperations:
                 code="target_busy",
                 hint="try again later, or name the version",
             )
+        declared = revisions.declared(service, service.version)
+        edited = any(replica.definition == declared.definition for replica in seen.instances if replica.definition)
+        if (
+            edited
+            and seen.version == service.version
+            and (before := revisions.before_edit(service, facts(seen), declared))
+        ):
+            return revisions.rollback_params(before)
         target = way_back(
             service,
             last=ran[0].version if ran else "",
@@ -181,7 +189,7 @@ class ProposalOperations:
                 code="no_verified_version",
                 hint=f"name the version; fleetwarden versions {service.name} lists them",
             )
-        return target.version
+        return {"version": target.version}
 
     def _seen(self, service: Service) -> ObservedService:
         seen = self._observations.look_at(service)
@@ -291,9 +299,8 @@ def _check(kind: str) -> None:
 
 def _left_out(kind: str, params: Mapping[str, JsonValue], before: ActionRequest) -> Mapping[str, JsonValue]:
     """Return the defaults that the original request computed, for comparing a retry with it."""
-    name = COMPLETED.get(kind, "")
-    known = before.kind == kind and name in before.params and name not in params
-    return {name: before.params[name]} if known else {}
+    names = COMPLETED.get(kind, ()) if before.kind == kind else ()
+    return {name: before.params[name] for name in names if name in before.params and name not in params}
 
 
 def _direction(kind: str, params: Mapping[str, JsonValue], seen: ObservedService) -> str:

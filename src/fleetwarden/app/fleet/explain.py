@@ -107,9 +107,9 @@ class Explainer:
 
 
 def _only_known_to_a_pass(item: core.Service) -> bool:
-    """Whether the last pass found that the plane is stopping, or that an intent which is still accepted must wait."""
+    """Whether the last pass found the plane stopping or the service unobserved, or that an accepted intent waits."""
     accepted = item["intent"] is not None and item["intent"]["state"] == IntentState.INTENT_ACCEPTED
-    return accepted or item["reason_code"] == "not_ready"
+    return accepted or item["reason_code"] in ("not_ready", "unobserved")
 
 
 def _without_ruling(

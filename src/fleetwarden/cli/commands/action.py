@@ -177,7 +177,7 @@ def _show(call: Call, proposed: dict[str, Any], *, own: bool) -> None:
     screen.line(line, indent=2, tone="warn" if proposed["decision"] == "deny" else "")
     if proposed["dry_run"]:
         screen.line("dry run: nothing will be changed", indent=2)
-    if proposed["break_glass"]:
+    if proposed["break_glass"] and proposed["decision"] != "deny":
         screen.line(
             "break-glass: freezes, windows and rate limits are passed, and a critical notification is logged",
             indent=2,

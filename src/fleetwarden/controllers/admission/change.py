@@ -51,10 +51,12 @@ def change_of(tx: Tx, request: ActionRequest, service: Service) -> Change:
             revision, quarantine = revisions.declared(service, service.version), ""
     elif kind == Kind.ROLLBACK and revision is not None:
         returns = _has_run(tx, request, revision)
-        if service.capabilities.async_rollout:
+        if service.capabilities.async_rollout and not revision.definition:
             revision = Revision(
                 version=revision.version, definition=stable_template(tx, service.name, revision.version)
             )
+    elif kind == Kind.START:  # dead replicas of another revision would get one that runs beside them
+        returns = any(known.replicas and known.revision == revision for known in revisions.known_from(facts))
     recorded = kind in (Kind.START, *ROLLOUTS)  # in the version history
     marked = recorded and revision is not None and is_irreversible(tx, service, revision.version)
     request = msgspec.structs.replace(request, revision=revision, irreversible=marked)

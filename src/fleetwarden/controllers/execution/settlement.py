@@ -19,7 +19,8 @@ from fleetwarden.domain.actions import ExecutionState, OutboxRecord, Outcome
 from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.rollouts.versions import not_up
+from fleetwarden.domain.rollouts.revisions import releases_edit
+from fleetwarden.domain.rollouts.versions import ROLLOUTS, not_up
 from fleetwarden.ports.stores import ExecutionDraft, Tx
 
 __all__ = ["end_record", "outbox_end", "unfence"]
@@ -82,7 +83,7 @@ def end_record(
         if approval.status is ApprovalState.GRANTED:
             done = f"{'settled as ' if settled_by else ''}{to.value}: {record.id}"
             tx.approvals.move(approval.seq, came_from=ApprovalState.GRANTED, to=ApprovalState.CLOSED, note=done)
-    if to is OutboxState.FAILED and not_up(request.kind, outcome):
+    if to is OutboxState.FAILED and not_up(outcome) and (request.kind in ROLLOUTS or releases_edit(request)):
         fail_rollout(tx, record, outcome, watch_window_s)
     elif on_trial(request, to, outcome) or (
         to is OutboxState.SUCCEEDED and is_watched(request, down_too=watch_scale_down)

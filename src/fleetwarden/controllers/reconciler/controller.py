@@ -344,7 +344,8 @@ class Reconciler:
             context, shown = inputs.open(tx, [name]), Forecast(block=statuses[name].block if statuses else None)
             for request in requests:
                 subject, block = precheck(context, request)
-                shown = Forecast(request=subject.request, ruling=subject.ruling, block=block)
+                if shown.request is None or not _more_urgent(shown.block, block):
+                    shown = Forecast(request=subject.request, ruling=subject.ruling, block=block)
                 if block is None or subject.ruling is None:  # the others would find the target busy
                     break
             return shown
@@ -396,8 +397,9 @@ class Reconciler:
         handled: set[str] = set()
         for admission in admissions:
             name = admission.request.target
-            if admission.answer is AdmissionResult.BUSY and name in handled:
-                continue  # the second request of a service whose first one goes ahead
+            busy = admission.answer is AdmissionResult.BUSY  # for a second request: the first one goes ahead
+            if name in handled and (busy or _more_urgent(statuses[name].block, admission.block)):
+                continue
             handled.add(name)
             quarantined = admission.block is not None and admission.block.cause is Cause.QUARANTINE
             statuses[name] = ReconcileStatus(
@@ -623,6 +625,13 @@ def _dependencies(fleet: Fleet, names: Collection[str]) -> list[str]:
 
 def _dependants(fleet: Fleet, names: Collection[str]) -> list[str]:
     return [dependant for name in names for dependant in fleet.index.dependants.get(name, ())]
+
+
+def _more_urgent(first: Block | None, second: Block | None) -> bool:
+    """Whether to show the first of a service's two blocks: a repair's approval comes before a held change."""
+    if first is None or second is None:
+        return False
+    return (first.cause, first.kind) == (Cause.APPROVAL, Kind.RESTART) and second.kind != Kind.RESTART
 
 
 def _status(service: str, code: str, reason: str, at: Micros, kind: str = "") -> ReconcileStatus:

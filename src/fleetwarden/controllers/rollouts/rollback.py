@@ -22,7 +22,7 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.versions import known_versions
 from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_watch
 from fleetwarden.controllers.state.watch_start import ATTEMPTS_MAX, key_of_attempt
-from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source
+from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Revision, Source
 from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummaryRef
 from fleetwarden.domain.contract.records import RollbackPolicy
@@ -30,6 +30,7 @@ from fleetwarden.domain.fleet import InstanceStatus, Mode, ObservedService, Pres
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, seconds
 from fleetwarden.domain.reconciliation.planner import PlannedAction, facts
 from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.rollouts.revisions import before_edit, rollback_params
 from fleetwarden.domain.rollouts.rollback import Target, rollback_target
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -103,12 +104,20 @@ class WatchFollowUp:
         )
         if newer is not None:
             return Step.done(f"left to watch {newer.id}, which covers a later version change")
+        params = {"version": target.version}
+        failed = Revision(version=watch.version, definition=watch.definition)
+        edit = watch.kind == Kind.RESTART and watch.from_version == watch.version
+        if edit and (stable := before_edit(service, facts(seen), failed)) is not None:
+            target = Target(version=stable.version or "its last definition", reason="it was healthy before the edit")
+            params = rollback_params(stable)
         if not target.version:
             return self._escalated(watch, target.reason)
         if key is None:
             return self._escalated(watch, f"gave up after {ATTEMPTS_MAX} rollbacks to {target.version}")
-        reason = f"version {watch.version} failed watch {watch.id} ({watch.reason[:300]}); {target.reason}"
-        need = PlannedAction(kind=Kind.ROLLBACK, params={"version": target.version}, reason=reason)
+        reason = (
+            f"version {watch.version or 'unversioned'} failed watch {watch.id} ({watch.reason[:300]}); {target.reason}"
+        )
+        need = PlannedAction(kind=Kind.ROLLBACK, params=params, reason=reason)
         request = request_for(
             need,
             service,

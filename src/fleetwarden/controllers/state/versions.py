@@ -47,6 +47,12 @@ def note_version(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome
     version = _chosen(request.kind, request.params, outcome)
     if not version:
         return
+    if (
+        request.kind == Kind.START
+        and (last := rolled_back(tx, [request.target]).get(request.target))
+        and last.version == version
+    ):
+        return  # the rollback stays the latest change, and goes on holding the declared version
     versions = [str(instance.get("version", "")) for instance in request.evidence.facts.get("instances", ())]
     before = list(dict.fromkeys(name for name in versions if name))
     tx.versions.append(

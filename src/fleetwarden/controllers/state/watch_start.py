@@ -15,6 +15,7 @@ from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Source, stands_for_intent
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.rollouts.revisions import releases_edit
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, Probe, Sight, WatchStatus, WatchVerdict, with_probe
 from fleetwarden.ports.stores import Page, Tx, WorkDraft
@@ -117,8 +118,9 @@ def _draft(
     request = record.request
     facts = request.evidence.facts
     ran = str(facts.get("version", ""))
-    rollout = request.kind in ROLLOUTS
+    rollout = request.kind in ROLLOUTS or releases_edit(request)
     chosen = request.params.get("version", "") if rollout else outcome.evidence.get("version", "")
+    chosen = ran if releases_edit(request) else chosen
     from_replicas = _count_before(facts, request)
     grace = min(GRACE_S, window_s / 2)
     draft = WatchDraft(
@@ -152,7 +154,7 @@ def _draft(
 
 
 def _on_fail(request: ActionRequest, from_replicas: int | None) -> OnFail:
-    if request.kind == Kind.DEPLOY:
+    if request.kind == Kind.DEPLOY or releases_edit(request):
         return OnFail.ROLLBACK
     if request.source == Source.AUTOSCALER and from_replicas is not None:
         return OnFail.SCALE_BACK

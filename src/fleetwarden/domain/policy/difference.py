@@ -32,6 +32,7 @@ class State(Record, gc=False):
     running: bool
     count: int | None = None
     revision: Revision | None = None
+    failed: bool = False  # it has failed replicas that the request would replace
 
 
 class Exemption(Enum):
@@ -68,7 +69,7 @@ def effects(
 
     def effect(kind: Kind, params: Mapping[str, JsonValue], text: str, exemption: Exemption) -> Iterator[Effect]:
         up = (after.count or 0) > (before.count or 0) if kind == Kind.SCALE else after.running
-        direction = "" if kind in (Kind.DEPLOY, Kind.ROLLBACK) else "up" if up else "down"
+        direction = "" if kind in (Kind.DEPLOY, Kind.ROLLBACK, Kind.RESTART) else "up" if up else "down"
         if kind != request.kind or (request.direction, direction) == ("up", "down"):  # fewer than before the stop
             yield Effect(request=restated(request, kind, params, direction), description=text, exemption=exemption)
 
@@ -81,6 +82,8 @@ def effects(
             yield from effect(Kind.START, {"replicas": after.count or 1}, f"it starts {name}", by_default(by_scaling))
         else:
             yield from effect(Kind.STOP, {}, f"it stops {name}", by_default(by_scaling))
+    if before.failed and not after.failed:
+        yield from effect(Kind.RESTART, {}, f"it replaces failed replicas of {name}", by_default(own_edit))
     if after.running and after.count != before.count and not stands_for_intent(request):
         text = f"it changes the count of {name} from {before.count} to {after.count}"
         exemption = by_default(own_edit and after.count == declared.count)

@@ -373,6 +373,9 @@ def _rollback_still_needed(request: ActionRequest, service: Service, observed: O
     wanted = request.params.get("version")
     if observed.presence is not Presence.STARTED:
         return f"{observed.name} is no longer running"
+    if DEFINITION in request.params:
+        restored = all(replica.definition == request.params[DEFINITION] for replica in observed.instances)
+        return f"{observed.name} runs that definition now" if restored else None
     if list(versions.deployed(service, observed)) == [wanted]:
         return f"{observed.name} runs version {wanted} now"
     return None

@@ -23,17 +23,20 @@ __all__ = [
     "FACT",
     "Known",
     "applies_edits",
+    "before_edit",
     "declared",
     "earlier",
     "is_edited_in_place",
     "known_from",
     "known_in",
+    "releases_edit",
+    "rollback_params",
     "starts_replicas",
     "states",
     "to_run",
 ]
 
-DEFINITION = "definition"  # parameter of a controller's restart that applies an edited definition: its digest
+DEFINITION = "definition"  # parameter of a rollback, or of a controller's restart that applies an edit: its digest
 AS_BEFORE = "as_before"  # parameter of a start that leaves edits and a new count to other requests
 FACT = "revisions"  # in the evidence, where its replicas alone do not show them
 
@@ -121,6 +124,27 @@ def earlier(service: Service, facts: Mapping[str, JsonValue], version: str) -> R
     return min(stored, key=lambda each: bool(service.quarantine_of(each)), default=declared(service, version))
 
 
+def before_edit(service: Service, facts: Mapping[str, JsonValue], edited: Revision) -> Revision | None:
+    """The last revision before `edited` that has not failed, if it is of the same version."""
+    stored = (each.revision for each in known_from(facts) if each.stored and each.revision != edited)
+    before = next((each for each in stored if not service.quarantine_of(each)), None)
+    return before if before is not None and before.version == edited.version else None
+
+
+def rollback_params(revision: Revision) -> dict[str, JsonValue]:
+    """The parameters of a rollback to exactly this revision."""
+    return {**({"version": revision.version} if revision.version else {}), DEFINITION: revision.definition}
+
+
+def releases_edit(request: ActionRequest) -> bool:
+    """Whether a restart gives a whole, healthy service a new definition, and so is watched like a deploy."""
+    facts, revision = request.evidence.facts, request.revision
+    if request.kind != Kind.RESTART or revision is None or "replica" in request.params or facts.get("status") != "up":
+        return False
+    running = [each.revision for each in known_from(facts) if each.replicas]
+    return len(running) == 1 and running[0].version == revision.version and not running[0].matches(revision)
+
+
 def applies_edits(request: ActionRequest) -> bool:
     """Whether a start or restart takes its definition from the registry, and not from what ran."""
     if request.kind == Kind.START:
@@ -141,6 +165,8 @@ def to_run(request: ActionRequest, service: Service) -> Revision | None:
     facts, kind = request.evidence.facts, request.kind
     if kind == Kind.DEPLOY:
         return declared(service, str(request.params.get("version") or request.params.get("image") or ""))
+    if kind == Kind.ROLLBACK and DEFINITION in request.params:
+        return _revision(request.params)
     if kind == Kind.ROLLBACK:
         return earlier(service, facts, str(request.params.get("version", "")))
     ran = _restarted(request) if kind == Kind.RESTART else []
@@ -181,13 +207,16 @@ def states(request: ActionRequest, service: Service, last_count: int | None) -> 
         running = kind != Kind.START
     at_zero = kind == Kind.SCALE and facts.get("presence", Presence.STARTED) == Presence.STARTED
     count_before = total if running or at_zero else facts.get("stopped_from") or total or last_count or files
+    dead = [each for each in facts.get("instances", ()) if each.get("status") == InstanceStatus.DOWN]
+    repairs = kind == Kind.START and running and bool(dead)
     replaced = _restarted(request) if kind == Kind.RESTART else []
+    replaced += [each.revision for each in known_from({"instances": dead})] if repairs else []
     revision = next((each for each in replaced if each != request.revision), None) or (
         request.revision if replaced else current(request, service)
     )
     if revision is None and kind == Kind.ROLLBACK:
         revision = declared(service, service.version)
-    before = State(running=running, count=count_before, revision=revision)
+    before = State(running=running, count=count_before, revision=revision, failed=repairs)
     sets_count = kind in (Kind.START, Kind.SCALE) and type(count) is int
     after = State(
         running=count != 0 if kind == Kind.SCALE else kind == Kind.START or (running and kind != Kind.STOP),

@@ -72,10 +72,10 @@ def unclear(observed: ObservedService) -> bool:
     return any(known) and not all(known)
 
 
-def not_up(kind: str, outcome: Outcome) -> bool:
-    """Whether a rollout failed because its replicas did not come up, which counts against the version."""
+def not_up(outcome: Outcome) -> bool:
+    """Whether an action failed because its replicas did not come up, which counts against a new revision."""
     codes = outcome.evidence.get("failures")
-    return kind in ROLLOUTS and not outcome.ok and isinstance(codes, Sequence) and NOT_UP in codes
+    return not outcome.ok and isinstance(codes, Sequence) and NOT_UP in codes
 
 
 def differing(service: Service, observed: ObservedService) -> str | None:

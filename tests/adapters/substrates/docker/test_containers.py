@@ -198,7 +198,7 @@ def test_a_broken_image_leaves_the_old_containers_running(bench, rig, instructio
     _, names = rig.compose("web", replicas=2, restart="always", volumes=["/own"])
     before = rig.inspect(".Id}} {{.HostConfig.RestartPolicy.Name", *names), rig.started(names[1]), rig.volumes()
     outcome = bench.act(Kind.DEPLOY, bench.service(), version=rig.build("localhost/bad:1", instruction))
-    assert not_up(Kind.DEPLOY, outcome), outcome
+    assert not_up(outcome), outcome
     assert evidence in outcome.detail
     assert rig.names() == names
     assert (

@@ -273,7 +273,7 @@ class ProcessActuator:
 
     def _roll_out(self, job: _Job) -> str:
         """Rolling update: replace each replica in its slot, waiting for readiness before the next."""
-        version = str(job.call.request.params["version"])
+        version = str(job.call.request.params.get("version", "unversioned"))
         service, name = self._to_launch(job, 0), job.service.name
         slots = job.inventory.counted
         if not slots:
@@ -318,7 +318,8 @@ class ProcessActuator:
         if request.kind == Kind.START:
             edited = versions.definition(job.service, job.revision.version)
             withheld = edited if request.params.get(revisions.AS_BEFORE) else ""
-        repairs = request.kind in (Kind.RESTART, Kind.SCALE) and job.revision in stored_in(job.inventory)
+        running = {revision_of(slot.record) for slot in job.inventory.counted if slot.record is not None}
+        repairs = request.kind in (Kind.RESTART, Kind.SCALE) and job.revision in running
         first = not repairs or request.params.get("replicas") == 0
 
         def write() -> None:
@@ -466,6 +467,11 @@ class ProcessActuator:
 def _unknown_version(request: ActionRequest, service: Service) -> Refused | None:
     """Return the refusal for a missing or unknown rollout version, or None."""
     version = request.params.get("version")
+    if request.kind == Kind.ROLLBACK and revisions.DEFINITION in request.params:
+        named = Revision(version=str(version or ""), definition=str(request.params[revisions.DEFINITION]))
+        if any(each.stored and each.revision == named for each in revisions.known_from(request.evidence.facts)):
+            return None
+        return Refused(f"{service.name} has no stored revision with that definition", code="unknown_version")
     if not isinstance(version, str) or not version:
         known = ", ".join(versions.listed(service)) or "none"
         reason = f"{request.kind} {service.name} needs the param 'version' (known: {known})"
