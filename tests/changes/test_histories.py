@@ -43,7 +43,7 @@ def test_every_change_was_allowed_in_histories_that_reach_each_special_case(tmp_
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("first", [40, 120, 160])
+@pytest.mark.parametrize("first", range(40, 200, 40))
 def test_every_change_was_allowed_in_many_histories(tmp_path, first):
     happened, held = audit(tmp_path, range(first, first + 40))
     assert missing(happened, *KINDS) == []

@@ -70,6 +70,22 @@ def test_a_scale_from_zero_does_not_leave_a_failed_irreversible_version_without_
     assert running(stage) == ["1"] * 2
 
 
+def test_a_start_does_not_move_a_failed_replica_to_the_irreversible_version_without_approval(stage):
+    release(stage, Declaration(version=IRREVERSIBLE))
+    release(stage, stage.declared._replace(version=BROKEN))
+    stage.request("start")
+    stage.run(2)
+    assert running(stage) == [IRREVERSIBLE]
+
+
+def test_a_start_does_not_roll_a_failed_replica_back_where_that_is_forbidden(stage):
+    stage.set_policy(Policy(rules=(Rule("rollback", "forbidden"), Rule("deploy", "approval_required"))))
+    release(stage, Declaration(version=BROKEN))
+    stage.request("start")
+    stage.run(2)
+    assert running(stage) == ["1"]
+
+
 def test_a_scale_after_a_stop_is_compared_with_the_count_before_it(stage):
     stage.set_policy(Policy(rules=(Rule("scale", "forbidden", "down"),)))
     stage.edit(desired="stopped")

@@ -382,6 +382,14 @@ def restart_is_about_to_begin(fleet):
     return lambda: setattr(fleet, "passes", PASSES)
 
 
+@scenario(Cause.UNOBSERVED, reach=SHOWN)
+def service_cannot_be_observed(fleet):
+    fleet.start()
+    fleet.crash()
+    fleet.substrate.hidden.add("web")
+    return fleet.substrate.hidden.clear
+
+
 @scenario(Cause.DEPENDANT, "stop", SHOWN)
 def dependant_still_runs(fleet):
     fleet.policy("stop", target="proxy", tier="forbidden")
@@ -486,14 +494,6 @@ def registry_is_missing(fleet):
     fleet.environment["FLEET_REGISTRY_PATH"] = str(fleet.folder / "moved.yml")
     fleet.restart()
     return lambda: (fleet.folder / "fleet.yml").rename(fleet.folder / "moved.yml")
-
-
-@scenario(Cause.UNOBSERVED, reach=Stage.START)
-def service_cannot_be_observed(fleet):
-    fleet.start()
-    fleet.propose("restart")
-    fleet.substrate.hidden.add("web")
-    return fleet.substrate.hidden.clear
 
 
 @scenario(Cause.STALE, reach=Stage.START)
