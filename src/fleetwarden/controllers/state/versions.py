@@ -145,9 +145,13 @@ def known_versions(tx: Tx, service: Service, facts: Mapping[str, JsonValue]) -> 
 
 
 def failed_revisions(tx: Tx, service: str) -> set[Revision]:
-    """The revisions that failed one of the service's latest 200 watches."""
-    failed = tx.watches.list(Page(target=service, state=WatchStatus.FAILED.value, limit=VERDICTS_MAX))
-    return {Revision(version=watch.version, definition=watch.definition) for watch in failed}
+    """The revisions whose last verdict among the service's latest 200 watches is a failure."""
+    verdicts = {
+        Revision(version=watch.version, definition=watch.definition): watch.status
+        for watch in reversed(tx.watches.list(Page(target=service, limit=VERDICTS_MAX)))
+        if watch.status in (WatchStatus.SUCCESS, WatchStatus.FAILED)
+    }
+    return {revision for revision, status in verdicts.items() if status is WatchStatus.FAILED}
 
 
 def stable_template(tx: Tx, service: str, version: str) -> str:
