@@ -62,7 +62,7 @@ class HttpClient:
             client.close()
 
     def _session(self) -> httpx2.Client:
-        """The shared client, made anew when a file of its certificates has changed."""
+        """The shared client, rebuilt when a file of its certificates has changed."""
         state = self._credentials.certificates_state()
         with self._lock:
             if self._client is None or state != self._client_of:

@@ -57,7 +57,7 @@ class RedisQueues:
             client.close()
 
     def _connected(self) -> redis.Redis:
-        """The shared client, made anew when its password or certificates have changed."""
+        """The shared client, rebuilt when its password or certificates have changed."""
         spec, files, url = self._spec, self._credentials, urlsplit(self._spec.url)
         password = files.secret(spec.password_file)
         state = password, files.certificates_state()
