@@ -52,7 +52,7 @@ class Handler(BaseHTTPRequestHandler):
             headers = {name: self.headers[name] for name in ("Authorization", "Content-Type") if name in self.headers}
             upstream.request(self.command, self.path, body, headers)
             response = upstream.getresponse()
-            if self.command == "PATCH":
+            if is_write(self):
                 proxy.writes.append((response.status, json.loads(body)))
             if fault := proxy.after(self):
                 return self.inject(fault)
@@ -71,8 +71,12 @@ class Handler(BaseHTTPRequestHandler):
     do_GET = do_PATCH = do_POST = do_DELETE = forward  # noqa: N815
 
 
+def is_write(request):
+    return request.command == "PATCH" and "dryRun=All" not in request.path
+
+
 def on_write(action):
-    return lambda request: action() if request.command == "PATCH" else None
+    return lambda request: action() if is_write(request) else None
 
 
 @contextmanager
