@@ -333,6 +333,30 @@ def test_an_edit_that_fails_after_a_restart_is_rolled_back(host, version, replic
     host.settles_at("1 old", *["1 good"] * replicas)
 
 
+def test_repeated_crashes_do_not_apply_an_edit_while_another_replica_is_ready(host):
+    host.declare(fields="replicas: 2")
+    host.settles_at("1 old", "1 old")
+    host.declare(word="new", fields="replicas: 2")
+    for _ in range(3):
+        host.kill()
+        host.settles_at("1 old", "1 old")
+    assert "1 new" not in [what for _, what in host.starts()]
+
+
+def test_an_edit_that_a_repair_tried_is_rolled_back_if_it_fails(host):
+    (host.folder / "bad-broken").touch()
+    host.declare(word="broken")
+    host.kill()
+    host.settles_at("1 old")
+    host.kill()
+    host.until(lambda: "1 broken" in [what for _, what in host.starts()])
+    host.settles_at("1 old")
+    tried = [what for _, what in host.starts()].count("1 broken")
+    host.kill()
+    host.settles_at("1 old")
+    assert [what for _, what in host.starts()].count("1 broken") == tried
+
+
 def test_a_rollback_without_a_version_undoes_the_last_edit(host):
     host.declare(word="wrong")
     host.step()

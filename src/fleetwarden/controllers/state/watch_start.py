@@ -117,10 +117,11 @@ def _draft(
 ) -> WatchDraft:
     request = record.request
     facts = request.evidence.facts
-    ran = str(facts.get("version", ""))
-    rollout = request.kind in ROLLOUTS or releases_edit(request)
+    edit = request.revision if releases_edit(request) else None
+    ran = str(facts.get("version", "")) if edit is None else edit.version
+    rollout = request.kind in ROLLOUTS or edit is not None
     chosen = request.params.get("version", "") if rollout else outcome.evidence.get("version", "")
-    chosen = ran if releases_edit(request) else chosen
+    chosen = chosen if edit is None else ran
     from_replicas = _count_before(facts, request)
     grace = min(GRACE_S, window_s / 2)
     draft = WatchDraft(

@@ -251,9 +251,10 @@ def beside(need: PlannedAction, service: Service, observed: ObservedService) -> 
 
 
 def with_edited_definition(need: PlannedAction, service: Service, observed: ObservedService) -> PlannedAction | None:
-    """The same repair with the declared definition, if that differs from the one that the failed replica ran."""
+    """The same repair with the declared definition, if the failed replica ran another that no ready replica runs."""
+    working = {"", *(replica.definition for replica in observed.instances if replica.status is InstanceStatus.UP)}
     for replica in observed.instances if need.kind is Kind.RESTART else ():
-        if replica.definition and str(need.params.get("replica", replica.id)) == replica.id:
+        if replica.definition not in working and str(need.params.get("replica", replica.id)) == replica.id:
             declared = versions.definition(service, replica.version)
             if declared != replica.definition and revisions.is_edited_in_place(service, replica.version):
                 reason = f"{need.reason}; its last definition failed, so the edited one is tried"

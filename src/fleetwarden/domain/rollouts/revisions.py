@@ -137,8 +137,10 @@ def rollback_params(revision: Revision) -> dict[str, JsonValue]:
 
 
 def releases_edit(request: ActionRequest) -> bool:
-    """Whether a restart gives a whole, healthy service a new definition, and so is watched like a deploy."""
+    """Whether a restart is watched like a deploy: a repair tries an edit, or a whole, healthy service gets one."""
     facts, revision = request.evidence.facts, request.revision
+    if request.kind == Kind.RESTART and DEFINITION in request.params:
+        return True
     if request.kind != Kind.RESTART or revision is None or "replica" in request.params or facts.get("status") != "up":
         return False
     running = [each.revision for each in known_from(facts) if each.replicas]
