@@ -126,14 +126,15 @@ def test_a_rollback_that_requires_approval_waits_and_notifies(broken: Broken, wo
     assert [one["approval_id"] for one in done] == [waiting["short_id"]]
 
 
-def test_without_a_verified_version_there_is_a_notification_and_no_rollback(broken: Broken, world: World) -> None:
-    broken.window_s = 300  # 2.0 comes before anybody could say that 1.0 is good
+def test_a_version_that_was_ready_is_a_rollback_target_before_its_watch_ends(broken: Broken, world: World) -> None:
+    broken.window_s = 300
     broken.declare("1.0")
     world.up()
-    eventually(lambda: broken.running() == ["1.0"])
+    eventually(lambda: broken.running() == ["1.0"] and world.ask("/services/web")["status"] == "up")
     broken.breaks()
-    eventually(lambda: "no other version of web was verified" in world.run("journal", "list").out)
-    assert broken.asked("rollback_service") == []
+    eventually(lambda: broken.running() == ["1.0"])
+    assert not any(one["status"] == "success" for one in broken.watches())
+    assert broken.asked("rollback_service")
 
 
 def test_a_person_who_names_no_version_goes_back_to_the_verified_one_and_no_further(

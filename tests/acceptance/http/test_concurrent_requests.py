@@ -50,7 +50,7 @@ def test_a_start_does_not_get_a_count_past_the_rules_of_scaling(world: World, ti
     running(world, "scale_service", tier)
     assert propose(world, "start_service", replicas=9)["code"] == "other_kind"
     override(world, 9)
-    assert propose(world, "start_service")["code"] == "other_kind"
+    assert propose(world, "start_service")["decision"] == ("deny" if tier is Tier.FORBIDDEN else "queue_approval")
     assert propose(world, "start_service", replicas=2)["decision"] == "allow"
 
 

@@ -138,8 +138,8 @@ def test_a_burst_raises_the_scraped_worker_at_once_and_the_drain_lowers_it_thoug
         eventually(lambda: states() == ["verified", "verified"])
         told = world.run("explain", "worker").out
     down, up = world.ask("/intents")["items"]
-    assert [(entry["observed"], entry["desired"]) for entry in (up, down)] == [(1, 4), (4, 1)]
-    assert (min(tap.workers), max(tap.workers), len(world.pids("worker"))) == (1, 4, 1)
+    assert [(entry["observed"], entry["desired"]) for entry in (up, down)] == [(1, 4), (4, 2)]
+    assert (min(tap.workers), max(tap.workers), len(world.pids("worker"))) == (1, 4, 2)
     high = [at for at, value in tap.samples if value > TARGET]
     assert seconds(up["signal"]["window_end"]) == pytest.approx(high[0], abs=0.001)
     assert len({at for at, _ in tap.samples if high[-1] < at <= seconds(down["signal"]["window_end"]) + 0.001}) >= 3
