@@ -171,6 +171,9 @@ class ObservedSlots:
     def update(self, service: str, index: int, change: Callable[[SlotRecord], SlotRecord | None]) -> None:
         self._slots.update(service, index, change)  # an exit record from another thread, which is not a kill point
 
+    def update_revisions(self, service, change) -> None:
+        self._slots.update_revisions(service, change)  # also written by the observer, which is not a kill point
+
     def remove(self, service: str, *indices: int) -> None:
         for index in indices:
             self._step("slot_removed", partial(self._slots.remove, service, index))
