@@ -337,7 +337,7 @@ SCENARIOS = (
         steps=_frozen_by_a_file,
         declared={"shop": 2, "queue": 1},
         passes=(*CALLED, *SPAWNED),
-        expects={"succeeded": 3, "failed": 1},
+        expects={"succeeded": 3, "abandoned": 1},
     ),
     Scenario(
         name="dry run",
