@@ -520,3 +520,13 @@ def test_a_held_repair_is_reported_before_a_held_deploy(host):
     host.kill()
     host.step()
     assert host.status()["block"]["cause"] == host.plane.explaining.explain(ANN, "web")["block"]["cause"] == "rate_zero"
+
+
+def test_plan_explain_and_the_approval_show_the_same_impact(host):
+    host.policy("kind: deploy_service, tier: approval_required")
+    host.declare("2")
+    host.until(host.pending)
+    [step] = host.plane.planning.plan(ANN)["steps"]
+    shown = {step["impact"], host.plane.explaining.explain(ANN, "web")["proposed"]["impact"]}
+    shown.add(host.status()["approval"]["evidence"]["impact"]["summary"])
+    assert shown == {"replaces #0; an outage: no replica stays ready"}

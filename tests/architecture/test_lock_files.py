@@ -50,6 +50,7 @@ def test_the_lock_files_satisfy_pyproject_and_agree_with_each_other() -> None:
             + extras["kubernetes"]
             + extras["redis"]
             + extras["rabbitmq"]
+            + extras["otel"]
         )
         - set(runtime)
         == set()

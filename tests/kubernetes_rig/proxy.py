@@ -12,7 +12,7 @@ DROP = object()  # close the connection without a response
 
 
 class Proxy(ThreadingHTTPServer):
-    """`before(request)` and `after(request)` may return (status, body) or DROP in place of the server's response."""
+    """`before(request)` and `after(request)` may return (status, body[, headers]) or DROP in place of the response."""
 
     request_queue_size = 128
 
@@ -65,6 +65,8 @@ class Handler(BaseHTTPRequestHandler):
     def inject(self, fault):
         if fault is not DROP:
             self.send_response(fault[0])
+            for header in dict(*fault[2:]).items():
+                self.send_header(*header)
             self.end_headers()
             self.wfile.write(json.dumps(fault[1]).encode() + b"\n")
 

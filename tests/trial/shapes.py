@@ -15,6 +15,7 @@ class Service:
     requires: str = ""  # a shell condition without which it is broken until it is restarted
     setup: str = ""  # a shell command that runs at each start
     options: dict = field(default_factory=dict)  # Compose keys, `service create` flags, or fields of the spec
+    healthcheck: bool = True  # Compose: the engine checks it
     container: dict = field(default_factory=dict)  # Kubernetes: fields of the container
     kind: str = "Deployment"  # Kubernetes
     budget: int = 0  # Kubernetes: `minAvailable` of a PodDisruptionBudget
@@ -73,6 +74,9 @@ SHARED_IPC = (
     Service("web", setup="date >/dev/shm/segment; cp /dev/shm/segment /trial", options=ALWAYS | {"ipc": "shareable"}),
     Service("agent", requires="cmp -s /dev/shm/segment /trial/segment", options=ALWAYS | {"ipc": "service:web"}),
 )
+PROBE = ["docker", "exec", "{container}", "wget", "-qO", "/dev/null", "http://127.0.0.1:8080/cgi-bin/health"]
+EXTERNAL_CHECK = {"docker": {"health": {"command": PROBE, "timeout_s": 20}}}
+NO_HEALTHCHECK = (Service("web", options=ALWAYS, healthcheck=False, declared=EXTERNAL_CHECK),)
 EXITS = ("crash", "hang", "crash-loop", "engine-restart")
 STARTUP_PROBE = {"startupProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 2, "failureThreshold": 900}}
 
@@ -92,6 +96,7 @@ SHAPES = (
     Shape(COMPOSE, "shared-network", SHARED_NETWORK, only=("crash", "hang", "failed-dependency", "engine-restart")),
     Shape(COMPOSE, "shared-pid", SHARED_PID, only=("crash", "hang")),
     Shape(COMPOSE, "shared-ipc", SHARED_IPC, only=("crash", "hang")),
+    Shape(COMPOSE, "no-healthcheck", NO_HEALTHCHECK, only=("crash", "hang")),
     *map(restart_policy, ("no", "on-failure", "unless-stopped", "always")),
     Shape(
         COMPOSE,

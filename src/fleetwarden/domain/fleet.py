@@ -71,7 +71,7 @@ class HealthKind(StrEnum):
 class HealthCheck(Record):
     """An instance's health check.
 
-    `http` needs status 200 to 399, `tcp` a connection on 127.0.0.1, `command` exit code 0, and `alive` only a running
+    `http` needs status 200 to 399, `tcp` a connection, `command` exit code 0, and `alive` only a running
     process. `timeout_s` (0.1 to 60) is per probe. An instance that was up is down after `failures` (1 to 10)
     consecutive failures. A new instance counts as starting for `start_grace_s` (0 to 3600).
     """
@@ -407,6 +407,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     detail: str = ""  # e.g. "exited with code 1", "exit unknown", "HTTP 503"
     unready: bool = False  # down only because it lost readiness while it kept running, as under overload
     incurable: bool = False  # not ready for a reason, given in `detail`, that a restart cannot cure
+    restart_due: str = ""  # why it has to restart although it may be up: a dependency that it follows has restarted
     # Where known: when the first and the last of its consecutive failed (if down) or passed probes began; 0 for none.
     probed: tuple[Micros, Micros] | None = None
 
@@ -428,6 +429,7 @@ class ObservedService(Record, gc=False):
     detail: str = ""
     since: Micros | None = None  # since when it has this status, where known
     writer: str = ""  # who last set its wanted count, version or stop, where known
+    version_writer: str | None = None  # who last set its version, where that is known separately
     uid: str = ""  # changes when the workload is deleted and created again under the same name
     generation: int | None = None  # rises with each change of the workload's specification
     precondition: str = ""  # opaque token for a conditional write, passed to the actuator in `ActuationCall.observed`
@@ -440,3 +442,5 @@ class ObservedService(Record, gc=False):
     revisions: tuple[Revision, ...] = ()  # those that the substrate has stored, the last one started first
     deployable: tuple[Revision, ...] = ()  # what a deploy of their version would run now, where the substrate decides
     withheld: str = ""  # the declared definition that its last start left out
+    ready_in_rollout: int | None = None  # the fewest replicas that stay ready while all are replaced, where known
+    side_effects: Mapping[str, tuple[str, ...]] = {}  # by kind of action: what else it would lose or change

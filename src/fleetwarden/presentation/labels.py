@@ -15,6 +15,7 @@ __all__ = [
     "counted",
     "done_words",
     "freeze_words",
+    "impact_in",
     "scaling_mode",
     "state_counts",
     "state_of",
@@ -112,10 +113,18 @@ def done_words(item: Mapping[str, Any], *, replica: object = None, counts: str =
     return f"{verb}{which} failed" + (f" ({code})" if code else "")
 
 
+def impact_in(evidence: Mapping[str, Any] | None) -> str:
+    """The summary of an action's impact, or "" if its evidence has none."""
+    found = (evidence or {}).get("impact")
+    return str(found.get("summary", "")) if isinstance(found, Mapping) else ""
+
+
 def state_of(service: Mapping[str, Any]) -> str:
-    """A service's status, or `stopped` if it is meant to be and no replica is observed alive."""
-    idle = service["status"] != "unknown" and (service.get("observed") or {}).get("existing") == 0
-    return "stopped" if idle and service["desired"]["state"] == "stopped" else str(service["status"])
+    """A service's status, or `stopped` if no replica is observed alive, and someone means it to be so."""
+    observed = service.get("observed") or {}
+    idle = service["status"] != "unknown" and observed.get("existing") == 0
+    meant = service["desired"]["state"] == "stopped" or observed.get("presence") == "stopped_by_other"
+    return "stopped" if idle and meant else str(service["status"])
 
 
 def state_counts(status: Mapping[str, Any]) -> Mapping[str, int]:

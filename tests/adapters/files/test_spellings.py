@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleetwarden.adapters.substrates.process.placeholders import escape, expand
+from fleetwarden.adapters.substrates.placeholders import escape, expand
 from fleetwarden.app.offline import configuration_of
 from fleetwarden.app.settings import load_settings
 from fleetwarden.testing import FakeClock

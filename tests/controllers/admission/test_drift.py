@@ -171,6 +171,15 @@ def test_another_version_set_by_somebody_else_stays(bench, wishes):
     assert bench.decisions() == []
 
 
+def test_a_version_is_no_longer_held_once_the_declared_one_runs_again(bench):
+    bench.files.declare(fleet=a_fleet(a_service("web", replicas=2, version="1")))
+    for version in "1231":
+        bench.substrate.deployed("web", version, by="ci")
+        bench.look()
+    assert bench.store.read(lambda tx: tx.foreign.standing()) == []
+    assert (bench.reconciler.standings()["web"].code, bench.decisions()) == ("as_declared", [])
+
+
 @pytest.mark.usefixtures("wishes")
 def test_our_own_actions_are_nobody_elses(bench):
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=4)))

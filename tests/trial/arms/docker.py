@@ -67,7 +67,7 @@ class ComposeArm(DockerArm):
         definition = {"image": image("1"), "command": COMMAND, "scale": service.replicas}
         definition |= {"labels": self.labels(service), "volumes": [f"{self.folder}:/trial"]}
         definition["environment"] = self.environment(service, "127.0.0.1" if shares_network else service.needs)
-        if not service.job:
+        if service.healthcheck and not service.job:
             definition["healthcheck"] = CHECK | {"test": check_command(service)}
             if any(other.needs == service.name for other in self.shape.services):
                 definition["healthcheck"]["retries"] = DEPENDENCY_RETRIES

@@ -6,7 +6,9 @@ from collections.abc import Sequence
 
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, Presence, ServiceStatus
 
-__all__ = ["roll_up"]
+__all__ = ["COMPLETED", "roll_up"]
+
+COMPLETED = "job completed"  # the detail of a replica that has done its work
 
 
 def roll_up(
@@ -18,7 +20,7 @@ def roll_up(
     states = [instance.status for instance in instances]
     ready = states.count(InstanceStatus.UP)
     detail = "; ".join(f"#{instance.id} {instance.detail or instance.status.value}" for instance in _worst(instances))
-    if ready == total:
+    if ready + sum(instance.detail == COMPLETED for instance in instances) == total:
         return ServiceStatus.UP, detail
     if all(state is InstanceStatus.UNKNOWN for state in states):
         return ServiceStatus.UNKNOWN, detail

@@ -28,6 +28,7 @@ from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Servic
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
+from fleetwarden.domain.reconciliation.impact import summary_of
 from fleetwarden.domain.reconciliation.planner import PlannedAction, facts, start_count
 from fleetwarden.domain.rollouts import revisions, versions
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
@@ -285,6 +286,7 @@ class ProposalOperations:
                 "dry_run": now.request.dry_run,
                 "break_glass": now.request.break_glass,
                 "held": describe_pin(now.request) or None,
+                "impact": summary_of(now.request),
                 "approval": None if approval is None else serializers.approval(approval),
             }
 

@@ -20,6 +20,7 @@ from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.lifecycles import IntentState
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES
 from fleetwarden.domain.policy.engine import Ruling
+from fleetwarden.domain.reconciliation.impact import summary_of
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge
 from fleetwarden.domain.specs.scaling import PolicyType, Rules, ScalingBlock, Select, Step
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -87,7 +88,12 @@ class Explainer:
             **explanation,
             "verdict": ruling.verdict.value,
             "reason": ruling.reason,
-            "proposed": {"kind": str(request.kind), "params": dict(request.params), "reason": request.reason},
+            "proposed": {
+                "kind": str(request.kind),
+                "params": dict(request.params),
+                "reason": request.reason,
+                "impact": summary_of(request),
+            },
             "decision": self._decision_with_rule(decision or last),
             "now": {
                 "code": ruling.code,

@@ -11,6 +11,7 @@ from fleetwarden.app.responses import overrides as responses
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult
 from fleetwarden.controllers.reconciler.controller import Plan, Reconciler
 from fleetwarden.domain.identifiers import rfc3339
+from fleetwarden.domain.reconciliation.impact import summary_of
 
 __all__ = ["PlanOperations"]
 
@@ -37,8 +38,10 @@ class PlanOperations:
     def plan(self, caller: Caller) -> responses.Plan:
         """Return `{"at", "reconciler", "note", "steps", "grants", "at_rest"}`.
 
-        Each step is `{service, would: act|ask|wait|deny|later|hold, kind, params, reason, why, dry_run}`. `why` is the
-        cause of the action and `reason` is the policy's explanation. Raises Forbidden or StoreUnavailable.
+        Each step is `{service, would: act|ask|wait|deny|later|hold, kind, params, reason, why, impact, dry_run}`.
+        `why` is the cause of the action and `reason` is the policy's explanation.
+
+        Raises Forbidden or StoreUnavailable.
         """
         require(caller, Role.VIEWER)
         plan = self._reconciler.plan()
@@ -53,6 +56,7 @@ class PlanOperations:
                 "params": {},
                 "reason": status.reason,
                 "why": "",
+                "impact": "",
                 "dry_run": False,
                 "block": serializers.block(status.block),
             }
@@ -91,6 +95,7 @@ def _step(admission: Admission) -> responses.Step:
         "params": dict(request.params),
         "reason": admission.reason,
         "why": request.reason,
+        "impact": summary_of(request),
         "dry_run": request.dry_run,
         "block": serializers.block(admission.block),
     }

@@ -29,7 +29,7 @@ from fleetwarden.controllers.runtime.scheduler import TickState
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Kind
 from fleetwarden.domain.errors import NotFound, StoreUnavailable
-from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.health import DependencyEvidence, FleetHealthEvidence, HealthStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
@@ -277,7 +277,10 @@ class FleetViews:
             seen = last.get(name)
             if seen is None or seen.observed_at < oldest:
                 by_state["unknown"].append(name)
-            elif not seen.existing and (desired.get(name) or service.desired) is DesiredState.STOPPED:
+            elif not seen.existing and (
+                (desired.get(name) or service.desired) is DesiredState.STOPPED
+                or seen.presence is Presence.STOPPED_BY_OTHER
+            ):
                 by_state["stopped"].append(name)
             else:
                 by_state[seen.status].append(name)

@@ -544,4 +544,5 @@ class Proposed(TypedDict):
     dry_run: bool
     break_glass: bool
     held: str | None
+    impact: NotRequired[str]
     approval: Approval | None

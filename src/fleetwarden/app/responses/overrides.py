@@ -95,6 +95,7 @@ class Step(TypedDict):
     params: Json
     reason: str
     why: str
+    impact: str
     dry_run: bool
     block: Block | None
 

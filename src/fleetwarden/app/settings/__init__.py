@@ -298,8 +298,8 @@ class Settings(
     fleet_actuator_k8s_namespace: str = Field(
         default="platform",
         alias="FLEET_ACTUATOR_K8S_NAMESPACE",
-        description="If set, `discover kubernetes` lists only this namespace; otherwise it lists all. Never part of a"
-        " workload's identity.",
+        description="If set explicitly, `discover kubernetes` lists only this namespace. The default has no effect:"
+        " all are listed. Never part of a workload's identity.",
     )
 
     _sources: dict[str, str] = PrivateAttr(default_factory=dict)

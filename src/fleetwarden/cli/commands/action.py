@@ -185,6 +185,8 @@ def _show(call: Call, proposed: dict[str, Any], *, own: bool) -> None:
         )
     if proposed["decision"] == "deny":
         return
+    if proposed.get("impact"):
+        screen.line(f"impact: {proposed['impact']}", indent=2)
     if proposed["held"]:
         screen.line(f"{call.words(proposed['held'])}", indent=2)
     if proposed["approval_id"] and not proposed["action_id"]:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.presentation.labels import counted, status_word
+from fleetwarden.presentation.labels import counted, impact_in, status_word
 from fleetwarden.presentation.times import ago, localised, shown
 
 if TYPE_CHECKING:
@@ -56,6 +56,8 @@ def _because(approval: core.Approval, now: Any) -> str:
     if approval.get("request_reason"):
         parts.append(f"need: {localised(str(approval['request_reason']), now)}")
     parts.append(f"changes: {changes(approval)}")
+    if impact := impact_in(approval.get("evidence")):
+        parts.append(f"impact: {impact}")
     if approval.get("note"):
         parts.append(localised(str(approval["note"]), now))
     return " · ".join(parts)

@@ -119,6 +119,8 @@ def _proposal(screen: Screen, body: core.Explanation, now: Any) -> None:
     verdict = verdict_word(body.get("verdict"))
     reason = proposed.get("reason")
     screen.line(f"Proposed: {action}" + (f", because {localised(str(reason), now)}" if reason else "") + ".", indent=2)
+    if proposed.get("impact"):
+        screen.line(f"Impact: {proposed['impact']}.", indent=2)
     explanation = localised(str(body.get("reason") or ""), now)
     screen.line(
         f"Policy now: {explanation if explanation.startswith(verdict) else f'{verdict}: {explanation}'}.", indent=2

@@ -69,6 +69,9 @@ def show_plan(screen: Screen, body: overrides.Plan) -> None:
     ]
     if rows:
         screen.table(("SERVICE", "CHANGE", "VERDICT", "REASON", "NEEDED SINCE"), rows, tones=TONES)
+    for step in body.get("steps") or ():
+        if step.get("impact"):
+            screen.line(f"{asked_for({**step, 'target': step['service']})}: {step['impact']}", indent=2)
     for grant in body.get("grants") or ():
         screen.line(f"granted, executed first: {asked_for({**grant, 'target': grant['service']})}", indent=2)
     at_rest = body.get("at_rest") or {}

@@ -89,7 +89,7 @@ class DriftDetector:
             removed, restored = self._block_edits(tx, configuration, seen)
             names = [finding.service.name for finding in self._find(tx, configuration, seen)]
             names += [service.name for service, _ in removed]
-            names += [hold.service for hold in restored]
+            names += [hold.service for hold in (*restored, *_undone(tx, configuration, seen))]
             return names if names or outdated(tx, configuration.fleet, covered_by(fence)) else None
 
         def write(names: Sequence[str], tx: Tx) -> int:
@@ -116,6 +116,9 @@ class DriftDetector:
 
     def judge(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> int:
         """Like `run`, in the caller's transaction."""
+        undone = _undone(tx, configuration, seen)
+        for drift in undone:
+            _end(tx, drift, ForeignState.REPLACED, "the earlier version runs again")
         found = self._find(tx, effective_configuration(tx, configuration, list(seen)), seen)
         for finding in found:
             tx.baselines.put(finding.baseline)
@@ -123,9 +126,8 @@ class DriftDetector:
                 _resumed(tx, finding.service.name)
             if finding.changes:
                 self._record(tx, finding)
-        return sum(len(finding.changes) + finding.resumed for finding in found) + self._hold_counts(
-            tx, configuration, seen
-        )
+        changed = sum(len(finding.changes) + finding.resumed for finding in found)
+        return changed + len(undone) + self._hold_counts(tx, configuration, seen)
 
     def _block_edits(
         self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]
@@ -209,13 +211,34 @@ class DriftDetector:
                     field=change.field,
                     before=change.before,
                     after=change.after,
-                    writer=finding.observed.writer,
+                    writer=_writer(finding.observed, change.field),
                     hold_until=tx.now() + self._hold if counted and not agreed else None,
                     pauses=second,
                     status=ForeignState.AGREED if agreed else ForeignState.HELD,
                 )
             )
             _notify(tx, recorded, autoscaled=finding.service.scaling is not None and finding.service.count_wish is None)
+
+
+def _writer(observed: ObservedService, field: ForeignField) -> str:
+    separate = observed.version_writer if field is ForeignField.VERSION else None
+    return observed.writer if separate is None else separate
+
+
+def _undone(tx: Tx, files: Configuration, seen: Mapping[str, ObservedService]) -> list[ForeignChange]:
+    """Held changes of the version after which the service runs the declared or adopted one again."""
+    versions = [drift for drift in tx.foreign.standing() if drift.field is ForeignField.VERSION]
+    adopted = {drift.service: drift.after for drift in versions if drift.status is ForeignState.ADOPTED}
+    return [
+        drift
+        for drift in versions
+        if drift.status is ForeignState.HELD
+        and (observed := seen.get(drift.service)) is not None
+        and (service := files.fleet.services.get(drift.service)) is not None
+        and observed.observed_at > drift.at
+        and observed.version not in ("", drift.after)
+        and observed.version == adopted.get(drift.service, service.version)
+    ]
 
 
 def _settled(tx: Tx, name: str) -> bool:

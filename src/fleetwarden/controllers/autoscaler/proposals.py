@@ -21,6 +21,7 @@ from fleetwarden.domain.contract.lifecycle import SignalSummaryRef
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest, seconds
 from fleetwarden.domain.lifecycles import OutboxState
+from fleetwarden.domain.reconciliation.impact import with_impact
 from fleetwarden.domain.reconciliation.planner import facts, identity
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import Reading, Sample
@@ -204,6 +205,7 @@ class ProposalBuilder:
             dry_run=service.mode is Mode.DRY_RUN or service.substrate not in self._acting,
             evidence=Evidence(observed_at=seen.observed_at, reason=reason, facts={**facts(seen), "scaling": scaling}),
         )
+        request = with_impact(request, service, seen)
         times = [reading.observed_at for reading in mover.readings if isinstance(reading, Sample)] or [observation.at]
         return ScaleProposal(
             service=service,

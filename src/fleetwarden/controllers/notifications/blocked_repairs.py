@@ -15,7 +15,7 @@ import msgspec
 
 from fleetwarden.controllers.observation.outages import page_severity
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
-from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.actions import Kind, LeaseFence
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
@@ -115,7 +115,9 @@ class BlockedRepairs:
 
 def _left_alone(status: ReconcileStatus | None) -> bool:
     """Whether replicas have failed that the plane will not repair, even if others still serve."""
-    return status is not None and status.block is not None and status.block.cause is Cause.INCURABLE
+    block = None if status is None else status.block
+    refused = block is not None and (block.cause, block.kind) == (Cause.UNSUPPORTED, Kind.RESTART)
+    return refused or (block is not None and block.cause is Cause.INCURABLE)
 
 
 def _ours(service: Service) -> bool:

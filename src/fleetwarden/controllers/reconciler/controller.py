@@ -40,6 +40,7 @@ from fleetwarden.domain.health import trouble
 from fleetwarden.domain.identifiers import JsonValue, Micros, plain
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.policy.engine import Ruling
+from fleetwarden.domain.reconciliation.impact import with_impact
 from fleetwarden.domain.reconciliation.planner import (
     NoAction,
     PlannedAction,
@@ -51,6 +52,7 @@ from fleetwarden.domain.reconciliation.planner import (
     with_edited_definition,
 )
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.revisions import AS_BEFORE
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -362,7 +364,10 @@ class Reconciler:
     ) -> tuple[list[ActionRequest], dict[str, ReconcileStatus], Mapping[str, Deferral]]:
         """The requests for the gate, the statuses that are known without it, and the deferrals."""
         needs, statuses = self._needs(services, observation, unready)
-        needs = self._unbundled(needs)
+        needs = [
+            with_impact(need, fleet[need.target], observation.seen[need.target]) if AS_BEFORE in need.params else need
+            for need in self._unbundled(needs)
+        ]
         requests, deferrals = self._deferrals.sift(needs, fleet, observation.seen)
         for name, deferral in deferrals.items():
             statuses[name] = ReconcileStatus(
@@ -685,7 +690,7 @@ def request_for(
 
     An action caused by an override is attributed to its author, which prevents self-approval.
     """
-    return ActionRequest(
+    request = ActionRequest(
         kind=need.kind,
         target=service.name,
         params=need.params,
@@ -700,3 +705,4 @@ def request_for(
         dry_run=service.mode is Mode.DRY_RUN or service.substrate not in acting,
         evidence=Evidence(observed_at=observed.observed_at, reason=need.reason, facts=facts(observed)),
     )
+    return with_impact(request, service, observed)

@@ -190,6 +190,8 @@ def holds_up(
     dependant = seen.get(service.name)
     if request.kind != Kind.RESTART or dependant is None or dependant.existing < dependant.total:
         return None
+    if any(replica.restart_due for replica in dependant.instances):  # waiting cannot help it
+        return None
     for name in filter(seen.__contains__, service.depends_on):  # it still runs, so the fault may not be its own
         if (until := _reconnects_until(dependant, seen[name])) is not None:
             reason = f"it depends on {name}, which has just restarted, and may recover by itself"
@@ -248,6 +250,6 @@ def _unavailable_reason(
         return "which is not started"
     if observed.status is ServiceStatus.DOWN:
         return "which is down"
-    if observed.ready == 0:
+    if observed.ready == 0 and not (observed.total and observed.status is ServiceStatus.UP):  # a completed job is up
         return f"of which none of {observed.total} is ready"
     return None

@@ -26,6 +26,7 @@ from fleetwarden.domain.fleet import (
 )
 from fleetwarden.domain.identifiers import SECOND, JsonValue
 from fleetwarden.domain.policy.validation import replica_param
+from fleetwarden.domain.reconciliation import impact
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts import revisions, versions
@@ -216,6 +217,9 @@ def _at_rest(service: Service, observed: ObservedService) -> PlannedAction | NoA
     for instance in observed.instances:
         if instance.status is InstanceStatus.STARTING:
             return _incurable(observed) if any(replica.incurable for replica in observed.instances) else _STARTING
+    for instance in observed.instances:
+        if instance.restart_due:
+            return msgspec.structs.replace(_restart(service, instance), reason=instance.restart_due)
     if observed.status is ServiceStatus.DEGRADED:
         return NoAction(code="degraded", reason=f"{observed.ready} of {observed.total} ready{_because(observed)}")
     if service.quarantined and service.version:  # report it even if that version is running
@@ -454,10 +458,10 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
 
 
 def with_evidence(request: ActionRequest, observed: ObservedService | None) -> ActionRequest:
-    """The request with this observation, if there is one, as its evidence. It keeps its signal data."""
+    """The request with this observation, if any, as its evidence. It keeps its signal data and impact."""
     if observed is None:
         return request
-    kept = {name: value for name, value in request.evidence.facts.items() if name == "scaling"}
+    kept = {name: value for name, value in request.evidence.facts.items() if name in ("scaling", impact.FACT)}
     evidence = Evidence(
         observed_at=observed.observed_at, reason=request.evidence.reason, facts={**facts(observed), **kept}
     )

@@ -46,6 +46,7 @@ __all__ = [
 
 Item = Mapping[str, Any]
 STOPPED = "stopped, as declared"
+STOPPED_OUTSIDE = "stopped outside fleetwarden"
 RECORD_TOPICS = {
     "A": "approvals", "C": "foreign", "D": "decisions", "E": "events", "I": "intents", "N": "journal",
     "Q": "quarantines", "V": "watches", "X": "actions",
@@ -128,7 +129,7 @@ def service_state(service: core.Service) -> str:
     wanted = service["desired"]["state"]
     if wanted == "stopped":
         return STOPPED if state_of(service) == "stopped" else f"{service['status']}, declared stopped"
-    return str(service["status"])
+    return STOPPED_OUTSIDE if state_of(service) == "stopped" else str(service["status"])
 
 
 def ready(service: core.Service) -> str:

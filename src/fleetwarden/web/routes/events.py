@@ -59,7 +59,6 @@ ANY_BODY: Final[dict[str, Any]] = {
         "content": {"application/json": {"schema": {"type": "object"}}},
     },
     "security": [{"token": []}, {}],
-    **hint_parameter(),
 }
 Named = Annotated[str, Path(json_schema_extra={"pattern": NAME_PATTERN})]
 
@@ -97,7 +96,7 @@ class EventsFirst:
         return rest[1:] if rest[0] == "/" and len(rest) > 1 and "/" not in rest[1:] else None
 
 
-@router.post("/events", status_code=202, response_model=Taken, openapi_extra=ANY_BODY)
+@router.post("/events", status_code=202, response_model=Taken, openapi_extra=ANY_BODY | hint_parameter())
 async def take_events(request: Request, plane: Plane) -> Response:
     """Ingest alerts. The format is detected from the body or given by `?source=`. 202 after the commit.
 

@@ -35,6 +35,7 @@ def test_an_awaited_job_is_reported_and_rerun_only_on_request(bench, rig):
         assert bench.act(Kind.RESTART, service).ok
         eventually(lambda: "job completed" in bench.see(service).detail)
         assert runs(rig, "web-web-1") == count
+    assert (bench.see(service).status, converge(service, bench.see(service)).code) == ("up", "as_declared")
 
 
 def test_the_retry_limit_of_a_restart_policy_is_respected(bench, rig):
@@ -75,6 +76,27 @@ def test_a_container_that_could_not_join_its_network_again_is_left_running(bench
     outcome = bench.act(Kind.RESTART, service)
     assert (outcome.code, proxy.writes) == ("namespace_lost", [])
     assert ("--force-recreate" if owner == "recreated" else "start that first") in outcome.detail
+
+
+def test_a_dependant_that_asks_for_it_is_restarted_after_the_plane_has_restarted_its_dependency(bench, rig):
+    quick, needs = {"stop_grace_period": "1s"}, {"db": {"condition": "service_started", "restart": True}}
+    stack(rig, "up", "--detach", db=quick, web=quick | {"depends_on": needs}, cron=quick | {"depends_on": ["db"]})
+    db, web, cron = (
+        bench.service(name, docker={"compose": {"project": "web", "service": name}}) for name in ("db", "web", "cron")
+    )
+    assert bench.see(db).side_effects[Kind.RESTART] == ("web-web-1 must restart afterwards",)
+    rig.docker("restart", "web-db-1")  # not by the plane
+    assert converge(web, bench.see(web)).code == "as_declared"
+    assert bench.act(Kind.RESTART, db).ok
+    need = converge(web, bench.see(web))
+    assert (need.kind, bench.see(web).status, converge(cron, bench.see(cron)).code) == (
+        Kind.RESTART,
+        "up",
+        "as_declared",
+    )
+    assert repair(bench, web, **need.params).ok
+    assert rig.started("web-web-1") > rig.started("web-db-1")
+    assert converge(web, bench.see(web)).code == "as_declared"
 
 
 @pytest.mark.deep

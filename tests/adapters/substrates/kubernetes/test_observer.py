@@ -3,6 +3,7 @@
 import json
 from contextlib import suppress
 from datetime import UTC, datetime
+from threading import Event
 
 import pytest
 
@@ -74,10 +75,37 @@ def test_an_outage_leaves_services_unobserved_and_loses_no_deletion(proxy, bench
     assert bench.act(Kind.RESTART, pair[0]).ok
 
 
-def test_a_silent_watch_is_an_outage(bench, pair, monkeypatch):
+def test_a_watch_lasts_minutes_and_a_silent_one_is_followed_by_a_list(proxy, bench, pair, monkeypatch):
     monkeypatch.setattr(informer, "SILENCE_S", 1.0)
+    monkeypatch.setattr(informer, "SHORTEST_S", 0.5)
     until(lambda: observed(bench, pair))
+    assert all(int(path.partition("timeoutSeconds=")[2]) >= 300 for path in proxy.requests if "watch=" in path)
+    proxy.requests.clear()
+    until(lambda: any("deployments?limit" in path for path in proxy.requests))
+    proxy.before = lambda request: DROP
     assert until(lambda: not observed(bench, pair))
+
+
+def test_a_throttled_watch_waits_as_long_as_the_server_asks(proxy, bench, pair, monkeypatch):
+    pauses = []
+
+    class Recording(Event):
+        def wait(self, timeout=None):
+            pauses.append(timeout)
+            return super().wait(timeout)
+
+    monkeypatch.setattr(informer, "Event", Recording)
+    proxy.before = lambda request: (429, {}, {"Retry-After": "30"})
+    assert not observed(bench, pair)
+    until(lambda: 30 in pauses)
+    assert informer.BACKOFF_S not in pauses
+
+
+def test_the_writers_of_the_count_and_the_image_are_told_apart(bench, kube):
+    kube.create(replicas=0)
+    kube.kubectl("set", "image", "deployment/web", f"*={MISSING}")
+    seen = bench.see(bench.service())
+    assert (seen.version_writer, "kubectl-set" in seen.writer) == ("kubectl-set", False)
 
 
 @pytest.mark.parametrize("source", ["tokenFile", "exec"])

@@ -14,10 +14,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleetwarden.adapters.substrates.process import actuator
 from fleetwarden.adapters.substrates.process.proc import stat_of
 from fleetwarden.adapters.substrates.process.spawning import PosixSpawner, SpawnOrder
 from fleetwarden.adapters.substrates.process.termination import KILL_WAIT_S
+from fleetwarden.adapters.substrates.process.timing import restart_batch
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.errors import NotCalled, Refused
@@ -273,7 +273,7 @@ def test_deadlines_grow_with_grace_and_count_and_are_bounded(yard: Yard) -> None
 @given(st.floats(0, 300), st.integers(1, 1000))
 def test_a_restart_ends_one_at_a_time_unless_that_could_outlast_any_deadline(grace_s: float, count: int) -> None:
     spec = ProcessSpec(command=SLEEPER, stop_grace_s=grace_s)
-    size = actuator._at_once(spec, count)
+    size = restart_batch(spec, count)
     one_round_s = grace_s + KILL_WAIT_S
     assert math.ceil(count / size) * one_round_s + count * 0.1 <= 600
     assert 1 <= size <= count

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from fleetwarden.adapters.substrates.health import monitor
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, InstanceStatus, Service, ServiceStatus
@@ -171,7 +172,7 @@ def test_an_answer_is_as_old_as_the_look_that_it_comes_from(yard: Yard) -> None:
 def hasty(tmp_path: Path) -> Iterator[Yard]:
     """A yard whose observer waits for probes only a moment."""
     yard = Yard(tmp_path)
-    yard.substrate.observer._budget_s = 0.2
+    yard.substrate.observer._monitor._budget_s = 0.2
     yield yard
     yard.close()
 
@@ -189,14 +190,13 @@ def test_a_probe_that_takes_longer_than_a_look_is_told_with_the_age_of_its_quest
     seen = [yard.see(service) for _ in range(3)]
     assert {one.instances[0].status for one in seen} == {STARTING}
     assert (yard.folder / "asked").read_text() == "x\n", "the question is asked once, however often one looks"
-    observer = yard.substrate.observer
-    observer._budget_s, really_wait = 8.0, observer._await
+    yard.substrate.observer._monitor._budget_s, really_wait = 8.0, monitor.wait
 
-    def answer_and_wait(pending) -> None:
+    def answer_and_wait(pending, timeout) -> None:
         (yard.folder / "go").touch()
-        really_wait(pending)
+        really_wait(pending, timeout)
 
-    monkeypatch.setattr(observer, "_await", answer_and_wait)
+    monkeypatch.setattr(monitor, "wait", answer_and_wait)
     answered = yard.see(service)
     assert (answered.status, answered.observed_at) == (ServiceStatus.UP, first)
     assert yard.see(service).observed_at == yard.at
@@ -213,14 +213,14 @@ def test_an_answer_that_came_too_late_is_used_and_a_fresh_question_asked(hasty: 
     yard.start(service)
     (yard.folder / "go").touch()
     eventually(lambda: (yard.folder / "done").exists() and all(one.future.done() for one in _asked(yard)))
-    yard.substrate.observer._budget_s = 8.0
+    yard.substrate.observer._monitor._budget_s = 8.0
     seen = yard.see(service)
     assert (seen.status, seen.observed_at) == (ServiceStatus.UP, yard.at)
     assert (yard.folder / "done").read_text() == "x\nx\n"
 
 
 def _asked(yard: Yard):
-    return list(yard.substrate.observer._asked.values())
+    return list(yard.substrate.observer._monitor._in_flight.values())
 
 
 def test_one_hanging_service_does_not_hold_up_the_others(hasty: Yard) -> None:

@@ -10,6 +10,7 @@ from enum import StrEnum, auto
 from typing import Any, Self
 
 from fleetwarden.adapters.substrates.docker import configuration, labels
+from fleetwarden.adapters.substrates.status import COMPLETED
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -17,7 +18,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.redaction import redact_output
 
 __all__ = [
-    "COMPLETED",
     "UNFINISHED",
     "Container",
     "ExitCause",
@@ -29,7 +29,6 @@ __all__ = [
 
 STOP_TIMEOUT_S = 10  # the engine's default
 UNFINISHED = "interrupted action"  # begins the detail of a replica that one left behind
-COMPLETED = "job completed"  # the detail of a replica that has done its work
 CRASH_LOOP_RESTARTS = 3
 CRASH_LOOP_UPTIME: Micros = 200 * SECOND  # shorter runs make three restarts in ten minutes
 PROBE_OUTPUT_MAX = 160
@@ -75,6 +74,9 @@ class Container(Record):
     namespaces: Mapping[str, str]  # the container that owns its network, pid or ipc namespace, if another does
     auto_remove: bool
     exclusive: str  # a resource that a second replica could not have, or ""
+    address: str = ""  # its first IP address; "" if it shares another container's network, or has none
+    probed_by_plane: bool = False  # its health is that of a declared check
+    check_unproven: bool = False  # that check cannot run, or has never passed for this workload
 
     @classmethod
     def from_inspection(cls, body: Mapping[str, Any]) -> Self:
@@ -119,6 +121,7 @@ class Container(Record):
             },
             auto_remove=body["HostConfig"]["AutoRemove"],
             exclusive=_exclusive(body),
+            address=_address(body),
         )
 
     @property
@@ -158,7 +161,8 @@ class Container(Record):
             if self.health == "unhealthy":
                 last_line = next(redact_output(self.probe_output.strip().splitlines(), self.env), "")
                 return InstanceStatus.DOWN, f"health check failed: {last_line[:PROBE_OUTPUT_MAX]}".removesuffix(": ")
-            return (InstanceStatus.STARTING if self.health == "starting" else InstanceStatus.UP), ""
+            detail = self.probe_output[:PROBE_OUTPUT_MAX] if self.probed_by_plane else ""
+            return (InstanceStatus.STARTING if self.health == "starting" else InstanceStatus.UP), detail
         if self.state == "restarting":
             short = self.finished_at - self.started_at < CRASH_LOOP_UPTIME
             if short and self.restart_count > CRASH_LOOP_RESTARTS and not self.retries_max:
@@ -186,6 +190,8 @@ class Container(Record):
         """Why only a person may run it again, or ""."""
         if job:
             return "it is a job"
+        if self.state == "running" and self.health == "unhealthy" and self.check_unproven:
+            return "its health check has never passed, so the plane may be unable to reach it"
         if self.state != "exited" or cause is not ExitCause.EXITED:
             return ""
         if not self.exit_code:
@@ -224,6 +230,12 @@ def _startup_s(check: Mapping[str, int]) -> float:
     """Durations are in nanoseconds, and 0 means the engine's default."""
     probes = (check.get("Retries") or 3) * (check.get("Interval") or 30e9)
     return (check.get("StartPeriod", 0) + probes + (check.get("Timeout") or 30e9)) / 1e9
+
+
+def _address(body: Mapping[str, Any]) -> str:
+    networks = body["NetworkSettings"]["Networks"] or {}
+    addresses = (networks[name].get("IPAddress", "") for name in sorted(networks))
+    return "127.0.0.1" if "host" in networks else next(filter(None, addresses), "")
 
 
 def _exclusive(body: Mapping[str, Any]) -> str:

@@ -10,11 +10,12 @@ from collections.abc import Iterable, Sequence
 from itertools import count, islice
 
 from fleetwarden.adapters.substrates.docker import configuration, guards, recreate
-from fleetwarden.adapters.substrates.docker.container import COMPLETED, Container, ExitCause
+from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.images import container_image
 from fleetwarden.adapters.substrates.docker.labels import replica_name
 from fleetwarden.adapters.substrates.docker.operation import Operation
 from fleetwarden.adapters.substrates.docker.replicas import Replica
+from fleetwarden.adapters.substrates.status import COMPLETED
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus

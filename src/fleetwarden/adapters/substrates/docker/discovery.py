@@ -9,6 +9,7 @@ from pathlib import Path
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.followers import owner_among
 from fleetwarden.adapters.substrates.docker.inventory import Inventory, Listed, jobs_among
 from fleetwarden.adapters.substrates.docker.self_target import own_container_id
 from fleetwarden.adapters.substrates.docker.spec import LOCAL, DockerSpec, endpoint_problem
@@ -55,12 +56,15 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
 
 
 def _dependencies(listed: Sequence[Listed], names: Mapping[DockerSpec, str]) -> dict[str, list[str]]:
-    """Compose's `depends_on` among the named workloads.  One that ends is omitted: repairs would wait for it."""
+    """Compose's `depends_on` and shared networks, among the named workloads. Those that end are omitted."""
     specs = [(labels.specs_of(entry.name, entry.labels or {})[-1], entry) for entry in listed]
     lasting = {spec for spec, entry in specs if not entry.status.startswith("Exited (0)")} - jobs_among(listed)
     needs: dict[str, list[str]] = {}
     for spec, entry in specs:
-        needed = {names[each] for each in labels.dependencies(entry.labels or {}) if each in lasting and each in names}
+        declared = list(labels.dependencies(entry.labels or {}))
+        if entry.network_owner and (owner := owner_among(listed, entry.network_owner)):
+            declared.append(labels.specs_of(owner.name, owner.labels or {})[-1])
+        needed = {names[each] for each in declared if each in lasting and each in names}
         if needed and spec in names:
             needs[names[spec]] = sorted(needed.union(needs.get(names[spec], ())))[:DEPENDENCIES_MAX]
     cyclic = refuse_cycles(needs)  # labels from different versions of a file

@@ -7,7 +7,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from threading import Lock
 
-from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker import followers, labels
+from fleetwarden.adapters.substrates.docker.checks import ExternalChecks
 from fleetwarden.adapters.substrates.docker.container import UNFINISHED, Container, ExitCause
 from fleetwarden.adapters.substrates.docker.engine import Engine
 from fleetwarden.adapters.substrates.docker.events import EventWatcher
@@ -17,6 +18,7 @@ from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.state import EndpointState
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
+from fleetwarden.domain.identifiers import Micros
 from fleetwarden.ports.system import Clock
 
 __all__ = ["Endpoint"]
@@ -25,11 +27,19 @@ __all__ = ["Endpoint"]
 class Endpoint:
     """`listed`, `healers` and `last` keep the latest read, for checks that may do no I/O."""
 
-    def __init__(self, engine: Engine, clock: Clock, state_file: Path | None, on_change: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        clock: Clock,
+        state_file: Path | None,
+        on_change: Callable[[str], None],
+        environment: Mapping[str, str],
+    ) -> None:
         self.engine = engine
         self.clock = clock
-        self.inventory = Inventory(engine)
         self.state = EndpointState(state_file)
+        self.checks = ExternalChecks(self.state, clock, environment)
+        self.inventory = Inventory(engine, self.checks.applied_to)
         self.events = EventWatcher(engine, self.inventory, self.state, on_change)
         self.listed: Sequence[Listed] = ()
         self._jobs: Collection[DockerSpec] = ()
@@ -38,8 +48,10 @@ class Endpoint:
         self._lock = Lock()
         self._acting: list[set[str]] = []  # for each action in progress, the selectors of its containers
 
-    def replicas(self, selectors: Collection[str]) -> Mapping[str, Sequence[Replica]]:
-        """The replicas of each selector, in the order of their numbers."""
+    def replicas(
+        self, selectors: Collection[str], *, probe_at: Micros | None = None
+    ) -> Mapping[str, Sequence[Replica]]:
+        """The replicas of each selector, in the order of their numbers. With `probe_at`, declared checks run first."""
         acting, remembered = self._in_action(), self.state.container_ids()
         self.listed = listed = self.inventory.list()
         self._jobs = jobs_among(listed)
@@ -50,10 +62,20 @@ class Endpoint:
             for spec in labels.specs_of(entry.name, entry.labels or {}):
                 if (group := groups.get(spec.selector)) is not None and (container := self.inventory.details(entry)):
                     group.append(container)
+        if probe_at is not None and self.probe(list(groups.values()), probe_at):
+            groups = {selector: list(map(self.checks.applied_to, group)) for selector, group in groups.items()}
         acting |= self._in_action()
         found = {selector: self._pair(group, acting=selector in acting) for selector, group in groups.items()}
         self.last.update(found)
         return found
+
+    def probe(self, by_service: Sequence[Sequence[Container]], at: Micros) -> bool:
+        """Run the declared health checks of these containers, and return whether there were any."""
+        checked = [container for containers in by_service for container in containers if container.probed_by_plane]
+        shared = {each.id: owner.address for each in checked if (owner := self._owners(each).get("network"))}
+        if checked:
+            self.checks.probe(by_service, shared, at)
+        return bool(checked)
 
     def replicas_of(self, spec: DockerSpec, *, observed: bool = False) -> Sequence[Replica]:
         """With `observed`, reuse the observation that the caller has just made: a list is the engine's slowest read."""
@@ -66,15 +88,18 @@ class Endpoint:
         cause = self.state.exit_cause(container, self.clock.now())
         job = any(spec in self._jobs for spec in labels.specs_of(container.name, container.labels))
         status, detail = container.status(cause, job=job)
-        lost, cannot_start = self._shared_namespaces(container)
-        on_request_only = container.on_request_only(cause, job=job)
+        lost, cannot_start = followers.shared_namespaces(container, self._owners(container))
+        on_request_only, restart_due = container.on_request_only(cause, job=job), ""
         if acting:
             if cause is ExitCause.INTERRUPTED or container.state == "created":
                 status, detail = InstanceStatus.STARTING, "an action is in progress"
         elif leftover is not None and cause is not ExitCause.STOPPED and container.state != "paused":
             status, detail = InstanceStatus.DOWN, f"{UNFINISHED}: a restart completes or reverts its replacement"
-        elif status is InstanceStatus.UP and lost:
-            status, detail = InstanceStatus.DOWN, lost
+        elif lost and container.state == "running" and status is not InstanceStatus.UNKNOWN:
+            status, detail, restart_due = InstanceStatus.DOWN, lost, lost
+        elif container.state == "running" and status is not InstanceStatus.UNKNOWN and not (job or cannot_start):
+            needed = {spec: self._containers_of(spec) for spec in labels.restarts_after(container.labels)}
+            restart_due = followers.restarted_dependency(container, needed, self.state, self.clock.now())
         return Replica(
             container=container,
             leftover=leftover,
@@ -83,6 +108,8 @@ class Endpoint:
             detail=detail,
             on_request_only=on_request_only,
             cannot_start=cannot_start,
+            restart_due=restart_due,
+            job=job,
         )
 
     @contextmanager
@@ -113,6 +140,7 @@ class Endpoint:
         return f"{spec.selector} not found at {self.engine.address}; check the name with {command}"
 
     def close(self) -> None:
+        self.checks.close()
         self.events.close()
         self.engine.close()
 
@@ -129,21 +157,13 @@ class Endpoint:
         replicas += [self.replica(container, acting=acting) for container in single.values()]
         return sorted(replicas, key=lambda replica: (replica.container.number, replica.container.name))
 
-    def _shared_namespaces(self, container: Container) -> tuple[str, str]:
-        """How it lost the network that it shares, and why it could not join its owners again; each may be "".
+    def _owners(self, container: Container) -> dict[str, Container | None]:
+        """By shared namespace: its owner, or None if that was removed."""
+        entries = {name: followers.owner_among(self.listed, owner) for name, owner in container.namespaces.items()}
+        return {name: self.inventory.details(entry) if entry else None for name, entry in entries.items()}
 
-        A container stays in the dead namespace of an owner that restarts, and names a removed owner for good.
-        """
-        lost = cannot_start = ""
-        for namespace, reference in container.namespaces.items():
-            entry = next((each for each in self.listed if reference in (each.id, each.id[:12], each.name)), None)
-            owner = entry and self.inventory.details(entry)
-            if not owner:
-                remedy = "recreate it, for example with docker compose up --force-recreate"
-                cannot_start = f"the owner of its {namespace} namespace was removed; {remedy}"
-                lost = "lost its network when the owner was removed" if namespace == "network" else lost
-            elif owner.state not in ("running", "paused"):
-                cannot_start = cannot_start or f"it needs the {namespace} namespace of {owner.name}; start that first"
-            elif namespace == "network" and owner.started_at > container.started_at:
-                lost = f"lost its network when {owner.name} restarted"
-        return lost, cannot_start
+    def _containers_of(self, spec: DockerSpec) -> list[Container]:
+        service = f"{labels.COMPOSE}service"
+        named = (entry for entry in self.listed if (entry.labels or {}).get(service) == spec.service)
+        entries = (entry for entry in named if spec in labels.specs_of(entry.name, entry.labels or {}))
+        return list(filter(None, map(self.inventory.details, entries)))

@@ -57,12 +57,13 @@ def check_containers(request: ActionRequest, spec: DockerSpec, endpoint: Endpoin
     if kind == Kind.RESTART and not request.is_manual:
         if targets and all(replica.on_request_only for replica in targets):
             raise _on_request_only(request, f"{targets[0].name} ({targets[0].detail})", targets[0].on_request_only)
-        check_other_healer(endpoint, [replica for replica in replicas if replica.container.health == "unhealthy"])
+        unhealthy = (replica for replica in replicas if replica.container.health == "unhealthy")
+        check_other_healer(endpoint, [replica for replica in unhealthy if not replica.container.probed_by_plane])
 
 
 def _on_request_only(request: ActionRequest, what: str, reason: str) -> Refused:
     command = f"fleetwarden action propose restart {request.target} --reason …"
-    return Refused(f"{what} runs again only on request, because {reason}: {command}", code="on_request_only")
+    return Refused(f"{what} is restarted only on request, because {reason}: {command}", code="on_request_only")
 
 
 def check_other_healer(endpoint: Endpoint, replicas: Sequence[Replica]) -> None:

@@ -6,7 +6,7 @@ is the same.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 import msgspec
 
@@ -58,8 +58,14 @@ class Listed(msgspec.Struct, rename="pascal"):
     def is_healer(self) -> bool:
         return self.state == "running" and "autoheal" in self.image.rpartition("/")[2].partition(":")[0]
 
+    @property
+    def network_owner(self) -> str:
+        """The id or name of the container whose network it shares, or ""."""
+        kind, _, reference = self.host_config.network_mode.partition(":")
+        return reference if kind == "container" else ""
+
     def uses_network_of(self, other: Container) -> bool:
-        return self.host_config.network_mode in (f"container:{other.id}", f"container:{other.name}")
+        return self.network_owner in (other.id, other.name)
 
 
 def jobs_among(listed: Iterable[Listed]) -> set[DockerSpec]:
@@ -78,7 +84,10 @@ _LIST = msgspec.json.Decoder(list[Listed])
 
 
 class Inventory:
-    def __init__(self, engine: Engine) -> None:
+    """`with_health` applies a declared health check to every container that is returned."""
+
+    def __init__(self, engine: Engine, with_health: Callable[[Container], Container] = lambda each: each) -> None:
+        self._with_health = with_health
         self._engine = engine
         self._caching = False
         # Invalidation drops the inner dict, so an inspection that raced with an event is stored where nobody reads.
@@ -89,6 +98,10 @@ class Inventory:
 
     def inspect(self, container_id: str) -> Container | None:
         """A fresh inspection, or None if the container has been removed."""
+        container = self._inspect(container_id)
+        return container and self._with_health(container)
+
+    def _inspect(self, container_id: str) -> Container | None:
         body = self._engine.find(f"/containers/{container_id}/json")
         return None if body is None else Container.from_inspection(body)
 
@@ -97,12 +110,12 @@ class Inventory:
         slot = self._cache.setdefault(entry.id, {}) if self._caching else {}
         fingerprint = (entry.names, entry.status.partition("(")[2].partition(")")[0], entry.network_settings)
         if (cached := slot.get(entry.state)) is not None and cached[0] == fingerprint:
-            return cached[1]
-        container = self.inspect(entry.id)
+            return self._with_health(cached[1])
+        container = self._inspect(entry.id)
         slot.clear()
         if container is not None and container.health != "starting":
             slot[container.state] = (fingerprint, container)
-        return container
+        return container and self._with_health(container)
 
     def invalidate(self, container_id: str) -> None:
         self._cache.pop(container_id, None)

@@ -36,6 +36,13 @@ def dependencies(labels: Mapping[str, str]) -> dict[DockerSpec, str]:
     return {DockerSpec(project=project, service=service): "".join(rest[:1]) for service, *rest in entries}
 
 
+def restarts_after(labels: Mapping[str, str]) -> list[DockerSpec]:
+    """The dependencies of a container that have `restart: true`."""
+    entries = labels.get(f"{COMPOSE}depends_on", "").split(",")
+    services = (entry.partition(":")[0] for entry in entries if entry.endswith(":true"))
+    return [DockerSpec(project=labels.get(f"{COMPOSE}project", ""), service=service) for service in services]
+
+
 def specs_of(name: str, labels: Mapping[str, str]) -> list[DockerSpec]:
     """The blocks that select a container: by its name, then by its service if it has one.
 

@@ -13,8 +13,10 @@ from msgspec.structs import replace
 from fleetwarden.adapters.substrates.docker.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.evidence import Capture
+from fleetwarden.adapters.substrates.docker.followers import followers_by_workload
 from fleetwarden.adapters.substrates.docker.images import deployable
 from fleetwarden.adapters.substrates.docker.replicas import Replica, observe_containers, record_stable
+from fleetwarden.adapters.substrates.docker.side_effects import side_effects
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService, container_of, image_of, read_services
 from fleetwarden.adapters.system import SystemClock
@@ -64,7 +66,8 @@ class DockerFleetObserver:
         with self._lock:
             if key not in self._endpoints:
                 file = self._state_dir / f"{digest(key)[-16:]}.json" if self._state_dir else None
-                self._endpoints[key] = Endpoint(Engine(self._environment, *key), self._clock, file, self._on_change)
+                engine = Engine(self._environment, *key)
+                self._endpoints[key] = Endpoint(engine, self._clock, file, self._on_change, self._environment)
             return self._endpoints[key]
 
     def batches(self, services: Sequence[Service]) -> list[list[Service]]:
@@ -111,7 +114,9 @@ class DockerFleetObserver:
     def _containers(self, endpoint: Endpoint, services: Sequence[Service], at: Micros) -> Iterator[ObservedService]:
         names = {spec_of(service).selector: service.name for service in services}
         endpoint.events.watch(names)
-        found = endpoint.replicas(names)
+        endpoint.checks.declare(services)
+        found = endpoint.replicas(names, probe_at=at)
+        followers = followers_by_workload(endpoint.listed)
         suspects = {
             name
             for service in services
@@ -125,8 +130,9 @@ class DockerFleetObserver:
                 yield self._unknown(service, endpoint.not_found(spec), at)
                 continue
             record_stable(endpoint.state, spec.selector, replicas)
+            effects = side_effects(spec, replicas, followers.get(spec.selector, ()))
             observed = observe_containers(
-                service, replicas, endpoint.state, deployable(endpoint, service, replicas), at
+                service, replicas, endpoint.state, deployable(endpoint, service, replicas), effects, at
             )
             yield _with_probes(endpoint, observed, replicas) if service.name in suspects else observed
 

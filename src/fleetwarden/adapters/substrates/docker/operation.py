@@ -99,6 +99,8 @@ class Operation:
             container = self.endpoint.inventory.inspect(container_id)
             if container is None:
                 raise Refused(f"{name} was removed", code="target_changed")
+            if self.endpoint.probe([[container]], self.endpoint.clock.now()):
+                container = self.endpoint.checks.applied_to(container)
             replica = self.endpoint.replica(container)
             if replica.stopped_by_other:
                 raise Refused(f"{name} was stopped or paused outside fleetwarden", code="target_changed")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.labels import replica_name
@@ -25,6 +25,8 @@ class Replica(Record):
     detail: str
     on_request_only: str = ""  # why the plane does not restart it by itself
     cannot_start: str = ""  # why a start would fail, with the remedy
+    restart_due: str = ""  # see `ObservedInstance`
+    job: bool = False
 
     @property
     def name(self) -> str:
@@ -68,7 +70,12 @@ def _awaits_start(replica: Replica) -> bool:
 
 
 def observe_containers(
-    service: Service, found: Sequence[Replica], state: EndpointState, deployable: Sequence[Revision], at: Micros
+    service: Service,
+    found: Sequence[Replica],
+    state: EndpointState,
+    deployable: Sequence[Revision],
+    side_effects: Mapping[str, tuple[str, ...]],
+    at: Micros,
 ) -> ObservedService:
     """`found` is not empty."""
     # The planner repairs the first failed replica, so one that is held must not come before the others.
@@ -82,6 +89,7 @@ def observe_containers(
             definition=replica.container.revision.definition,
             started_at=replica.container.started_at or None,
             identity=replica.container.identity,
+            restart_due=replica.restart_due,
         )
         for replica in replicas
     )
@@ -95,6 +103,7 @@ def observe_containers(
         presence = Presence.NOT_SINCE_BOOT  # not a failure, so many at once are no storm
     elif status is ServiceStatus.DOWN and any(replica.leftover and replica.container.serving for replica in replicas):
         status = ServiceStatus.DEGRADED
+    ready = sum(replica.status is InstanceStatus.UP for replica in replicas)
     stored = _stored(state.revisions(spec_of(service).selector), found)
     versions = {replica.container.version for replica in replicas} or {stored[0].version}
     return ObservedService(
@@ -103,7 +112,8 @@ def observe_containers(
         source=DockerSpec.substrate,
         status=status,
         presence=presence,
-        ready=sum(replica.status is InstanceStatus.UP for replica in replicas),
+        ready=ready,
+        ready_in_rollout=max(0, ready - 1),
         existing=sum(replica.container.state in ("running", "restarting") for replica in replicas),
         total=len(replicas),
         version=versions.pop() if len(versions) == 1 else "",
@@ -114,4 +124,5 @@ def observe_containers(
         uid=found[0].container.id,  # a recreate changes it, added replicas do not
         revisions=stored,
         deployable=tuple(deployable),
+        side_effects=side_effects,
     )

@@ -9,7 +9,9 @@ from typing import ClassVar, Self
 
 import msgspec
 
-from fleetwarden.domain.fleet import Capabilities, ObservedService, Service, VersionSpec
+from fleetwarden.adapters.substrates.commands import Placeholders
+from fleetwarden.adapters.substrates.health.parser import read_health
+from fleetwarden.domain.fleet import Capabilities, HealthCheck, ObservedService, Service, VersionSpec
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import number, quoted, text
@@ -43,6 +45,8 @@ class DockerSpec(Record):
     host: str = ""
     registry_auth: bool = False  # a write to a Swarm service carries the plane's registry login
     capabilities: Capabilities = CONTAINERS
+    health: HealthCheck = HealthCheck()  # run by the plane, in place of the image's HEALTHCHECK
+    folder: str = ""  # where a health command runs
 
     substrate: ClassVar[str] = "docker"
     versions: ClassVar[Mapping[str, VersionSpec]] = {}
@@ -89,7 +93,7 @@ def reference_problem(version: str) -> str | None:
 def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | None:
     """Parse the block, or record at least one problem and return None."""
     before = len(findings.problems)
-    keys = findings.keys(node, (*_WORKLOADS, "endpoint", "tls", "host", *_SWARM_ONLY)) if node.mapping else {}
+    keys = findings.keys(node, (*_WORKLOADS, "endpoint", "tls", "host", "health", *_SWARM_ONLY)) if node.mapping else {}
     names = {key: keys[key] for key in _WORKLOADS if key in keys}
     if len(findings.problems) == before and len(names) != 1:
         findings.problem(node, f"docker: {_EXPECTED}")
@@ -103,10 +107,19 @@ def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | Non
         host=read_host(findings, keys.get("host")),
         registry_auth="registry_auth" in keys and keys["registry_auth"].value is True,
         capabilities=_capabilities(findings, keys),
+        health=(health := _health(findings, keys)),
+        folder=folder if health.command else "",
     )
     if "registry_auth" in keys and not isinstance(keys["registry_auth"].value, bool):
         findings.problem(keys["registry_auth"], "invalid docker registry_auth; expected true or false")
     return spec if len(findings.problems) == before else None
+
+
+def _health(findings: Findings, keys: Mapping[str, Node]) -> HealthCheck:
+    node = keys.get("health")
+    if node is not None and "swarm" in keys:
+        findings.problem(node, "health does not apply to Swarm services: use docker service update --health-cmd")
+    return read_health(findings, node, Placeholders(findings, ("address", "container", "name")))
 
 
 def _connection(findings: Findings, keys: Mapping[str, Node], folder: str) -> dict[str, str]:

@@ -1,7 +1,7 @@
-"""Facts that the engine forgets: why a container exited, and which revisions have served.  One file per endpoint.
+"""Facts that the engine forgets: why a container exited, which revisions have served and which checks have passed.
 
-Losing the file is safe: an exit without a known cause is left alone, and a rollback without a recorded image is
-refused.
+There is one file per endpoint. Losing the file is safe: an exit without a known cause is left alone, and a
+rollback without a recorded image is refused.
 """
 
 from __future__ import annotations
@@ -49,6 +49,7 @@ class _Content(msgspec.Struct):
     containers: dict[str, History] = {}
     images: dict[str, dict[str, str]] = {}  # by selector and version
     revisions: dict[str, list[_Served]] = {}  # by selector, the latest first
+    checks: dict[str, str] = {}  # by selector: the digest of the declared health check that has passed
 
 
 _EMPTY = History()
@@ -135,6 +136,14 @@ class EndpointState:
                 others = [served for served in known if served.revision != container.revision][: REVISIONS_MAX - 1]
                 self._content.revisions[selector] = [_Served(container.revision, container.settings), *others]
                 self._dirty = True
+
+    def check(self, selector: str) -> str:
+        return self._content.checks.get(selector, "")
+
+    def record_check(self, selector: str, digest: str) -> None:
+        with self._lock:
+            self._dirty |= self.check(selector) != digest
+            self._content.checks[selector] = digest
 
     def save(self) -> None:
         with self._lock:

@@ -5,11 +5,14 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Mapping, Sequence
 
+from msgspec.structs import replace
+
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.container import COMPLETED, deployed_as, micros
+from fleetwarden.adapters.substrates.docker.container import deployed_as, micros
 from fleetwarden.adapters.substrates.docker.engine import Engine, Json
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
-from fleetwarden.adapters.substrates.status import roll_up
+from fleetwarden.adapters.substrates.status import COMPLETED, roll_up
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.domain.redaction import redact
@@ -18,6 +21,9 @@ __all__ = ["FAILED", "SwarmService", "container_of", "image_of", "read_services"
 
 FAILED = ("failed", "rejected")
 _ENDED = (*FAILED, "complete", "shutdown", "orphaned")
+_REPLACING = (Kind.RESTART, Kind.DEPLOY, Kind.ROLLBACK)
+_EFFECTS: Mapping[str, tuple[str, ...]] = dict.fromkeys((*_REPLACING, Kind.STOP), ("files outside volumes are lost",))
+_JOB_EFFECTS: Mapping[str, tuple[str, ...]] = dict.fromkeys(_REPLACING, ("tasks that have ended run again",))
 
 
 def container_of(task: Json) -> str:
@@ -101,6 +107,9 @@ class SwarmService:
         instances = tuple(self.instance(name) for name in self.slots)
         total = len(instances) if self.replicas is None else self.replicas
         ready = sum(instance.status is InstanceStatus.UP for instance in instances)
+        if ready:  # Swarm keeps replacing a failed task, and a forced update would only stop the ready ones too
+            failed = (InstanceStatus.DOWN,)
+            instances = tuple(replace(each, incurable=True) if each.status in failed else each for each in instances)
         presence, reverted = Presence.STARTED, self.update_state.startswith("rollback")
         if self.replicas == 0 and self.labels.get(labels.STOPPED) != "0":
             presence = Presence.STOPPED_BY_US if labels.STOPPED in self.labels else Presence.STOPPED_BY_OTHER
@@ -131,7 +140,15 @@ class SwarmService:
             uid=self.body["ID"],
             precondition=self.precondition,
             template=template_digest(self.spec["TaskTemplate"]),
+            ready_in_rollout=self._ready_in_update(ready),
+            side_effects=_JOB_EFFECTS if self.on_request_only else _EFFECTS,
         )
+
+    def _ready_in_update(self, ready: int) -> int:
+        update = self.spec.get("UpdateConfig") or {}
+        if update.get("Order") == "start-first":
+            return ready
+        return max(0, ready - (update.get("Parallelism", 1) or ready))  # 0 updates all tasks at once
 
     def _slots(self, tasks: Sequence[Json]) -> dict[str, list[Json]]:
         """Swarm keeps the history of abandoned slots and drained nodes; those are not replicas."""

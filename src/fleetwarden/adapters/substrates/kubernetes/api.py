@@ -19,14 +19,21 @@ from fleetwarden.adapters.substrates.kubernetes.kubeconfig import Context, Kubec
 from fleetwarden.adapters.substrates.kubernetes.objects import FIELD_MANAGER, Fields, Resource
 from fleetwarden.domain.errors import Conflict, FleetError, NotFound, OutcomeUnknown, Refused, Retryable
 
-__all__ = ["Api", "decode"]
+__all__ = ["Api", "Throttled", "decode"]
 
 T = TypeVar("T")
 PAGE_SIZE = 500
 READ_TIMEOUT_S = 8.0
 WRITE_TIMEOUT_S = 15.0
+RETRY_AFTER_MAX_S = 300.0
 RETIRE_S = 60.0  # a replaced client stays open until its requests have ended
 _NOT_SENT = (httpx2.ConnectError, httpx2.ConnectTimeout, httpx2.PoolTimeout)
+
+
+class Throttled(Retryable):
+    """The server has asked for a pause."""
+
+    retry_after_s = 0.0
 
 
 class _PageMetadata(Fields):
@@ -185,6 +192,11 @@ def _error(response: httpx2.Response, context: Context) -> FleetError:
     if status == 409:
         return Conflict(message)
     message = f"HTTP {status} from the Kubernetes API of context {context.name!r}: {message}"
+    pause = response.headers.get("retry-after", "")
+    if response.request.method == "GET" and status in (429, 503) and pause.isdecimal():
+        throttled = Throttled(message)
+        throttled.retry_after_s = min(float(pause), RETRY_AFTER_MAX_S)
+        return throttled
     if status >= 500 or status == 408:
         return Retryable(message) if response.request.method == "GET" else OutcomeUnknown(message)
     if status in (401, 410, 429):

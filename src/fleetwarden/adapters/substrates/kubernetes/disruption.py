@@ -14,7 +14,7 @@ from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, Kubern
 from fleetwarden.domain.actions import ActionRequest, Kind
 from fleetwarden.domain.errors import Refused
 
-__all__ = ["check_rollout"]
+__all__ = ["check_rollout", "fewest_ready"]
 
 
 def check_rollout(reader: Reader, spec: KubernetesSpec, workload: Workload, request: ActionRequest) -> str:
@@ -24,9 +24,7 @@ def check_rollout(reader: Reader, spec: KubernetesSpec, workload: Workload, requ
     """
     pods = reader.pods(spec, workload)
     ready, healthy = sum(pod.ready for pod in pods), _fewest_if_healthy(spec, workload)
-    fewest = min(ready, healthy)
-    if spec.workload_kind == STATEFUL_SET and _skips_unready(workload, pods):
-        fewest = max(0, min(fewest, ready - 1))
+    fewest = fewest_ready(spec, workload, pods)
     if fewest < ready and (request.kind == Kind.RESTART or fewest < healthy):
         cannot = f"cannot replace the pods of {spec}"
         hint = "repair the pods that are not ready first" if fewest < healthy else "use kubectl to do it regardless"
@@ -40,6 +38,14 @@ def check_rollout(reader: Reader, spec: KubernetesSpec, workload: Workload, requ
     if fewest or not ready:
         return f"at least {fewest} of {workload.spec.replicas} pods stay ready" if fewest else ""
     return "this is an outage: no pod is ready until a new one has started"
+
+
+def fewest_ready(spec: KubernetesSpec, workload: Workload, pods: Sequence[Pod]) -> int:
+    """The fewest pods that stay ready during a rollout."""
+    ready = sum(pod.ready for pod in pods)
+    fewest = min(ready, _fewest_if_healthy(spec, workload))
+    skips = spec.workload_kind == STATEFUL_SET and _skips_unready(workload, pods)
+    return max(0, min(fewest, ready - 1)) if skips else fewest
 
 
 def _fewest_if_healthy(spec: KubernetesSpec, workload: Workload) -> int:

@@ -8,10 +8,9 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 
-from fleetwarden.adapters.substrates.kubernetes.objects import BUDGETS, PODS, Pod, Workload
+from fleetwarden.adapters.substrates.kubernetes.objects import BUDGETS, PODS, Pod, Workload, micros
 from fleetwarden.adapters.substrates.kubernetes.readers import Reader
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec
-from fleetwarden.adapters.substrates.kubernetes.status import micros
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.ports.drain import DrainEvidence

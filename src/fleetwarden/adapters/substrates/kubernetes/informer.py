@@ -1,12 +1,15 @@
 """A cache of one collection, kept current by list and watch.
 
-Any error empties the cache until a new list succeeds, so that no deletion is missed.  The server ends each watch after
-WATCH_S, which exposes a connection that has died silently.
+Any error empties the cache until a new list succeeds, so that no deletion is missed.
+
+A watch lasts five to ten minutes. TCP keep-alives expose a dead connection. The server sends a bookmark every minute,
+so a longer silence is followed by a new list.
 """
 
 from __future__ import annotations
 
 import copy
+import secrets
 import socket
 import time
 from collections.abc import Callable
@@ -14,10 +17,11 @@ from contextlib import closing, suppress
 from threading import Event, Lock, Thread
 from typing import Generic, TypeVar
 
+import httpx2
 import msgspec
 import structlog
 
-from fleetwarden.adapters.substrates.kubernetes.api import Api, decode
+from fleetwarden.adapters.substrates.kubernetes.api import READ_TIMEOUT_S, Api, Throttled, decode
 from fleetwarden.adapters.substrates.kubernetes.objects import Fields, Object, Resource
 from fleetwarden.domain.errors import FleetError, Retryable
 
@@ -25,8 +29,10 @@ __all__ = ["Informer"]
 
 log = structlog.get_logger(__name__)
 T = TypeVar("T", bound=Object)
-WATCH_S = 10
-SILENCE_S = 15.0
+WATCH_S = 300
+SILENCE_S = 75.0
+SHORTEST_S = 5.0  # a watch that ends sooner has failed
+_KEEP_ALIVE = {"TCP_KEEPIDLE": 6, "TCP_KEEPINTVL": 3, "TCP_KEEPCNT": 3}
 BACKOFF_S, BACKOFF_MAX_S = 0.5, 15.0
 NOT_INSTALLED_S = 30.0
 
@@ -83,7 +89,7 @@ class Informer(Generic[T]):
             except Exception as error:  # noqa: BLE001 -- a dead thread would serve its last state for ever
                 failure = Retryable(f"the watch of {self._resource.plural} was interrupted: {error}")
                 self._report(error if isinstance(error, FleetError) else failure)
-                self._stopped.wait(backoff_s)
+                self._stopped.wait(max(backoff_s, error.retry_after_s if isinstance(error, Throttled) else 0))
                 backoff_s = min(2 * backoff_s, BACKOFF_MAX_S)
 
     def _report(self, error: FleetError | None) -> None:
@@ -101,19 +107,27 @@ class Informer(Generic[T]):
         return version
 
     def _watch(self, version: str) -> str:
-        """Apply events until the server ends the watch, and return the version to continue from."""
-        params = {"watch": "1", "resourceVersion": version, "allowWatchBookmarks": "true", "timeoutSeconds": WATCH_S}
+        """Apply events until the watch ends, and return the version to continue from."""
+        seconds = WATCH_S + secrets.randbelow(WATCH_S)  # so that watches do not all end together
+        params = {"watch": "1", "resourceVersion": version, "allowWatchBookmarks": "true", "timeoutSeconds": seconds}
         path, began = self._resource.path(self._namespace), time.monotonic()
-        with closing(self._api.request("GET", path, params=params, stream=True, timeout=SILENCE_S)) as response:
-            self._socket = response.extensions["network_stream"].get_extra_info("socket")
+        timeout = httpx2.Timeout(READ_TIMEOUT_S, read=SILENCE_S)
+        with closing(self._api.request("GET", path, params=params, stream=True, timeout=timeout)) as response:
+            self._socket = _kept_alive(response.extensions["network_stream"].get_extra_info("socket"))
             self._report(None)
             pending = b""
-            for chunk in () if self._stopped.is_set() else response.iter_bytes():
-                *lines, pending = (pending + chunk).split(b"\n")
-                for line in lines:
-                    version = self._apply(decode(line, _WatchEvent))
-            self._socket = None
-        if pending or time.monotonic() - began < WATCH_S / 2:
+            try:
+                for chunk in () if self._stopped.is_set() else response.iter_bytes():
+                    *lines, pending = (pending + chunk).split(b"\n")
+                    for line in lines:
+                        version = self._apply(decode(line, _WatchEvent))
+            except httpx2.TransportError:  # proxies cut idle connections; if the server is gone, the list fails
+                if time.monotonic() - began < SHORTEST_S or self._stopped.is_set():
+                    raise
+                return self._list()
+            finally:
+                self._socket = None
+        if pending or time.monotonic() - began < SHORTEST_S:
             raise ConnectionError("the stream ended early")
         return version
 
@@ -143,3 +157,11 @@ class Informer(Generic[T]):
             if not groups[old.index]:
                 del groups[old.index]
         return old
+
+
+def _kept_alive(connection: socket.socket) -> socket.socket:
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in _KEEP_ALIVE.items():
+        if hasattr(socket, name):
+            connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+    return connection

@@ -14,12 +14,17 @@ from typing import Generic, TypeVar
 import msgspec
 
 from fleetwarden.adapters.substrates.kubernetes.spec import DEPLOYMENT, STATEFUL_SET
+from fleetwarden.domain.identifiers import SECOND, Micros
 
 FIELD_MANAGER = "fleetwarden"
 ACTION = "fleetwarden/action"  # annotation: the key of our last write; on the pod template, of our last restart
 ZEROED = "fleetwarden/zeroed"  # annotation: "KIND PREVIOUS_COUNT KEY" of our write of 0 replicas
 USED_VERSION = "fleetwarden/resource-version"  # annotation: the declared resource_version that a write has used up
 _PROGRESSING = ("NewReplicaSetCreated", "FoundNewReplicaSet", "ReplicaSetUpdated")
+
+
+def micros(moment: datetime | None) -> Micros:
+    return 0 if moment is None else int(moment.timestamp() * SECOND)
 
 
 class Fields(msgspec.Struct, rename="camel", gc=False):
@@ -32,7 +37,20 @@ class Reference(Fields):
     api_version: str = "apps/v1"
 
 
+class _OwnedContainer(Fields):
+    image: Fields | None = msgspec.field(name="f:image", default=None)
+
+
+class _OwnedPodSpec(Fields):
+    containers: dict[str, _OwnedContainer] = msgspec.field(name="f:containers", default_factory=dict)
+
+
+class _OwnedTemplate(Fields):
+    spec: _OwnedPodSpec | None = msgspec.field(name="f:spec", default=None)
+
+
 class _OwnedSpec(Fields):
+    template: _OwnedTemplate | None = msgspec.field(name="f:template", default=None)
     replicas: Fields | None = msgspec.field(name="f:replicas", default=None)
 
 
@@ -213,6 +231,18 @@ class Workload(Object):
             if entry.fields_v1 is not None
             and entry.fields_v1.spec is not None
             and entry.fields_v1.spec.replicas is not None
+        ]
+
+    def image_managers(self, container: str) -> list[str]:
+        """The field managers of a container's image."""
+        key = f'k:{{"name":"{container}"}}'
+        return [
+            entry.manager
+            for entry in self.metadata.managed_fields
+            if (spec := entry.fields_v1 and entry.fields_v1.spec)
+            and (pod := spec.template and spec.template.spec)
+            and key in pod.containers
+            and pod.containers[key].image is not None
         ]
 
     @property

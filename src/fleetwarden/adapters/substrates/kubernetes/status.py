@@ -3,26 +3,25 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
-from datetime import datetime
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from fleetwarden.adapters.substrates.kubernetes.objects import FIELD_MANAGER, ContainerStatus, Pod, Workload
+from fleetwarden.adapters.substrates.kubernetes.disruption import fewest_ready
+from fleetwarden.adapters.substrates.kubernetes.objects import FIELD_MANAGER, ContainerStatus, Pod, Workload, micros
 from fleetwarden.adapters.substrates.kubernetes.repair import why_not_evict
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
-from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.identifiers import Micros
 
-__all__ = ["last_exit", "micros", "observation", "pod_status", "replica"]
+__all__ = ["last_exit", "observation", "pod_status", "replica"]
 
 _STARTING = ("", "ContainerCreating", "PodInitializing")
-
-
-def micros(moment: datetime | None) -> Micros:
-    return 0 if moment is None else int(moment.timestamp() * SECOND)
+_SIDE_EFFECTS: Mapping[str, tuple[str, ...]] = dict.fromkeys(
+    (Kind.RESTART, Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK), ("files outside persistent volumes are lost",)
+)
 
 
 def observation(service: Service, workload: Workload, pods: Sequence[Pod], at: Micros) -> ObservedService:
@@ -52,7 +51,10 @@ def observation(service: Service, workload: Workload, pods: Sequence[Pod], at: M
         total=total,
         version=workload.spec.template.images.get(container, ""),
         instances=replicas,
-        writer=", ".join(name for name in workload.replica_managers if name != FIELD_MANAGER)[:100],
+        writer=_others(workload.replica_managers),
+        version_writer=_others(workload.image_managers(container)),
+        ready_in_rollout=fewest_ready(spec, workload, pods),
+        side_effects=_SIDE_EFFECTS,
         uid=workload.metadata.uid,
         generation=workload.metadata.generation,
         precondition=workload.metadata.resource_version,
@@ -60,6 +62,10 @@ def observation(service: Service, workload: Workload, pods: Sequence[Pod], at: M
         action_key=workload.metadata.annotations.action,
         rolling_out=workload.rolling_out and not stalled,
     )
+
+
+def _others(managers: Sequence[str]) -> str:
+    return ", ".join(name for name in managers if name != FIELD_MANAGER)[:100]
 
 
 def _with_prognosis(

@@ -7,11 +7,10 @@ import time
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from fleetwarden.adapters.substrates.kubernetes.objects import METRICS, Pod, PodMetrics
+from fleetwarden.adapters.substrates.kubernetes.objects import METRICS, Pod, PodMetrics, micros
 from fleetwarden.adapters.substrates.kubernetes.observer import FIRST_LIST_S
 from fleetwarden.adapters.substrates.kubernetes.readers import CachedReader, Clusters
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
-from fleetwarden.adapters.substrates.kubernetes.status import micros
 from fleetwarden.domain.errors import FleetError, NotFound
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros

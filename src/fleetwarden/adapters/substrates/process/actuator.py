@@ -26,7 +26,8 @@ from fleetwarden.adapters.substrates.process.signalling import Signaller
 from fleetwarden.adapters.substrates.process.slots import Emptied, EmptiedBy, SlotRecord, SlotState
 from fleetwarden.adapters.substrates.process.spawning import Spawner
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
-from fleetwarden.adapters.substrates.process.termination import KILL_WAIT_S, Termination, Terminator
+from fleetwarden.adapters.substrates.process.termination import Termination, Terminator
+from fleetwarden.adapters.substrates.process.timing import DEADLINE_MAX_S, LAUNCH_S, SLACK_S, restart_batch, stop_s
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome, Revision
 from fleetwarden.domain.errors import FleetError, NotCalled, Refused
 from fleetwarden.domain.fleet import (
@@ -44,9 +45,6 @@ from fleetwarden.ports.actuation import ActuationCall
 __all__ = ["REPLICAS_MAX", "ProcessActuator"]
 
 REPLICAS_MAX = 1000  # processes of one service on one host
-_DEADLINE_MAX_S = 600.0
-_LAUNCH_S = 0.1  # time allowed per spawn; it takes a few milliseconds when idle
-_SLACK_S = 10.0
 _ENDING_KINDS = frozenset({Kind.STOP, Kind.RESTART, Kind.SCALE, *versions.ROLLOUTS})
 
 
@@ -112,14 +110,14 @@ class ProcessActuator:
         if spec is None or request.kind == Kind.START:
             ending_s = 0.0
         elif request.kind == Kind.RESTART:
-            rounds = math.ceil(count / _at_once(spec, count))
+            rounds = math.ceil(count / restart_batch(spec, count))
             waits = rounds - 1 if request.evidence.facts.get("status") != "down" else 0
-            ending_s = rounds * _ending_s(spec) + waits * arrival_s(spec.health)
+            ending_s = rounds * stop_s(spec) + waits * arrival_s(spec.health)
         elif request.kind in versions.ROLLOUTS:
-            ending_s = count * (_ending_s(spec) + arrival_s(spec.health))
+            ending_s = count * (stop_s(spec) + arrival_s(spec.health))
         else:
-            ending_s = _ending_s(spec)
-        return min(_DEADLINE_MAX_S, _SLACK_S + ending_s + count * _LAUNCH_S)
+            ending_s = stop_s(spec)
+        return min(DEADLINE_MAX_S, SLACK_S + ending_s + count * LAUNCH_S)
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
         """See FleetActuator.
@@ -257,7 +255,7 @@ class ProcessActuator:
             self._check(self._to_launch(job, slot.index), slot.index)
         serving = job.serving()
         slots = self._in_order(job, slots)
-        size = _at_once(job.spec, len(slots))
+        size = restart_batch(job.spec, len(slots))
         for first in range(0, len(slots), size):
             batch = slots[first : first + size]
             if not self._end(job, batch).complete:
@@ -521,14 +519,3 @@ def _named(call: ActuationCall, inventory: Inventory) -> Revision | None:
 
 def _runs(record: SlotRecord, revision: Revision | None) -> bool:
     return revision is not None and revision.matches(revision_of(record))
-
-
-def _ending_s(spec: ProcessSpec) -> float:
-    """Return the maximum time to terminate one instance."""
-    return spec.stop_grace_s + KILL_WAIT_S
-
-
-def _at_once(spec: ProcessSpec, count: int) -> int:
-    """Return a restart's batch size: one, unless `count` sequential stops could exceed the maximum deadline."""
-    rounds = max(1, math.floor((_DEADLINE_MAX_S - _SLACK_S - count * _LAUNCH_S) / _ending_s(spec)))
-    return max(1, math.ceil(count / rounds))

@@ -2,31 +2,31 @@
 
 It changes no process. Its only write stores an edited health check with the revision that it applies to.
 
-An observation has a time limit. A slower probe continues in the background and is collected by the next observation,
-never duplicated. A service's `observed_at` is that of its oldest reading.
+A service's `observed_at` is that of its oldest reading, since a probe may outlast an observation.
 """
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Mapping, Sequence
-from concurrent.futures import Future, wait
+from functools import partial
 from threading import Lock
 
 import msgspec
 
-from fleetwarden.adapters.substrates.process import health, probes, revisions
-from fleetwarden.adapters.substrates.process.health import ProbeHistory, ProbeResult
+from fleetwarden.adapters.substrates.health.history import judge
+from fleetwarden.adapters.substrates.health.monitor import Probe, ProbeMonitor
+from fleetwarden.adapters.substrates.process import revisions
 from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotView
-from fleetwarden.adapters.substrates.process.proc import ProcessId, Stat, age_s
+from fleetwarden.adapters.substrates.process.proc import ProcessId, age_s
 from fleetwarden.adapters.substrates.process.readiness import Prober
 from fleetwarden.adapters.substrates.process.slots import SlotRecord, SlotState, Unreadable
 from fleetwarden.adapters.substrates.process.spawning import port_in_use
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
+from fleetwarden.adapters.substrates.process.timing import restart_batch
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import (
-    HealthCheck,
     HealthKind,
     InstanceStatus,
     ObservedInstance,
@@ -39,16 +39,6 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollouts.revisions import declared
 
 __all__ = ["ProcessObserver"]
-
-_MEMORIES_MAX = 8192  # size of the LRU cache of probe histories
-
-
-class _Asked(msgspec.Struct, frozen=True):
-    """A probe in flight, with the time of the observation that started it."""
-
-    future: Future[ProbeResult]
-    at: Micros
-    check: HealthCheck
 
 
 class ProcessObserver:
@@ -72,17 +62,14 @@ class ProcessObserver:
         assert 0 < budget_s <= 9
         self._supervisor = supervisor
         self._prober = Prober(environment)
-        self._pool = probes.ProbePool(probes_max)
-        self._budget_s = budget_s
+        self._monitor = ProbeMonitor(probes_max, budget_s)
         self._lock = Lock()
-        self._memories: dict[ProcessId, ProbeHistory] = {}
-        self._asked: dict[ProcessId, _Asked] = {}
         self._steady: dict[str, tuple[Inventory, Service, ObservedService]] = {}
         self._since: dict[str, tuple[ServiceStatus, Micros, Micros | None]] = {}
 
     def close(self) -> None:
         """Begin no further probes."""
-        self._pool.close()
+        self._monitor.close()
 
     def observe(self, services: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
         """See FleetObserver.  Services of another host, and those without a process block, are left out."""
@@ -93,25 +80,22 @@ class ProcessObserver:
         ]
         inventories = self._supervisor.inventories(service.name for service, _ in local)
         taken = [(service, spec, inventories[service.name]) for service, spec in local]
-        pending = [probe for service, spec, inventory in taken for probe in self._ask_all(service, spec, inventory, at)]
-        self._await(pending)
+        self._monitor.probe([self._probes(*each) for each in taken], at)
         return {service.name: self._observed(service, spec, inventory, at) for service, spec, inventory in taken}
 
     def starting(self, process: ProcessId) -> bool:
         """Whether the process has been probed, and has not passed its health check yet."""
-        with self._lock:
-            return process in self._memories and not self._memories[process].was_well
+        history = self._monitor.history(process)
+        return bool(history.detail) and not history.was_well
 
     def _is_here(self, spec: ProcessSpec) -> bool:
         return spec.host in ("", self._supervisor.host)
 
-    def _ask_all(
-        self, service: Service, spec: ProcessSpec, inventory: Inventory, at: Micros
-    ) -> list[tuple[ProcessId, _Asked]]:
+    def _probes(self, service: Service, spec: ProcessSpec, inventory: Inventory) -> list[Probe]:
         if self._is_steady(service, inventory):
             return []
         return [
-            (slot.leader.id, self._ask(service, own, slot, slot.leader, at))
+            Probe(slot.leader.id, own.health, partial(self._prober.probe, service, own, slot.index, slot.record))
             for slot in inventory.slots
             if slot.leader
             and (own := _with_own_check(service, spec, inventory, slot)).health.kind is not HealthKind.ALIVE
@@ -128,8 +112,7 @@ class ProcessObserver:
             for slot in inventory.slots
             if slot.leader and slot.record and revisions.revision_of(slot.record) == revision
         ]
-        with self._lock:
-            passed = any(self._memories.get(process, ProbeHistory()).passed == spec.health for process in own)
+        passed = any(self._monitor.history(process).passed == spec.health for process in own)
         if passed or (own and spec.health.kind is HealthKind.ALIVE):
             with contextlib.suppress(FleetError):  # the next observation tries again
                 revisions.remember(self._supervisor.slots, inventory, service, first=False, passed=True)
@@ -137,41 +120,6 @@ class ProcessObserver:
     def _is_steady(self, service: Service, inventory: Inventory) -> bool:
         steady = self._steady.get(service.name)
         return steady is not None and steady[0] is inventory and (steady[1] is service or steady[1] == service)
-
-    def _ask(self, service: Service, spec: ProcessSpec, slot: SlotView, leader: Stat, at: Micros) -> _Asked:
-        """Return the instance's in-flight probe, or start one."""
-        with self._lock:
-            probe = self._asked.get(leader.id)
-            if probe is not None and probe.future.done():  # finished after its observation returned
-                self._remember(leader.id, probe)
-                probe = None
-            if probe is None:
-                probe = _Asked(
-                    self._pool.submit(lambda: self._prober.probe(service, spec, slot.index, slot.record)),
-                    at,
-                    spec.health,
-                )
-                self._asked[leader.id] = probe
-        return probe
-
-    def _await(self, pending: Sequence[tuple[ProcessId, _Asked]]) -> None:
-        """Wait for the probes within the shared budget, and record the results."""
-        wait([probe.future for _, probe in pending], timeout=self._budget_s)
-        with self._lock:
-            for process, probe in pending:
-                if probe.future.done() and self._asked.get(process) is probe:  # unless already recorded
-                    self._remember(process, probe)
-
-    def _remember(self, process: ProcessId, asked: _Asked) -> None:
-        """Add a finished probe to its instance's history. Called with the lock held."""
-        del self._asked[process]
-        if asked.future.cancelled():
-            return
-        error = asked.future.exception()
-        probed = asked.future.result() if error is None else ProbeResult(None, f"the probe itself failed: {error}")
-        self._memories[process] = self._memories.pop(process, ProbeHistory()).after(probed, asked.at, asked.check)
-        while len(self._memories) > _MEMORIES_MAX:
-            self._memories.pop(next(iter(self._memories)))
 
     def _observed(self, service: Service, spec: ProcessSpec, inventory: Inventory, at: Micros) -> ObservedService:
         """Describe a service, reusing the last description if the inventory just taken and the declaration are equal.
@@ -205,13 +153,15 @@ class ProcessObserver:
         if stray := _leftovers_of_no_slot(inventory):
             detail = f"{detail}; {stray}" if detail else stray
         versions = {replica.version for replica in first if replica.pid is not None} if first else {inventory.ran}
+        ready = sum(replica.status is InstanceStatus.UP for replica in first)
         return ObservedService(
             name=service.name,
             observed_at=oldest,
             source=self.name,
             status=status,
             presence=inventory.presence,
-            ready=sum(replica.status is InstanceStatus.UP for replica in first),
+            ready=ready,
+            ready_in_rollout=max(0, ready - restart_batch(spec, total)),
             existing=sum(bool(slot.leader or slot.leftovers) for slot in inventory.slots) + len(further),
             total=total,
             version=versions.pop() if len(versions) == 1 else "",
@@ -233,9 +183,8 @@ class ProcessObserver:
             return self._dead(service, slot, port), at
         status, reason, read_at = InstanceStatus.UP, "", at
         if spec.health.kind is not HealthKind.ALIVE:
-            with self._lock:
-                memory = self._memories.get(slot.leader.id, ProbeHistory())
-            status, reason = health.judge(spec.health, memory, age_s(slot.leader.ticks))
+            memory = self._monitor.history(slot.leader.id)
+            status, reason = judge(spec.health, memory, age_s(slot.leader.ticks))
             read_at = at if memory.at is None else min(at, memory.at)
         notes = [
             reason,

@@ -1,4 +1,4 @@
-"""Parse the `process:` block of a service: command, health check, versions and port range.
+"""Parse the `process:` block of a service: command, versions and port range.
 
 It is parsed after the override layer is applied, because the replica count decides which ports are needed.  Errors that
 would otherwise appear at start (an unknown placeholder) are reported here with their line.
@@ -9,17 +9,17 @@ from __future__ import annotations
 
 import posixpath  # string operations only, no I/O
 import re
-import shlex
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 
-from fleetwarden.adapters.substrates.process.placeholders import KNOWN, escape, placeholders
-from fleetwarden.domain.fleet import HealthCheck, HealthKind, ProcessSpec, VersionSpec
+from fleetwarden.adapters.substrates.commands import Placeholders, read_command
+from fleetwarden.adapters.substrates.health.parser import PORT_MAX, read_health
+from fleetwarden.adapters.substrates.placeholders import KNOWN, escape
+from fleetwarden.domain.fleet import ProcessSpec, VersionSpec
 from fleetwarden.domain.parsing.nodes import Findings, Node
-from fleetwarden.domain.parsing.values import close, described, number, quoted, text, texts, whole, word
+from fleetwarden.domain.parsing.values import described, number, quoted, text, whole, word
 from fleetwarden.domain.registry.substrates import read_host
 
 __all__ = [
-    "PORT_MAX",
     "STOP_GRACE_S_MAX",
     "VERSIONS_MAX",
     "read_process",
@@ -74,7 +74,7 @@ def _one(findings: Findings, name: str, node: Node, check: Check) -> VersionSpec
     keys = findings.keys(node, _VERSION_KEYS)
     command: tuple[str, ...] | None = ()
     if "command" in keys:
-        command = _arguments(findings, f"versions {name} command", keys["command"])
+        command = read_command(findings, f"versions {name} command", keys["command"])
         check(f"versions {name} command", keys["command"], command)
     marked = keys.get("irreversible")
     if marked is not None and not isinstance(marked.value, bool):
@@ -84,15 +84,10 @@ def _one(findings: Findings, name: str, node: Node, check: Check) -> VersionSpec
     return VersionSpec(command=command, irreversible=marked is not None and bool(marked.value))
 
 
-PORT_MAX = 65_535
 STOP_GRACE_S = 10.0
 STOP_GRACE_S_MAX = 300.0
 _KNOWN_KEYS = ("command", "port", "cwd", "env", "env_file", "host", "health", "stop_grace_s", "stop_scope", "versions")
-_HEALTH_KINDS = ("http", "tcp", "command")
-_HEALTH_OPTIONS = ("timeout_s", "failures", "start_grace_s")
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_SHELL_SYNTAX = re.compile(r"""'[^']*'|"(?:[^"\\]|\\.)*"|\\.|([|&;<>`$\n]|^\w+=)""")  # group 1: outside quotes
-_URL = re.compile(r"https?://[^\s/?#]+(?:[/?][^\s#]*)?")
 OWN_VARIABLES = "FLEETWARDEN_"  # the marker by which a plane finds its processes again
 
 
@@ -107,11 +102,11 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
         return None
     keys = findings.keys(node, _KNOWN_KEYS)
     port = _port(findings, keys.get("port"), replicas)
-    filled = _Filled(findings, {"port": keys.get("port") is not None, "version": bool(version)})
+    filled = Placeholders(findings, KNOWN, {"port": keys.get("port") is not None, "version": bool(version)})
     versions = read_versions(findings, keys["versions"], filled.check_each) if "versions" in keys else {}
     command: tuple[str, ...] | None = () if versions and all(spec.command for spec in versions.values()) else None
     if "command" in keys:
-        command = _arguments(findings, "command", keys["command"])
+        command = read_command(findings, "command", keys["command"])
         filled.check_each("command", keys["command"], command)
     elif command is None:
         missing = [name for name, spec in versions.items() if not spec.command]
@@ -119,7 +114,7 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
     cwd = _cwd(findings, keys.get("cwd"), folder, filled)
     env = _env_file(findings, keys.get("env_file")) | _env(findings, keys.get("env"), filled)
     host = read_host(findings, keys.get("host"))
-    health = _health(findings, keys.get("health"), filled)
+    health = read_health(findings, keys.get("health"), filled)
     grace: float | None = STOP_GRACE_S
     if "stop_grace_s" in keys:
         grace = number(findings, "stop_grace_s", keys["stop_grace_s"], 0, STOP_GRACE_S_MAX)
@@ -137,47 +132,6 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
         stop_scope=scope or "all",
         versions=versions,
     )
-
-
-class _Filled:
-    """Rejects placeholders that are unknown or have no value for this service."""
-
-    def __init__(self, findings: Findings, available: Mapping[str, bool]) -> None:
-        self.findings = findings
-        self.available = available
-
-    def check(self, field: str, node: Node, value: str | None) -> None:
-        for name in placeholders(value) if value else ():
-            if name not in KNOWN:
-                known = ", ".join(f"{{{placeholder}}}" for placeholder in KNOWN)
-                reason = f"{field}: unknown placeholder {{{name}}}{close(name, KNOWN)}; known are {known}"
-                self.findings.problem(node, f"{reason}; {{{{{name}}}}} stands for the plain text {{{name}}}")
-            elif not self.available.get(name, True):
-                self.findings.problem(node, f"{field}: {{{name}}} is used, but no {name} is declared")
-
-    def check_each(self, field: str, node: Node, values: tuple[str, ...] | None) -> None:
-        if values is not None:
-            for place, value in enumerate(values):
-                self.check(f"{field}[{place}]", node.items()[place] if node.is_list else node, value)
-
-
-def _arguments(findings: Findings, field: str, node: Node) -> tuple[str, ...] | None:
-    """A command as a list, or as a string that is split like a shell's words. No shell runs it."""
-    if not isinstance(node.value, str):
-        return texts(findings, field, node)
-    if (line := text(findings, field, node, lines=True)) is None:
-        return None
-    line = line.replace("\\\n", " ").strip()
-    try:
-        words = tuple(shlex.split(line))
-    except ValueError as error:
-        findings.problem(node, f"{field}: {str(error).lower()}; correct the quoting, or write a list")
-        return None
-    if syntax := next(filter(None, _SHELL_SYNTAX.findall(line)), ""):
-        findings.problem(node, f'{field}: {syntax!r} needs a shell: write [sh, -c, "..."]')
-    elif not words:
-        findings.problem(node, f"{field}: empty text")
-    return words or None
 
 
 def _env_file(findings: Findings, node: Node | None) -> dict[str, str]:
@@ -207,7 +161,7 @@ def _port(findings: Findings, node: Node | None, replicas: int) -> int | None:
     return port
 
 
-def _cwd(findings: Findings, node: Node | None, folder: str, filled: _Filled) -> str:
+def _cwd(findings: Findings, node: Node | None, folder: str, filled: Placeholders) -> str:
     written = "."
     if node is not None:
         found = text(findings, "cwd", node)
@@ -218,7 +172,7 @@ def _cwd(findings: Findings, node: Node | None, folder: str, filled: _Filled) ->
     return posixpath.normpath(posixpath.join(folder, written))
 
 
-def _env(findings: Findings, node: Node | None, filled: _Filled | None) -> dict[str, str]:
+def _env(findings: Findings, node: Node | None, filled: Placeholders | None) -> dict[str, str]:
     env: dict[str, str] = {}
     if node is None:
         return env
@@ -242,62 +196,3 @@ def _env(findings: Findings, node: Node | None, filled: _Filled | None) -> dict[
         else:
             text(findings, f"env {name}", value, show=False)
     return env
-
-
-def _health(findings: Findings, node: Node | None, filled: _Filled) -> HealthCheck:
-    if node is None or node.value == HealthKind.ALIVE.value:
-        return HealthCheck()
-    if not node.mapping:
-        findings.problem(
-            node, f"health: {quoted(node)} is none of alive, {{http: URL}}, {{tcp: PORT}}, {{command: [..]}}"
-        )
-        return HealthCheck()
-    keys = findings.keys(node, (*_HEALTH_KINDS, *_HEALTH_OPTIONS))
-    kinds = [name for name in _HEALTH_KINDS if name in keys]
-    if len(kinds) != 1:
-        given = " and ".join(kinds) if kinds else "none of them"
-        findings.problem(node, f"health: one of http, tcp and command is needed (or the word alive), here {given}")
-        return HealthCheck()
-    kind = kinds[0]
-    values: dict[str, object] = {"kind": HealthKind(kind), kind: _PROBES[kind](findings, keys[kind], filled)}
-    if "timeout_s" in keys:
-        values["timeout_s"] = number(findings, "health timeout_s", keys["timeout_s"], 0.1, 60)
-    if "failures" in keys:
-        values["failures"] = whole(findings, "health failures", keys["failures"], 1, 10)
-    if "start_grace_s" in keys:
-        values["start_grace_s"] = number(findings, "health start_grace_s", keys["start_grace_s"], 0, 3600)
-    if any(value is None for value in values.values()):
-        return HealthCheck()  # a finding was recorded, the block is refused
-    return HealthCheck(**values)  # type: ignore[arg-type]
-
-
-def _http(findings: Findings, node: Node, filled: _Filled) -> str | None:
-    url = text(findings, "health http", node)
-    if url is not None and not _URL.fullmatch(url):
-        findings.problem(node, f"health http: {quoted(node)} is not a URL that begins with http:// or https://")
-    filled.check("health http", node, url)
-    return url
-
-
-def _tcp(findings: Findings, node: Node, filled: _Filled) -> str | None:
-    if node.value == "{port}":
-        filled.check("health tcp", node, "{port}")
-        return "{port}"
-    if isinstance(node.value, str):
-        findings.problem(node, f'health tcp: {quoted(node)} is neither a port nor "{{port}}"')
-        return None
-    port = whole(findings, "health tcp", node, 1, PORT_MAX)
-    return None if port is None else str(port)
-
-
-def _command(findings: Findings, node: Node, filled: _Filled) -> tuple[str, ...] | None:
-    argv = _arguments(findings, "health command", node)
-    filled.check_each("health command", node, argv)
-    return argv
-
-
-_PROBES: Mapping[str, Callable[[Findings, Node, _Filled], str | tuple[str, ...] | None]] = {
-    "http": _http,
-    "tcp": _tcp,
-    "command": _command,
-}

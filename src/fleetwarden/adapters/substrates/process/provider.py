@@ -6,7 +6,8 @@ import resource
 from bisect import bisect_left, insort
 from collections.abc import Mapping, Sequence
 
-from fleetwarden.adapters.substrates.process.parser import PORT_MAX, read_process
+from fleetwarden.adapters.substrates.health.parser import PORT_MAX
+from fleetwarden.adapters.substrates.process.parser import read_process
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Fleet, ProcessSpec, Service
 from fleetwarden.domain.parsing.nodes import Findings, Node

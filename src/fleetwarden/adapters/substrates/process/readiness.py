@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from threading import Event
 
-from fleetwarden.adapters.substrates.process import probes
-from fleetwarden.adapters.substrates.process.health import ProbeResult
+from fleetwarden.adapters.substrates.health import probes
+from fleetwarden.adapters.substrates.health.history import ProbeResult
 from fleetwarden.adapters.substrates.process.proc import stat_of
 from fleetwarden.adapters.substrates.process.slots import SlotRecord
 from fleetwarden.adapters.substrates.process.spawning import child_environment, fill, placeholder_values

@@ -19,7 +19,7 @@ from typing import Protocol
 import msgspec
 import psutil
 
-from fleetwarden.adapters.substrates.process.placeholders import expand
+from fleetwarden.adapters.substrates.placeholders import expand
 from fleetwarden.adapters.substrates.process.proc import MARKER_VARIABLE, Marker, command_of
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import ProcessSpec, Service

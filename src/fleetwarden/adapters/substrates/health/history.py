@@ -1,6 +1,6 @@
-"""Derive the status of a process from consecutive probe results.
+"""Derive the status of an instance from consecutive probe results.
 
-A healthy process is down after the configured number of consecutive failures.  A new one has its start grace.  An older
+A healthy instance is down after the configured number of consecutive failures. A new one has its start grace. An older
 one that this plane has never seen healthy is unknown until enough probes have failed.
 """
 
@@ -32,6 +32,7 @@ class ProbeHistory(msgspec.Struct, frozen=True):
     detail: str = ""
     at: Micros | None = None
     passed: HealthCheck | None = None  # the check, if the last probe passed
+    since: Micros = 0  # when the consecutive passes or failures began; 0 if it has only ever passed
 
     def after(self, probed: ProbeResult, at: Micros, check: HealthCheck | None = None) -> ProbeHistory:
         """Return the history with one more result, ignoring out-of-order results."""
@@ -39,9 +40,10 @@ class ProbeHistory(msgspec.Struct, frozen=True):
             return self
         if probed.ok is None:
             return msgspec.structs.replace(self, detail=probed.detail)
+        since = self.since if probed.ok == (not self.failures) else at
         if probed.ok:
-            return ProbeHistory(was_well=True, failures=0, detail=probed.detail, at=at, passed=check)
-        return ProbeHistory(was_well=self.was_well, failures=self.failures + 1, detail=probed.detail, at=at)
+            return ProbeHistory(was_well=True, failures=0, detail=probed.detail, at=at, passed=check, since=since)
+        return ProbeHistory(self.was_well, failures=self.failures + 1, detail=probed.detail, at=at, since=since)
 
 
 def judge(check: HealthCheck, memory: ProbeHistory, age_s: float) -> tuple[InstanceStatus, str]:

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleetwarden.adapters.substrates.process.health import ProbeHistory, ProbeResult, judge
+from fleetwarden.adapters.substrates.health.history import ProbeHistory, ProbeResult, judge
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, InstanceStatus, ObservedInstance, Presence, ServiceStatus
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from fleetwarden.adapters.substrates.process.health import ProbeResult
-from fleetwarden.adapters.substrates.process.probes import ProbePool, command_probe, http_probe, tcp_probe
+from fleetwarden.adapters.substrates.health.history import ProbeResult
+from fleetwarden.adapters.substrates.health.probes import ProbePool, command_probe, http_probe, tcp_probe
 from tests.adapters.substrates.process.yard import eventually, free_ports, lives
 
 ENV = {"PATH": "/usr/bin:/bin"}

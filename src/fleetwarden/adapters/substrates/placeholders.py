@@ -1,4 +1,4 @@
-"""Placeholders in a process block: `{port}`, `{index}`, `{version}` and `{name}`.
+"""Placeholders in a substrate block, such as `{port}`. `KNOWN` lists those of a process.
 
 The parser and the substrate share this grammar. Unknown placeholders are errors, so a typo never reaches a command
 line. Only a word in braces is a placeholder; JSON and other braces pass through. `{{word}}` is a literal `{word}`, and

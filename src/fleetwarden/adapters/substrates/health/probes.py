@@ -22,21 +22,21 @@ from queue import SimpleQueue
 from threading import Lock, Thread
 from urllib.parse import urlsplit
 
-from fleetwarden.adapters.substrates.process.health import ProbeResult
+from fleetwarden.adapters.substrates.health.history import ProbeResult
 
 __all__ = ["ProbePool", "command_probe", "http_probe", "tcp_probe"]
 
 # Errors caused by this machine or the configuration, not by the probed instance.
 _NOT_ASKED = frozenset(
     getattr(errno, name)
-    for name in ("EMFILE", "ENFILE", "ENOMEM", "ENOBUFS", "EAGAIN", "EACCES", "EPERM", "EADDRNOTAVAIL")
+    for name in ("EMFILE", "ENFILE", "ENOMEM", "ENOBUFS", "EAGAIN", "EACCES", "EPERM", "EADDRNOTAVAIL", "ENETUNREACH")
 )
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])(?:[ \r]|$)")
 _INTERIM = re.compile(rb"HTTP/1\.[01] 1[0-9][0-9]")
 _ANSWER_BYTES_MAX = 65536
 
 
-class _Clockwork:
+class _Deadline:
     """A probe's deadline."""
 
     def __init__(self, timeout_s: float) -> None:
@@ -52,7 +52,7 @@ class _Clockwork:
 
 def http_probe(url: str, timeout_s: float) -> ProbeResult:
     """GET `url`. Healthy if the final status is 200 to 399; redirects are not followed."""
-    deadline = _Clockwork(timeout_s)
+    deadline = _Deadline(timeout_s)
     try:
         parts = urlsplit(url)
         secure, host = parts.scheme == "https", parts.hostname or ""
@@ -69,10 +69,10 @@ def http_probe(url: str, timeout_s: float) -> ProbeResult:
         return _failed(error)
 
 
-def tcp_probe(port: int, timeout_s: float) -> ProbeResult:
-    """Healthy if 127.0.0.1 accepts a connection on the port."""
+def tcp_probe(port: int, timeout_s: float, host: str = "127.0.0.1") -> ProbeResult:
+    """Healthy if the host accepts a connection on the port."""
     try:
-        with _connected(("127.0.0.1", port), _Clockwork(timeout_s)):
+        with _connected((host, port), _Deadline(timeout_s)):
             return ProbeResult(True, f"port {port} accepts")
     except TimeoutError:
         return ProbeResult(False, f"port {port} did not accept within {timeout_s:g} s")
@@ -152,8 +152,8 @@ class ProbePool:
                 self._open -= 1
 
 
-def _connected(address: tuple[str, int], clockwork: _Clockwork) -> socket.socket:
-    connection = socket.create_connection(address, timeout=clockwork.left())
+def _connected(address: tuple[str, int], deadline: _Deadline) -> socket.socket:
+    connection = socket.create_connection(address, timeout=deadline.left())
     if connection.getsockname() == connection.getpeername():
         # TCP self-connect: nothing is listening, and the kernel picked the same port as our source port.
         connection.close()
@@ -161,14 +161,14 @@ def _connected(address: tuple[str, int], clockwork: _Clockwork) -> socket.socket
     return connection
 
 
-def _exchange(connection: socket.socket, netloc: str, path: str, query: str, clockwork: _Clockwork) -> bytes:
+def _exchange(connection: socket.socket, netloc: str, path: str, query: str, deadline: _Deadline) -> bytes:
     """Send the request and read up to the final status line."""
     target = (path or "/") + (f"?{query}" if query else "")
     host = netloc.rpartition("@")[2]
     request = (
         f"GET {target} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: fleetwarden\r\nAccept: */*\r\nConnection: close\r\n\r\n"
     )
-    connection.settimeout(clockwork.left())
+    connection.settimeout(deadline.left())
     connection.sendall(request.encode("utf-8"))
     response = b""
     while True:
@@ -179,7 +179,7 @@ def _exchange(connection: socket.socket, netloc: str, path: str, query: str, clo
         if interim and b"\r\n\r\n" in response:
             response = response.partition(b"\r\n\r\n")[2]
             continue
-        connection.settimeout(clockwork.left())
+        connection.settimeout(deadline.left())
         part = connection.recv(4096)
         if not part:
             return line

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleetwarden.adapters.substrates.process.placeholders import KNOWN, expand, placeholders
+from fleetwarden.adapters.substrates.placeholders import KNOWN, expand, placeholders
 
 VALUES: dict[str, str | int] = {"port": 9101, "index": 1, "version": "1.10", "name": "web"}
 

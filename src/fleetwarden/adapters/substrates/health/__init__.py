@@ -1,0 +1,1 @@
+"""Health checks that the plane runs itself, for processes and containers."""

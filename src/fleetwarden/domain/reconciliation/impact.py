@@ -1,0 +1,94 @@
+"""The impact of an action: the replicas that it touches, the fewest that stay ready, and anything lost on the way.
+
+It follows from the request and the observation alone, in which a substrate states how it would replace the replicas.
+It is part of a request's evidence, so that `plan`, `explain`, approvals and the console all show the same.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind
+from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
+from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
+
+__all__ = ["FACT", "summary_of", "with_impact"]
+
+FACT = "impact"
+NAMED_MAX, LISTED_MAX = 5, 20
+_VERBS: Mapping[str, str] = {Kind.RESTART: "restarts", Kind.STOP: "stops"}
+
+
+def summary_of(request: ActionRequest) -> str:
+    """The impact as a sentence, or "" for a request that has none, such as an external action."""
+    found = request.evidence.facts.get(FACT)
+    return str(found.get("summary", "")) if isinstance(found, Mapping) else ""
+
+
+def with_impact(request: ActionRequest, service: Service, observed: ObservedService) -> ActionRequest:
+    """Add `{summary, replicas, fewest_ready, notes}` to its evidence. `fewest_ready` is None if it is unknown."""
+    kind, params = request.kind, request.params
+    if kind not in ACTUATED_KINDS:
+        return request
+    touched: list[str] = []
+    notes = list(observed.side_effects.get(kind, ()))
+    if kind in (Kind.START, Kind.SCALE):
+        count = given if type(given := params.get("replicas")) is int else service.replicas
+        change, fewest = _resize(count, kind, observed)
+        notes = notes if kind == Kind.START or count < observed.total else []
+    else:
+        chosen = [each for each in observed.instances if str(params.get("replica", each.id)) == each.id]
+        touched = [each.id for each in chosen]
+        change = f"{_VERBS.get(kind, 'replaces')} {_named(touched, observed.total)}"
+        if "replica" in params:
+            change = change if chosen else f"there is no replica {params['replica']}"
+            fewest = observed.ready - sum(each.status is InstanceStatus.UP for each in chosen)
+        else:
+            fewest = 0 if kind == Kind.STOP or not observed.ready else observed.ready_in_rollout
+        notes[:0] = filter(None, [_definition_change(request, service, chosen)])
+    summary = "; ".join(filter(None, [change, _availability(fewest, observed), *notes]))
+    fact = {"summary": summary, "replicas": touched[:LISTED_MAX], "fewest_ready": fewest, "notes": notes}
+    return replace(request, evidence=replace(request.evidence, facts={**request.evidence.facts, FACT: fact}))
+
+
+def _definition_change(request: ActionRequest, service: Service, replicas: Sequence[ObservedInstance]) -> str:
+    """Whether the replicas change in more than their version shows."""
+    if request.kind == Kind.ROLLBACK:
+        return "it restores an earlier definition" if DEFINITION in request.params else ""
+    if service.spec is None or not (request.kind == Kind.DEPLOY or applies_edits(request)):
+        return ""
+    same = (
+        each for each in replicas if each.definition and request.params.get("version", each.version) == each.version
+    )
+    edited = any(service.spec.definition(each.version) not in ("", each.definition) for each in same)
+    return "it applies the edited definition" if edited else ""
+
+
+def _resize(count: int, kind: str, observed: ObservedService) -> tuple[str, int | None]:
+    if kind == Kind.START:
+        return f"starts {_replicas(max(0, count - observed.existing))}", observed.ready
+    removed = observed.total - count
+    if removed <= 0:
+        return f"adds {_replicas(-removed)}" if removed else "changes nothing", observed.ready
+    fewest = observed.ready - removed  # which replicas go is the substrate's choice
+    return f"removes {_replicas(removed)}", fewest if fewest > 0 else None if count else 0
+
+
+def _availability(fewest: int | None, observed: ObservedService) -> str:
+    if not observed.ready or fewest is None:
+        return ""
+    if fewest >= observed.ready:
+        return "no ready replica is lost"
+    return f"at least {fewest} of {observed.total} stay ready" if fewest else "an outage: no replica stays ready"
+
+
+def _named(names: Sequence[str], total: int) -> str:
+    if not names or len(names) > NAMED_MAX:
+        return _replicas(len(names) or total)
+    return ", ".join(f"#{name}" if name.isdecimal() else name for name in names)
+
+
+def _replicas(count: int) -> str:
+    return f"{count} replica{'' if count == 1 else 's'}"

@@ -1,0 +1,70 @@
+"""Health checks that the plane runs for containers. The tests enter the engine's network, as a local plane is."""
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+
+from fleetwarden.domain.actions import Kind
+from tests.acceptance.cli.world import eventually
+from tests.adapters.substrates.docker.benches import DockerBench, repair
+from tests.docker_rig import NEXT_IMAGE
+from tests.trial.network import enter
+
+pytestmark = pytest.mark.needs("docker")
+HTTP = {"http": "http://{address}:8080/index.html"}
+
+
+@pytest.fixture
+def inside(rig):
+    """Runs a function in the engine's network namespace. Probe threads inherit it."""
+    with ThreadPoolExecutor(1, initializer=enter, initargs=[rig.folder]) as pool:
+        yield lambda function: pool.submit(function).result()
+
+
+def checked(bench, **health):
+    block = {"compose": {"project": "web", "service": "web"}, "health": {"start_grace_s": 0, **health}}
+    return bench.service(docker=block)
+
+
+def wait_until(inside, bench, service, status):
+    inside(lambda: eventually(lambda: bench.see(service).status == status))
+    return inside(lambda: bench.see(service))
+
+
+def test_a_hung_container_without_a_healthcheck_is_repaired_even_by_a_plane_that_never_saw_it_up(rig, tmp_path, inside):
+    _, names = rig.compose("web", replicas=2, probe=False, network_mode="bridge", stop_grace_period="1s")
+    with closing(DockerBench(tmp_path, rig)) as first:
+        wait_until(inside, first, checked(first, **HTTP), "up")
+    for name in names:
+        rig.make_unhealthy(name)
+    with closing(DockerBench(tmp_path, rig)) as bench:
+        service = checked(bench, **HTTP)
+        assert "HTTP 404" in wait_until(inside, bench, service, "down").detail
+        assert inside(lambda: repair(bench, service)).ok
+        wait_until(inside, bench, service, "up")
+    assert all(map(rig.answers, names))
+
+
+@pytest.mark.parametrize(
+    ("health", "detail"), [({"tcp": 8081}, "connection refused"), ({"command": ["absent"]}, "could not be run")]
+)
+def test_a_check_that_has_never_passed_is_reported_and_restarts_nothing(bench, rig, proxy, inside, health, detail):
+    rig.compose("web", replicas=1, probe=False, network_mode="bridge", stop_grace_period="1s")
+    wait_until(inside, bench, checked(bench, tcp=8080), "up")
+    mistyped = checked(bench, **health)
+    assert detail in wait_until(inside, bench, mistyped, "down").detail
+    assert "has never passed" in inside(lambda: repair(bench, mistyped)).detail
+    assert proxy.writes == []
+    assert bench.see(bench.service()).status == "up"
+
+
+def test_a_deploy_is_judged_by_the_declared_check(bench, rig, inside):
+    _, [name] = rig.compose("web", replicas=1, probe=False, network_mode="bridge", stop_grace_period="1s")
+    service, silent = checked(bench, **HTTP, start_grace_s=8), rig.build("localhost/silent:1", 'CMD ["sleep", "600"]')
+    wait_until(inside, bench, service, "up")
+    assert inside(lambda: bench.act(Kind.DEPLOY, service, version=silent)).code == "not_up"
+    wait_until(inside, bench, service, "up")
+    assert rig.version(name) == "1"
+    assert inside(lambda: bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE)).ok
+    assert rig.version(name) == "2"
