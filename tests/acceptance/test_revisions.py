@@ -30,7 +30,7 @@ class Host:
         self.declare()
         environment = {"FLEET_RECONCILER": "1", "FLEET_ACTUATOR": "process", "FLEET_DATA_DIR": str(folder)}
         self.plane = Plane(load_settings(folder, environment))
-        self.plane.restraint._interval_s = 0.05
+        self.plane.deferrals._interval_s = 0.05
         self.settles_at("1 old")
 
     def policy(self, *rules, default="auto"):
@@ -304,7 +304,7 @@ def test_after_a_rollback_no_request_brings_back_the_failed_releases_definition(
 
 
 def test_a_pending_rollback_is_the_remedy_of_a_failed_release_until_the_file_is_reverted(host):
-    host.plane.restraint._interval_s = 60
+    host.plane.deferrals._interval_s = 60
     host.policy("kind: rollback_service, tier: approval_required")
     (host.folder / "bad-2").touch()
     host.declare("2")
@@ -442,7 +442,7 @@ def test_a_held_rollback_is_the_cause_that_a_failed_release_reports(host, rule, 
     def block():
         return host.status()["block"] or {}
 
-    host.plane.restraint._interval_s = 60
+    host.plane.deferrals._interval_s = 60
     limit = f"kind: restart_service, tier: auto, rate_limit: {{max: {restarts}, window_s: 3600}}"
     host.policy(limit, *([f"kind: rollback_service, {rule}"] if rule else []))
     if not rule:
@@ -462,7 +462,7 @@ def test_a_held_rollback_is_the_cause_that_a_failed_release_reports(host, rule, 
 def test_a_stable_replica_is_repaired_while_a_failed_one_waits_for_its_rollback(host):
     fail_a_release(host)
     host.settles_at("1 old")
-    host.plane.restraint._interval_s = 60
+    host.plane.deferrals._interval_s = 60
     host.step(4)
     host.kill()
     host.settles_at("1 old")
@@ -530,3 +530,35 @@ def test_plan_explain_and_the_approval_show_the_same_impact(host):
     shown = {step["impact"], host.plane.explaining.explain(ANN, "web")["proposed"]["impact"]}
     shown.add(host.status()["approval"]["evidence"]["impact"]["summary"])
     assert shown == {"replaces #0; an outage: no replica stays ready"}
+
+
+def test_plan_names_a_pending_approval_of_a_service_that_needs_nothing(host):
+    host.policy("kind: stop_service, tier: approval_required")
+    host.step()
+    assert host.propose("stop") == "queue_approval"
+    assert "(stop_service) waits for approval" in host.plane.planning.plan(ANN)["at_rest"]["web"]["reason"]
+
+
+def test_a_mistyped_health_check_costs_one_restart_and_its_correction_none(host):
+    check = "health: {{command: [test, -e, {}], start_grace_s: 0.3, failures: 1}}"
+    host.declare(process=check.format("ran"))
+    host.step(3)
+    host.declare(process=check.format("rna"))
+    host.until(lambda: (host.status()["block"] or {}).get("cause") == "incurable")
+    assert "the edited health check has never passed" in host.status()["reason"]
+    host.declare(process=check.format("ran"))
+    host.until(lambda: host.status()["status"] == "up")
+    assert len(host.starts()) == 2
+
+
+def test_a_stopped_irreversible_version_starts_as_before_while_leaving_it_awaits_approval(host):
+    listed = "versions: {'1': {}, '2': {irreversible: true}}"
+    host.declare("2", process=listed)
+    host.grant("deploy")
+    host.settles_at("2 old")
+    host.declare("2", process=listed, fields="desired: stopped")
+    host.settles_at()
+    host.declare("1", process=listed)
+    host.settles_at("2 old")
+    host.grant("deploy")
+    host.settles_at("1 old")

@@ -232,7 +232,7 @@ class SimPlane:
             converge_s=CONVERGE_S,
         )
         self.desk = ApprovalService(self.ids, store, files, self.sightings, self.gate, self.wakes)
-        self.restraint = ProposalFilter(store, files, interval_s=BACK_OFF_S)
+        self.deferrals = ProposalFilter(store, files, interval_s=BACK_OFF_S)
         self.reconciler = Reconciler(
             self.ids,
             store,
@@ -241,7 +241,7 @@ class SimPlane:
             self.supervision,
             self.gate,
             self.desk,
-            self.restraint,
+            self.deferrals,
             self._refusal,
             acting=frozenset(substrates),
             actions_max=4,

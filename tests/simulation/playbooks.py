@@ -40,7 +40,7 @@ def playbooks_of(plane: SimPlane) -> Mapping[str, Handler]:
         files,
         plane.sightings,
         plane.gate,
-        plane.restraint,
+        plane.deferrals,
         plane._refusal,
         acting=frozenset(plane.history.substrates),
         unready=plane.readiness.of,

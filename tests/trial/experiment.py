@@ -1,4 +1,4 @@
-"""What all cases share: two arms side by side, and a plane on the second."""
+"""The setup of every case: two arms side by side, and a plane on the second."""
 
 import time
 from concurrent.futures import ThreadPoolExecutor

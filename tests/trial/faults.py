@@ -41,6 +41,10 @@ def failed_dependency(arm):
     hang(arm, arm.shape.front.needs)
 
 
+def dependency_crashes(arm):
+    arm.crash(arm.victim(arm.shape.front.needs))
+
+
 def failed_job(arm):
     for job in arm.shape.jobs:
         arm.mark("failing", job)
@@ -61,6 +65,7 @@ FAULTS = (
     Fault("crash-loop", crash_loop),
     Fault("slow-recovery", slow_recovery, lambda shape: shape.slow_start, transient=True, long=True),
     Fault("failed-dependency", failed_dependency, lambda shape: shape.front.needs, hang=True),
+    Fault("dependency-crash", dependency_crashes, lambda shape: "dependency-crash" in shape.only, hang=True),
     Fault("failed-job", failed_job, lambda shape: shape.jobs),
     Fault(
         "no-capacity",

@@ -34,7 +34,7 @@ SCALE_RULE = {"kind": "scale_service", "target": "web", "tier": "auto", "rate_li
 
 
 class Comparison:
-    """What a scenario controls.  `load` is in replicas at their target, and the ready pods share it evenly."""
+    """The controls of a scenario.  `load` is in replicas at their target, and the ready pods share it evenly."""
 
     def __init__(self, site, replicas):
         self.site, self.load, self.minimum = site, replicas, 1

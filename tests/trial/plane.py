@@ -14,6 +14,8 @@ from tests.trial.waiting import PATIENCE_S, wait_for
 SHORTENED = {"FLEET_RECONCILER_INTERVAL": "1", "DEPLOY_WATCH_WINDOW": "30", "DEPLOY_WATCH_POLL": "2"}
 # Of 120 and 300 s.  A platform must still have time to replace a replica on a busy machine.
 SWARM_HEALING_S, KUBERNETES_HEALING_S = 40, 30
+# With the blast radius that the manual recommends for repairs.
+AUTO = {"kind": "*_service", "target": "*", "tier": "auto", "blast_radius": {"max_targets": 20, "window_s": 3600}}
 # Many planes share the machine.
 SHARING = {"FLEET_HTTP_PORT": "0", "FLEET_DATA_DIR": "fleet/data", "FLEET_FENCE_GAP_MAX_S": "10"}
 
@@ -50,7 +52,7 @@ class Plane(World):
         )
         self.registry["groups"]["default"]["mode"] = "live"
         others = [rule for rule in self.policy["rules"] if rule["kind"] != "*_service"]
-        self.policy["rules"] = [*others, {"kind": "*_service", "target": "*", "tier": "auto"}]
+        self.policy["rules"] = [*others, AUTO]
         if self.arm.shape.selector:
             self.registry |= {"services": [], "discover": [{"from": self.source, "group": "default", **self.options}]}
         for entry in self.registry["services"]:

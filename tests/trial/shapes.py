@@ -1,6 +1,6 @@
 """The workload shapes.  To add one, add an entry to SHAPES: every fault that applies is crossed with it."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 COMPOSE, SWARM, KUBERNETES = "compose", "swarm", "kubernetes"
 
@@ -69,6 +69,11 @@ SHARED_NETWORK = (
     ),
     Service("vpn", options=ALWAYS),
 )
+# A VPN gateway with enough sharers to open the circuit breaker.
+GATEWAY = (
+    *(replace(SHARED_NETWORK[0], name=name, port=8081 + n) for n, name in enumerate(("web", "indexer", "downloader"))),
+    SHARED_NETWORK[1],
+)
 SHARED_PID = (Service("web", options=ALWAYS), Service("agent", options=ALWAYS | {"pid": "service:web"}))
 SHARED_IPC = (
     Service("web", setup="date >/dev/shm/segment; cp /dev/shm/segment /trial", options=ALWAYS | {"ipc": "shareable"}),
@@ -94,6 +99,7 @@ SHAPES = (
     Shape(COMPOSE, "stack", STACK, selector=True, slow_start=True),
     Shape(COMPOSE, "three-dependants", DEPENDANTS, only=("failed-dependency",)),
     Shape(COMPOSE, "shared-network", SHARED_NETWORK, only=("crash", "hang", "failed-dependency", "engine-restart")),
+    Shape(COMPOSE, "gateway", GATEWAY, only=("failed-dependency", "dependency-crash")),
     Shape(COMPOSE, "shared-pid", SHARED_PID, only=("crash", "hang")),
     Shape(COMPOSE, "shared-ipc", SHARED_IPC, only=("crash", "hang")),
     Shape(COMPOSE, "no-healthcheck", NO_HEALTHCHECK, only=("crash", "hang")),

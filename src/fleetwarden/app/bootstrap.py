@@ -275,7 +275,7 @@ class Plane:
             read_placements=self._read_placements,
         )
         self.expiry = Expiry(store, files, self.desk, self.wakes)
-        self.restraint = ProposalFilter(store, files, rejected_hold_s=settings.fleet_rejected_hold_s)
+        self.deferrals = ProposalFilter(store, files, rejected_hold_s=settings.fleet_rejected_hold_s)
         self.reconciler = Reconciler(
             self.ids,
             store,
@@ -284,7 +284,7 @@ class Plane:
             self.supervision,
             self.gate,
             self.desk,
-            self.restraint,
+            self.deferrals,
             self.refusal,
             acting=self.acting,
             actions_max=settings.fleet_reconciler_max_actions,
@@ -359,7 +359,7 @@ class Plane:
             readiness=self.readiness,
             health=self.supervision.evidence,
             gate=self.gate,
-            restraint=self.restraint,
+            deferrals=self.deferrals,
             wakes=self.wakes,
             provider=self.provider,
             notifier=self.notifier,

@@ -39,7 +39,7 @@ class ComponentContext:
     readiness: Readiness
     health: Callable[[], FleetHealthEvidence]
     gate: Gate
-    restraint: ProposalFilter
+    deferrals: ProposalFilter
     wakes: Wakeups
     provider: ScalingSignalProvider
     push: ReconcileTrigger

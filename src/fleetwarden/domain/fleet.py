@@ -84,6 +84,11 @@ class HealthCheck(Record):
     failures: int = 2
     start_grace_s: float = 30.0
 
+    @property
+    def target(self) -> tuple[str, str, tuple[str, ...]]:
+        """The URL, port and command, without the thresholds."""
+        return self.http, self.tcp, self.command
+
 
 class VersionSpec(Record):
     """A service version. An empty `command` inherits the block's. Deploying an `irreversible` one cannot be undone."""
@@ -444,3 +449,9 @@ class ObservedService(Record, gc=False):
     withheld: str = ""  # the declared definition that its last start left out
     ready_in_rollout: int | None = None  # the fewest replicas that stay ready while all are replaced, where known
     side_effects: Mapping[str, tuple[str, ...]] = {}  # by kind of action: what else it would lose or change
+
+    @property
+    def follows_dependency(self) -> bool:
+        """Whether replicas are due for a restart because a dependency has restarted, and none has failed otherwise."""
+        own_failure = any(each.status is InstanceStatus.DOWN and not each.restart_due for each in self.instances)
+        return not own_failure and any(each.restart_due for each in self.instances)

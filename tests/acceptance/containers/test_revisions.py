@@ -82,7 +82,7 @@ def test_a_swarm_service_whose_template_is_in_quarantine_is_not_scaled_up(world,
     entry = {"name": "web", "version": rig.broken_image(), "docker": {"swarm": "api"}}
     entry["watch"] = {"window_s": 8, "poll_s": 1, "grace_s": 1}
     world.write("fleet.yml", json.dumps({"version": 1, "services": [entry]}))
-    world.write("policy.yml", POLICY + "rules: [{match: {kind: rollback_service}, tier: forbidden}]\n")
+    world.write("policy.yml", POLICY + "rules: [{kind: rollback_service, target: web, tier: forbidden}]\n")
     world.up()
     eventually(lambda: world.ask("/quarantines")["items"])
     assert "which is in quarantine; roll back" in propose(world, "scale", "--replicas", "3")

@@ -33,7 +33,7 @@ from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Page, WorkDraft
 from fleetwarden.store.factory import open_store
-from fleetwarden.testing import Answer, Delivery, FakeClock, FakeSignals, a_policy, a_request, a_service
+from fleetwarden.testing import Answer, Delivery, FakeClock, FakeSignals, a_fleet, a_policy, a_request, a_service
 from tests.controllers.conftest import Bench
 from tests.controllers.scaling import Scaling, scaled
 from tests.store.conftest import Database, sqlite
@@ -617,6 +617,16 @@ def test_a_source_that_fails_moves_nothing_says_so_and_restarts_go_on(bench: Ben
     bench.substrate.crash("web", 0)
     bench.settle_down()
     assert [record.request.kind for record in bench.records()] == ["restart_service"]
+
+
+def test_a_failed_source_is_forgotten_with_the_last_scaling_block(bench: Bench) -> None:
+    world = Scaling(bench)
+    world.signals.fail("prometheus does not answer")
+    world.tick()
+    assert "signals" in bench.supervision.evidence().dependencies
+    bench.files.declare(fleet=a_fleet(a_service("web", replicas=2)))
+    world.tick()
+    assert "signals" not in bench.supervision.evidence().dependencies
 
 
 def test_nobody_starves_and_pending_approvals_cost_nothing(bench: Bench) -> None:

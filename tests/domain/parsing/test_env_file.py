@@ -92,7 +92,7 @@ def test_every_bad_line_is_named_and_the_good_ones_stand() -> None:
     assert [one.line for one in problems] == [2, 4]
 
 
-@given(st.text(st.characters(exclude_characters="'\n", exclude_categories=["Cs"])))
+@given(st.text(st.characters(exclude_characters="'\n\r", exclude_categories=["Cs"])))
 def test_single_quotes_keep_any_text(text: str) -> None:
     assert values(f"A='{text}'") == {"A": text}
 

@@ -7,8 +7,17 @@ from collections.abc import Mapping
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
-from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.fleet import (
+    DesiredState,
+    InstanceStatus,
+    ObservedInstance,
+    ObservedService,
+    Presence,
+    Service,
+    ServiceStatus,
+)
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.policy.circuit_breaker import (
     CALM,
@@ -172,3 +181,27 @@ def test_what_is_stored_is_read_back_as_it_was() -> None:
     storms = step(Storms(), of(5), LIMITS, 7)
     assert Storms.read(storms.document()) == storms
     assert Storms.read(None) == Storms()
+
+
+@pytest.mark.parametrize(
+    ("fields", "db_probed", "counts"),
+    [
+        ({"probed": (10, 20)}, (0, 15), True),
+        ({"probed": (10, 20)}, (0, 5), False),
+        ({"restart_due": "lost"}, None, False),
+    ],
+    ids=[
+        "its dependency passed meanwhile",
+        "its dependency has not been probed since",
+        "its network's owner restarted",
+    ],
+)
+def test_a_failure_that_a_dependency_may_have_caused_does_not_count(fields, db_probed, counts):
+    services = {"db": a_service("db"), "web": a_service("web", depends_on=("db",))}
+    web = ObservedInstance(id="0", status=InstanceStatus.DOWN, **fields)
+    db = ObservedInstance(id="0", status=InstanceStatus.UP, probed=db_probed)
+    failed = {
+        "web": replace(seen(DOWN, "web")["web"], instances=(web,)),
+        "db": replace(seen(UP, "db")["db"], instances=(db,)),
+    }
+    assert ("web" in memory_of(services, (0, seen(UP, "web", "db")), (30, failed)).fell) is counts

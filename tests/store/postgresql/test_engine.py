@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import socket
 import threading
+from contextlib import closing, suppress
 
 import psycopg
 import pytest
 
+from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.errors import Conflict, Misconfigured, OutcomeUnknown, StoreUnavailable
 from fleetwarden.ports.stores import Page
 from fleetwarden.store.factory import open_store
 from fleetwarden.store.postgresql import engine
-from fleetwarden.store.postgresql.session import connect
+from fleetwarden.store.postgresql.session import PostgresqlSession, connect
 from fleetwarden.testing.system import FakeClock
 
 pytestmark = pytest.mark.needs("postgresql")
@@ -408,3 +410,32 @@ def test_a_limit_on_lock_waits_lasts_for_one_transaction(server):
         return timeout(tx)
 
     assert (store.transact("limited", limited), store.transact("next", timeout)) == ([("100ms",)], [("10s",)])
+
+
+@pytest.mark.parametrize("stalled_in", ["a pipeline", "a large result"])
+def test_a_plane_that_stalls_within_a_statement_loses_the_admission_lock(postgresql, stalled_in):
+    url = postgresql.url(postgresql.database())
+
+    def admit(tx):
+        tx.limit_lock_waits(0.2)
+        tx.lock_admission(exclusive=True)
+        return True
+
+    def admitted():
+        with suppress(StoreUnavailable):
+            return other.transact("admit", admit)
+
+    with closing(engine.PostgresqlStore(url, SystemClock())) as other, closing(connect(url)) as stalled:
+        stalled.execute("BEGIN; SET LOCAL idle_in_transaction_session_timeout = 10000")
+        PostgresqlSession(stalled, "stalled", writable=True)._lock_admission(True)
+        if stalled_in == "a pipeline":
+            stalled.pgconn.enter_pipeline_mode()
+            stalled.pgconn.send_query_params(b"SELECT 1", None)
+            stalled.pgconn.send_flush_request()
+        else:
+            stalled.pgconn.send_query(b"SELECT repeat('x', 100000) FROM generate_series(1, 1000)")
+        stalled.pgconn.flush()
+        other.limit_stalls(3600)
+        assert not any(admitted() for _ in range(3))
+        other.limit_stalls(0.1)
+        assert any(admitted() for _ in range(20))

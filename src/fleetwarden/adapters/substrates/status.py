@@ -6,9 +6,10 @@ from collections.abc import Sequence
 
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, Presence, ServiceStatus
 
-__all__ = ["COMPLETED", "roll_up"]
+__all__ = ["COMPLETED", "STANDBY", "roll_up"]
 
-COMPLETED = "job completed"  # the detail of a replica that has done its work
+# The details of replicas that are not ready by design.
+COMPLETED, STANDBY = "job completed", "standby"
 
 
 def roll_up(
@@ -20,7 +21,7 @@ def roll_up(
     states = [instance.status for instance in instances]
     ready = states.count(InstanceStatus.UP)
     detail = "; ".join(f"#{instance.id} {instance.detail or instance.status.value}" for instance in _worst(instances))
-    if ready + sum(instance.detail == COMPLETED for instance in instances) == total:
+    if ready + sum(instance.detail in (COMPLETED, STANDBY) for instance in instances) == total:
         return ServiceStatus.UP, detail
     if all(state is InstanceStatus.UNKNOWN for state in states):
         return ServiceStatus.UNKNOWN, detail

@@ -42,7 +42,7 @@ def examine_services(fleet: FleetViews, caller: Caller) -> list[Finding]:
 
 def _of_service(item: core.Service) -> Iterator[Finding]:
     name, scaling = item["name"], item["scaling"]
-    if item["status"] in (ServiceStatus.DOWN, ServiceStatus.DEGRADED):
+    if item["status"] in (ServiceStatus.DOWN, ServiceStatus.DEGRADED) and item["reason_code"] != "stopped":
         yield _warning("service", f"{name} is {item['status']}: {item['reason']}", f"fleetwarden explain {name}")
     if item.get("scaling_warning") and item["controller_mode"] == NATIVE:
         message = f"{name} has a scaling block, but the autoscaler is off"

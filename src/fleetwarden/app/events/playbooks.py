@@ -120,7 +120,7 @@ class Playbooks(Component):
             parts.configuration,
             parts.sightings,
             parts.gate,
-            parts.restraint,
+            parts.deferrals,
             parts.refusal,
             acting=parts.acting,
             unready=parts.readiness.of,

@@ -62,6 +62,7 @@ class PlanOperations:
             }
             for name, status in sorted(deferred.items())
         ]
+        waits = {each.request.target: f"; {each.id} ({each.request.kind}) waits for approval" for each in plan.pending}
         return {
             "at": rfc3339(plan.at),
             "reconciler": "on" if self._on else "off",
@@ -72,7 +73,11 @@ class PlanOperations:
                 for approval in plan.granted
             ],
             "at_rest": {
-                name: {"code": status.code, "reason": status.reason, "block": serializers.block(status.block)}
+                name: {
+                    "code": status.code,
+                    "reason": status.reason + waits.get(name, ""),
+                    "block": serializers.block(status.block),
+                }
                 for name, status in sorted(plan.standings.items())
                 if name not in proposed and name not in deferred
             },

@@ -209,7 +209,7 @@ def _await(call: Call, client: PlaneClient, proposed: dict[str, Any]) -> bool:
             record = client.get(f"/actions/{number}")
             if record["state"] in ENDED:
                 proposed["action_id"], proposed["action"] = number, record
-                detail = f": {record['detail']}" if record["detail"] else ""
+                detail = f": {text}" if (text := record["detail"] or record.get("note")) else ""
                 call.progress(f"{number}: {status_word(record['state'])}{detail}")
                 return bool(record["state"] in ("succeeded", "simulated"))
             if record["state"] in NEVER:

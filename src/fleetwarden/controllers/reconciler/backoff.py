@@ -162,6 +162,8 @@ class ProposalFilter:
         return _block(request, Cause.REJECTED, reason, at, refused.id)
 
     def _failing(self, request: ActionRequest, known: _Known) -> Block | None:
+        if request.kind == Kind.RESTART and request.evidence.facts.get("follows_dependency"):
+            return None  # a new cause, which earlier repairs could not have cured
         streak = streak_of(request, known.streaks.get(request.target, ()))
         if (repaired_at := known.watched_repairs.get(request.digest())) is not None:
             # The same repair is needed within its watch: it has failed, although the watch has not recorded that yet.

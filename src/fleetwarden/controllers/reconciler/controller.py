@@ -142,6 +142,7 @@ class Plan(Record):
     standings: Mapping[str, ReconcileStatus]
     answers: tuple[Admission, ...]
     granted: tuple[ActionApproval, ...]  # approved and not yet executed
+    pending: tuple[ActionApproval, ...] = ()
 
 
 class Reconciler:
@@ -160,7 +161,7 @@ class Reconciler:
         supervision: DependencyHealthMonitor,
         gate: Gate,
         desk: ApprovalService,
-        restraint: ProposalFilter,
+        deferrals: ProposalFilter,
         refusal: Callable[[ActionRequest, Service], str | None],
         *,
         acting: frozenset[str],
@@ -176,7 +177,7 @@ class Reconciler:
         self._health = supervision
         self._gate = gate
         self._approvals = desk
-        self._deferrals = restraint
+        self._deferrals = deferrals
         self._refusal = refusal
         self._acting = acting
         self._actions_max = actions_max
@@ -275,7 +276,8 @@ class Reconciler:
         observation = self._observations.look(services)
         configuration = preview_transaction(self._store, lambda tx: self._drift.foreseen(tx, files, observation.seen))
         services = [] if files.fleet.error else list(configuration.fleet.services.values())
-        granted = self._store.read(lambda tx: tx.approvals.in_state(ApprovalState.GRANTED))
+        approvals = self._store.read(lambda tx: tx.approvals.in_state(ApprovalState.GRANTED, ApprovalState.PENDING))
+        granted = [approval for approval in approvals if approval.status is ApprovalState.GRANTED]
         limit = max(0, self._actions_max - len(granted))
         unready = _unready(services, self._health.envelopes())
         done = self._propose(services, configuration.fleet.services, observation, unready, None, most=limit)
@@ -286,6 +288,7 @@ class Reconciler:
             standings=done.statuses,
             answers=tuple(done.answers),
             granted=tuple(granted[: self._actions_max]),
+            pending=tuple(approval for approval in approvals if approval.status is ApprovalState.PENDING),
         )
 
     def _reconcile(self, files: Configuration, targets: Sequence[str] | None, fence: LeaseFence) -> ReconcileReport:

@@ -24,7 +24,7 @@ ROLLBACK_FIRST: Micros = 30 * SECOND  # the longest that a rollback which is not
 
 
 class NeededRollback(Record):
-    """What holds a rollback. `first` says that the repair is not tried meanwhile, at the latest `until` then."""
+    """The block of a rollback. With `first`, the repair waits for it, but no longer than `until`."""
 
     block: Block
     first: bool

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from fleetwarden.controllers.admission.change import change_of
 from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.domain.actions import ActionRequest, Kind
 from fleetwarden.domain.reconciliation.backoff import SPAN, streak_of
@@ -16,8 +17,12 @@ def starts_for(context: PolicyContext, start: ActionRequest) -> list[ActionReque
     """The requests to make for this start. Both are made once starting it as it last ran has failed."""
     tx, name = context.tx, start.target
     service = context.configuration.last_good_fleet.services.get(name)
+    if service is None:
+        return [start]
     held = [other.kind for other, ruling in context.evaluate(start).implied if not ruling.allows]
-    if service is None or not {Kind.SCALE, Kind.DEPLOY}.intersection(held):
+    if Kind.DEPLOY not in held and change_of(tx, start, service).irreversible:
+        held.append(Kind.DEPLOY)
+    if not {Kind.SCALE, Kind.DEPLOY}.intersection(held):
         return [start]
     before, _, _ = states(start, service, tx.allocations.all([name]).get(name))
     plain = msgspec.structs.replace(

@@ -176,7 +176,7 @@ def _count_before(facts: Mapping[str, JsonValue], request: ActionRequest) -> int
 def _shown_down(tx: Tx, watch: DeployWatch, request: ActionRequest) -> Probe | None:
     """Return the repair's observation as a probe, if it shows the watched replicas down after the grace period."""
     seen, facts = request.evidence.observed_at, request.evidence.facts
-    if request.kind != Kind.RESTART or seen is None or seen <= watch.settled:
+    if request.kind != Kind.RESTART or seen is None or seen <= watch.settled or facts.get("follows_dependency"):
         return None
     repaired = watch.kind == Kind.RESTART  # no grace after a repair, or a crash loop exhausts the budget
     if seen < watch.grace_until and not repaired:

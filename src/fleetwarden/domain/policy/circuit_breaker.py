@@ -1,7 +1,8 @@
 """Circuit breaker rules: stop automatic actions when too many services fail at once.
 
 A service counts as unhealthy for ten minutes after it went from up to down or unknown.  One that was never up, is meant
-to be stopped, or is in an allowed change does not count, and neither does one whose dependency has failed too.
+to be stopped, or is in an allowed change does not count, and neither does one whose dependency has failed or
+restarted, or has yet to be ruled out.
 The breaker opens at max(a number, a share) of the fleet or of a group of three or more.  It closes after five minutes
 below that, or when an operator clears it.
 """
@@ -16,6 +17,7 @@ import msgspec
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
+from fleetwarden.domain.reconciliation.dependencies import may_be_collateral
 from fleetwarden.domain.records import Record
 
 __all__ = [
@@ -131,7 +133,8 @@ class BreakerHistory:
                 self._up.add(name)
                 self.fell.pop(name, None)
             elif observed.presence is Presence.STARTED and name in self._up:
-                self.fell.setdefault(name, at)
+                if not may_be_collateral(service, seen):
+                    self.fell.setdefault(name, at)
             else:  # deliberately stopped, which is not a failure
                 self.fell.pop(name, None)
         return healthy

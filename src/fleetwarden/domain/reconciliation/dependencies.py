@@ -29,6 +29,7 @@ __all__ = [
     "dependants_to_stop",
     "dependencies_of",
     "holds_up",
+    "may_be_collateral",
     "read_depends_on",
     "refuse_cycles",
     "refuse_unknown",
@@ -190,7 +191,7 @@ def holds_up(
     dependant = seen.get(service.name)
     if request.kind != Kind.RESTART or dependant is None or dependant.existing < dependant.total:
         return None
-    if any(replica.restart_due for replica in dependant.instances):  # waiting cannot help it
+    if dependant.follows_dependency:  # waiting cannot help it
         return None
     for name in filter(seen.__contains__, service.depends_on):  # it still runs, so the fault may not be its own
         if (until := _reconnects_until(dependant, seen[name])) is not None:
@@ -203,6 +204,14 @@ def holds_up(
             cause=Cause.DEPENDENCY, reason=reason, service=service.name, kind=request.kind, until=until, ref=name
         )
     return None
+
+
+def may_be_collateral(service: Service, seen: Mapping[str, ObservedService]) -> bool:
+    """Whether its failure follows from another's restart, or a dependency's health check has yet to rule that out."""
+    observed = seen[service.name]
+    if observed.follows_dependency:
+        return True
+    return not all(_failed_alone(observed, seen[name]) for name in service.depends_on if name in seen)
 
 
 def _failed_alone(dependant: ObservedService, dependency: ObservedService) -> bool:

@@ -47,6 +47,8 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
             fewest = observed.ready - sum(each.status is InstanceStatus.UP for each in chosen)
         else:
             fewest = 0 if kind == Kind.STOP or not observed.ready else observed.ready_in_rollout
+        if not (observed.total or chosen):
+            change, notes = "it has no replicas, so none is touched", []
         notes[:0] = filter(None, [_definition_change(request, service, chosen)])
     summary = "; ".join(filter(None, [change, _availability(fewest, observed), *notes]))
     fact = {"summary": summary, "replicas": touched[:LISTED_MAX], "fewest_ready": fewest, "notes": notes}

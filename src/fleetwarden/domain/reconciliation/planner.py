@@ -96,10 +96,11 @@ def _next(service: Service, observed: ObservedService | None) -> PlannedAction |
     if observed.presence is not Presence.STARTED:
         return _towards_started(service, observed)
     bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
-    fix_forward = bad and service.capabilities.async_rollout and not (service.rolled_back or service.quarantined)
+    curable = not bad or not all(replica.incurable for replica in bad)  # otherwise the count need not wait
+    fix_forward = bad and (service.capabilities.async_rollout or not curable)
+    fix_forward = fix_forward and not (service.rolled_back or service.quarantined)
     if fix_forward and (differs := versions.differing(service, observed)) is not None:
         return _rollout(service, differs)  # a restart would only bring the failing version back
-    curable = not bad or not all(replica.incurable for replica in bad)  # otherwise the count need not wait
     if observed.status is ServiceStatus.DOWN and curable and not (bad and service.replicas == 0):
         return _repair(service, observed, bad)
     if observed.total != service.replicas and not service.count_as_found:
@@ -439,6 +440,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
         **({"stopped_from": observed.stopped_from} if observed.stopped_from else {}),
         **({revisions.FACT: [each.fact() for each in known]} if known else {}),
         **({revisions.DEPLOYABLE: deployable} if deployable else {}),
+        **({"follows_dependency": True} if observed.follows_dependency else {}),
         **({"template": observed.template} if observed.template else {}),
         **({"generation": observed.generation, "precondition": observed.precondition} if observed.precondition else {}),
         "instances": [

@@ -158,7 +158,7 @@ class Quarantine(Record):
         return (
             f"version {self.version} of {self.service} is in quarantine ({self.id}: it failed watch "
             f"{show_id('V', self.watch_seq)}): to deploy again, clear it with `fleetwarden quarantine clear "
-            f"{self.service} --reason TEXT`, or declare another version"
+            f"{self.service} --reason TEXT`, or declare another version{' or definition' if self.definition else ''}"
         )
 
 
@@ -185,6 +185,8 @@ def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: 
     if observed.observed_at <= watch.settled:
         return Probe(at=at, sight=Sight.BLIND, detail="observed before the action finished")
     result, detail = _classify(watch, observed)
+    if result is Sight.DOWN and observed.follows_dependency:  # no fault of the watched action
+        result = Sight.DEGRADED
     if result is Sight.DOWN and observed.observed_at < watch.grace_until:
         result = Sight.EARLY
     return Probe(

@@ -17,7 +17,16 @@ from fleetwarden.domain.errors import FleetError, OutcomeUnknown, StoreUnavailab
 from fleetwarden.ports.stores import StoreHealth, Tx
 from fleetwarden.ports.system import Clock
 from fleetwarden.store import migrate
-from fleetwarden.store.postgresql.session import Address, PostgresqlSession, RunAgain, begin, connect, place, translated
+from fleetwarden.store.postgresql.session import (
+    Address,
+    LockTimeout,
+    PostgresqlSession,
+    RunAgain,
+    begin,
+    connect,
+    place,
+    translated,
+)
 from fleetwarden.store.sql import feed
 from fleetwarden.store.sql.commit_hooks import SlowTransactions, release_all
 from fleetwarden.store.sql.pool import Pool
@@ -34,6 +43,14 @@ PAUSE_S = 0.02  # initial retry backoff; doubles each time
 _GOLDEN = 0.618034  # spreads neighbouring process ids evenly over [0, 1)
 _BEGIN = "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE"
 _BEGIN_READ = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"
+# No timeout of the server ends a session whose client stalls within a statement or a pipeline. COPY is a restore's.
+_END_STALLED = b"""
+    SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+    WHERE (datname, usename, application_name) = (current_database(), session_user, current_setting('application_name'))
+      AND wait_event IN ('ClientRead', 'ClientWrite') AND state = 'active' AND query !~* '^\\s*COPY'
+      AND state_change < clock_timestamp() - make_interval(secs => %s)
+      AND (backend_xid IS NOT NULL OR pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND granted))
+"""
 
 
 class PostgresqlStore:
@@ -48,6 +65,7 @@ class PostgresqlStore:
         self._nesting = Nesting()
         self._slow = SlowTransactions()
         self._begin_write = _BEGIN
+        self._stall_limit_s: float | None = None
         try:
             migrate.ensure_postgresql(lambda: connect(url), self._where)
             with connect(url) as connection:
@@ -59,7 +77,8 @@ class PostgresqlStore:
         )
 
     def limit_stalls(self, limit_s: float) -> None:
-        """Have the server end a write transaction that is idle for `limit_s`, which frees a stalled plane's locks."""
+        """End write transactions that wait for their plane for `limit_s`, which frees a stalled plane's locks."""
+        self._stall_limit_s = limit_s
         self._begin_write = f"{_BEGIN}; SET LOCAL idle_in_transaction_session_timeout = {int(limit_s * 1000)}"
 
     def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
@@ -73,6 +92,9 @@ class PostgresqlStore:
                         f"{name!r} collided with others {RUNS_MAX} times: {collision.message}"
                     ) from collision
                 self._pause(run)
+            except LockTimeout:
+                self._end_stalled()
+                raise
             else:
                 release_all(name, session.releases)
                 return value
@@ -104,6 +126,15 @@ class PostgresqlStore:
     def close(self) -> None:
         """Close idle connections now, and busy ones when their transactions end."""
         self._pool.close()
+
+    def _end_stalled(self) -> None:
+        if self._stall_limit_s is not None:
+            with suppress(psycopg.Error, FleetError):  # the next timeout tries again
+                connection = self._begin(_BEGIN_READ)
+                try:
+                    connection.execute(_END_STALLED, [self._stall_limit_s])
+                finally:
+                    self._roll_back(connection)
 
     def _once(self, name: str, fn: Callable[[Tx], T]) -> tuple[T, PostgresqlSession]:
         connection = self._begin(self._begin_write)

@@ -18,7 +18,17 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement
 
-__all__ = ["Address", "PostgresqlSession", "RunAgain", "begin", "connect", "is_pooled", "place", "translated"]
+__all__ = [
+    "Address",
+    "LockTimeout",
+    "PostgresqlSession",
+    "RunAgain",
+    "begin",
+    "connect",
+    "is_pooled",
+    "place",
+    "translated",
+]
 
 Address: TypeAlias = str | Callable[[], str]  # a URL, or a function called for each connection
 
@@ -52,6 +62,10 @@ _SETTINGS = """
 
 class RunAgain(StoreUnavailable):
     """A deadlock or serialisation failure aborted the transaction; retry it."""
+
+
+class LockTimeout(StoreUnavailable):
+    """Another transaction held a lock for longer than this one may wait."""
 
 
 def _now(address: Address) -> str:
@@ -119,7 +133,7 @@ def translated(error: psycopg.Error, where: str) -> FleetError:
             hint="give fleetwarden a database of its own, or a schema, in which it may make tables",
         )
     if state == "55P03":
-        return StoreUnavailable(f"{where}: another transaction holds a lock for too long ({message})")
+        return LockTimeout(f"{where}: another transaction holds a lock for too long ({message})")
     return StoreUnavailable(f"{where} cannot be used now: {message or type(error).__name__}")
 
 

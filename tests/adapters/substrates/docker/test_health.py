@@ -22,6 +22,12 @@ def inside(rig):
         yield lambda function: pool.submit(function).result()
 
 
+@pytest.fixture
+def bench(rig, tmp_path):
+    with closing(DockerBench(tmp_path, rig)) as direct:  # a proxy on this machine's loopback would be out of reach
+        yield direct
+
+
 def checked(bench, **health):
     block = {"compose": {"project": "web", "service": "web"}, "health": {"start_grace_s": 0, **health}}
     return bench.service(docker=block)
@@ -49,13 +55,13 @@ def test_a_hung_container_without_a_healthcheck_is_repaired_even_by_a_plane_that
 @pytest.mark.parametrize(
     ("health", "detail"), [({"tcp": 8081}, "connection refused"), ({"command": ["absent"]}, "could not be run")]
 )
-def test_a_check_that_has_never_passed_is_reported_and_restarts_nothing(bench, rig, proxy, inside, health, detail):
+def test_a_check_that_has_never_passed_is_reported_and_restarts_nothing(bench, rig, inside, health, detail):
     rig.compose("web", replicas=1, probe=False, network_mode="bridge", stop_grace_period="1s")
     wait_until(inside, bench, checked(bench, tcp=8080), "up")
-    mistyped = checked(bench, **health)
+    mistyped, started = checked(bench, **health), rig.started("web-web-1")
     assert detail in wait_until(inside, bench, mistyped, "down").detail
     assert "has never passed" in inside(lambda: repair(bench, mistyped)).detail
-    assert proxy.writes == []
+    assert rig.started("web-web-1") == started
     assert bench.see(bench.service()).status == "up"
 
 

@@ -12,6 +12,7 @@ from fleetwarden.domain.fleet import Presence, ServiceStatus
 from fleetwarden.domain.reconciliation.planner import converge, still_needed
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, container
+from tests.docker_rig import NEXT_IMAGE
 
 pytestmark = pytest.mark.needs("docker")
 
@@ -45,10 +46,14 @@ def test_a_crash_after_a_reload_signal_is_still_a_crash(bench, rig, signal):
     assert converge(service, bench.see(service)).params == {"replica": "app"}
 
 
-def test_the_restart_policy_goes_first_until_it_crash_loops(bench, rig):
+def test_a_crash_loop_is_reported_and_left_to_the_restart_policy_unless_another_version_is_declared(bench, rig):
     service = container(bench, "--restart=always", script="exit 3")
-    eventually(lambda: bench.see(service).status is ServiceStatus.DOWN)
+    seen = []
+    eventually(lambda: seen.append(bench.see(service)) or seen[-1].status is ServiceStatus.DOWN)
     assert int(*rig.inspect(".RestartCount", "app")) > 3
+    down = seen[-1]
+    assert converge(service, down).code == "incurable"
+    assert converge(bench.service(docker={"container": "app"}, version=NEXT_IMAGE), down).kind is Kind.DEPLOY
 
 
 def test_a_restart_by_the_restart_policy_does_not_settle_our_action(bench, rig):

@@ -5,6 +5,7 @@ import json
 import shutil
 import ssl
 import subprocess
+import sys
 import threading
 from contextlib import closing
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -12,7 +13,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from fleetwarden.adapters.substrates.kubernetes.api import Api
-from fleetwarden.adapters.substrates.kubernetes.kubeconfig import Kubeconfig
+from fleetwarden.adapters.substrates.kubernetes.kubeconfig import Context, Kubeconfig
 from fleetwarden.adapters.substrates.kubernetes.provider import KubernetesProvider
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.parsing.nodes import located
@@ -135,3 +136,20 @@ def test_a_ca_that_plain_openssl_made_is_trusted(tmp_path, monkeypatch):
         (tmp_path / "config").write_text(json.dumps(config))
         with Kubeconfig({"KUBECONFIG": str(tmp_path / "config")}).context("old").connect({}) as client:
             assert client.get("/").status_code == 501
+
+
+@pytest.mark.parametrize(
+    ("server", "proxied"), [("127.0.0.1", False), ("localhost", False), ("10.96.0.1", False), ("192.0.2.1", True)]
+)
+def test_loopback_and_the_networks_in_no_proxy_bypass_a_proxy(monkeypatch, server, proxied):
+    monkeypatch.setenv("HTTPS_PROXY", "http://127.0.0.1:9")
+    context = Context("c", "c", "", {"server": f"https://{server}:6443"}, {"token": "t"})
+    with context.connect({"NO_PROXY": ".svc, 10.96.0.0/12"}) as client:  # it sends nothing
+        assert client.trust_env is proxied
+
+
+def test_a_socks_proxy_names_the_missing_package(monkeypatch):
+    monkeypatch.setitem(sys.modules, "socksio", None)
+    context = Context("c", "c", "", {"server": "https://127.0.0.1:6443", "proxy-url": "socks5://127.0.0.1:9"}, {})
+    with pytest.raises(Refused, match="needs the package socksio"):
+        context.connect({})

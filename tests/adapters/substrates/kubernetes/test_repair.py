@@ -1,8 +1,11 @@
-"""What is repaired on a real cluster, what is left alone, and which rollouts would break a quorum or a budget."""
+"""Repairs on a real cluster, failures that are left alone, and rollouts that would break a quorum or a budget."""
+
+import time
 
 import msgspec
 import pytest
 
+from fleetwarden.adapters.substrates.kubernetes.objects import Pod
 from fleetwarden.domain.actions import Kind, Source
 from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.identifiers import SECOND
@@ -24,7 +27,7 @@ def hang(bench, service, *pods):
 
 
 def plan(bench, service):
-    """What the reconciler would do once Kubernetes has had its time."""
+    """The reconciler's plan once Kubernetes has had its time."""
     seen = bench.see(service)
     return converge(service, msgspec.structs.replace(seen, observed_at=seen.observed_at + 301 * SECOND))
 
@@ -132,3 +135,39 @@ def test_a_restart_that_stops_every_pod_needs_an_operator_and_says_so(bench, kub
     refused(bench, call, "not_drained", "requires 1 ready pods")
     kube.delete("web", "PodDisruptionBudget")
     assert "this is an outage" in bench.actuator.actuate(call).detail
+
+
+def test_a_former_leader_is_not_evicted_and_declared_standbys_are_no_failure(bench, kube, monkeypatch):
+    kube.create(container=PROBED)
+    service, (leader, standby) = bench.declare(), uids(kube)
+    hang(bench, service, standby)
+    assert plan(bench, service).params == {"replica": standby}
+    kube.kubectl("exec", standby, "--", "sh", "-c", "echo 1 >/tmp/index.html")
+    hang(bench, service, leader)
+    until(lambda: bench.see(service).ready == 1)
+    monkeypatch.setattr(Pod, "running_since", property(lambda pod: 1))  # both have run for long
+    assert f"{standby} became ready in its place" in plan(bench, service).reason
+    declared = bench.declare(active=1)
+    assert (bench.see(declared).status, plan(bench, declared).code) == ("up", "as_declared")
+    hang(bench, service, standby)
+    assert bench.see(declared).status == "down"
+
+
+def test_under_on_delete_only_an_operator_evicts_and_the_outage_lasts_until_a_pod_is_ready(bench, kube):
+    script = "test -e /data/broken || echo 1 >/tmp/index.html; exec httpd -f -p 8080 -h /tmp"
+    mounts = [{"name": "data", "mountPath": "/data"}]
+    spec = workload_spec("web", 2, {"command": ["sh", "-c", script], "volumeMounts": mounts, **PROBED})
+    spec["template"]["spec"]["volumes"] = [{"name": "data", "hostPath": {"path": f"/tmp/{kube.name}"}}]
+    spec["template"]["spec"]["terminationGracePeriodSeconds"] = 1
+    kube.create(kind=STATEFUL, template=spec["template"], updateStrategy={"type": "OnDelete"}, wait=False)
+    service = bench.declare(kind=STATEFUL)
+    until(lambda: bench.see(service).ready == 2)
+    kube.kubectl("exec", "web-0", "--", "touch", "/data/broken")
+    hang(bench, service, "web-0", "web-1")
+    assert "OnDelete" in plan(bench, service).reason
+    before = uids(kube)["web-0"]
+    assert bench.act(Kind.RESTART, service, replica="web-0").ok
+    until(lambda: uids(kube).get("web-0", before) != before)
+    assert bench.see(service).status == "down"
+    bench.at = (int(time.time()) + 700) * SECOND
+    until(lambda: "never ready" in bench.see(service).detail)

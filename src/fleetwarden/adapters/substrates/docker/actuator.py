@@ -86,6 +86,8 @@ class DockerActuator:
         try:
             self._run(operation)
         except (NoResponse, EngineError, Refused) as error:
+            if not operation.wrote and isinstance(error, EngineError) and error.status in (401, 403):
+                return Outcome(ok=False, code="denied", detail=str(error))  # trying again cannot help
             if not operation.wrote and isinstance(error, NotCalled | EngineError):
                 raise NotCalled(str(error)) from error
             detail = f"{_summary(operation)}, then: {error}" if operation.completed else str(error)

@@ -64,7 +64,7 @@ class ExternalChecks:
             return container
         spec = spec_of(service)
         check, history = spec.health, self._monitor.history(_key(container, spec.health))
-        target = digest([check.http, check.tcp, check.command])
+        target = digest(check.target)
         if history.was_well:
             self._state.record_check(spec.selector, target)
         status, detail = judge(check, history, (self._clock.now() - container.started_at) / SECOND)
@@ -106,4 +106,4 @@ class ExternalChecks:
 
 def _key(container: Container, check: HealthCheck) -> object:
     """An edited check starts a new history, since the old one's passes say nothing about it."""
-    return container.identity, check.http, check.tcp, check.command
+    return container.identity, check.target

@@ -23,7 +23,7 @@ def local_id(engine: Engine, reference: str) -> str:
 
 
 def deployable(endpoint: Endpoint, service: Service, replicas: Sequence[Replica]) -> list[Revision]:
-    """What the quarantined tags, and a declared one that does not run yet, name now.  A rebuild changes that."""
+    """The images that the quarantined tags, and a declared one that does not run yet, name now."""
     running = {replica.container.revision for replica in replicas}
     pending = {service.version} - {"", *(revision.version for revision in running)}
     found = []

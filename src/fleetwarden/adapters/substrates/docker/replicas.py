@@ -38,6 +38,11 @@ class Replica(Record):
         return self.cause in (ExitCause.STOPPED_BY_US, ExitCause.SCALED_TO_ZERO) and not self.container.alive
 
     @property
+    def crash_looping(self) -> bool:
+        """Whether the engine keeps restarting it. Another restart would only reset the engine's backoff."""
+        return self.container.state == "restarting" and self.leftover is None
+
+    @property
     def held(self) -> bool:
         """Whether the plane leaves its repair to a person."""
         return self.status is InstanceStatus.DOWN and bool(self.on_request_only or self.cannot_start)
@@ -90,6 +95,7 @@ def observe_containers(
             started_at=replica.container.started_at or None,
             identity=replica.container.identity,
             restart_due=replica.restart_due,
+            incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
         )
         for replica in replicas
     )

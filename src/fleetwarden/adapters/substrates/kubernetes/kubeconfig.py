@@ -11,8 +11,10 @@ import json
 import os
 import subprocess
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from importlib.util import find_spec
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Any
 
@@ -68,6 +70,7 @@ class Context:
                 verify=verify,
                 auth=user_auth(user),
                 proxy=self.cluster.get("proxy-url"),
+                trust_env=not _bypasses_proxy(httpx2.URL(self.cluster["server"]).host, environment),
                 headers={"User-Agent": "fleetwarden"},
                 limits=httpx2.Limits(max_connections=None),  # every watch occupies one
             )
@@ -145,6 +148,19 @@ class Kubeconfig:
         if contents != self._cached[0]:
             self._cached = contents, _merge(contents)
         return self._cached[1]
+
+
+def _bypasses_proxy(host: str, environment: Mapping[str, str]) -> bool:
+    """Unlike the HTTP client, kubectl never proxies loopback, and accepts networks in NO_PROXY."""
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return host == "localhost"
+    for entry in (environment.get("NO_PROXY") or environment.get("no_proxy", "")).split(","):
+        with suppress(ValueError):
+            if address in ip_network(entry.strip(), strict=False):
+                return True
+    return address.is_loopback
 
 
 def _merge(contents: Mapping[Path, bytes]) -> dict[str, Any]:

@@ -326,13 +326,19 @@ class Pod(Object):
         return self.condition("Ready").status == "True"
 
     @property
+    def readiness_since(self) -> Micros:
+        return micros(self.condition("Ready").last_transition_time)
+
+    @property
+    def running_since(self) -> Micros | None:
+        """When its last container started, or None unless all run and have passed their startup probes."""
+        runs = [None if found.started is False else found.state.running for found in self.status.container_statuses]
+        return max(micros(run.started_at) for run in runs if run) if runs and all(runs) else None
+
+    @property
     def lost_readiness(self) -> bool:
         """Whether it has been ready since its containers started, and is not now."""
-        changed, containers = self.condition("Ready").last_transition_time, self.status.container_statuses
-        if self.ready or changed is None or not containers or any(found.started is False for found in containers):
-            return False
-        runs = [found.state.running for found in containers]
-        return all(run is not None and (run.started_at is None or run.started_at < changed) for run in runs)
+        return not self.ready and (since := self.running_since) is not None and since < self.readiness_since
 
     @property
     def unschedulable(self) -> bool:

@@ -14,8 +14,11 @@ from fleetwarden.adapters.substrates.kubernetes.objects import BUDGETS, PODS, Po
 from fleetwarden.adapters.substrates.kubernetes.readers import Reader
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.identifiers import SECOND, Micros
 
-__all__ = ["check_eviction", "evict", "why_not_evict"]
+__all__ = ["check_eviction", "evict", "why_not_automatically", "why_not_evict"]
+
+FAILOVER: Micros = 60 * SECOND
 
 
 def why_not_evict(spec: KubernetesSpec, workload: Workload, pod: Pod, pods: Sequence[Pod]) -> str:
@@ -38,6 +41,22 @@ def why_not_evict(spec: KubernetesSpec, workload: Workload, pod: Pod, pods: Sequ
     return ""
 
 
+def why_not_automatically(workload: Workload, pod: Pod, pods: Sequence[Pod]) -> str:
+    """Why only an operator may evict this pod, which has lost readiness, or ""."""
+    for other in pods:
+        if _took_over(other, pod):
+            return f"{other.metadata.name} became ready in its place, so it may be a standby (see kubernetes.active)"
+    if workload.spec.update_strategy is not None and workload.spec.update_strategy.type == "OnDelete":
+        return "under updateStrategy OnDelete only an operator replaces pods"
+    return ""
+
+
+def _took_over(other: Pod, pod: Pod) -> bool:
+    """Whether `other` had long been running unready, and became ready as `pod` lost readiness: a failover."""
+    waited = other.ready and other.readiness_since - (other.running_since or 0) > FAILOVER
+    return waited and abs(other.readiness_since - pod.readiness_since) <= FAILOVER
+
+
 def check_eviction(reader: Reader, spec: KubernetesSpec, workload: Workload, name: str, *, manual: bool) -> Pod:
     """Return the pod to evict. An operator may name any that is not ready. Raises Refused."""
     pods = reader.pods(spec, workload)
@@ -47,7 +66,11 @@ def check_eviction(reader: Reader, spec: KubernetesSpec, workload: Workload, nam
     if pod.ready:
         hint = "restart the whole service, or use kubectl delete pod"
         raise Refused(f"pod {name} is ready, and is not restarted alone", code="bad_params", hint=hint)
-    harm = why_not_evict(spec, workload, pod, pods) if pod.lost_readiness else "" if manual else "it is not running"
+    harm = "" if manual else "it is not running"
+    if pod.lost_readiness:
+        harm = why_not_evict(spec, workload, pod, pods) or (
+            "" if manual else why_not_automatically(workload, pod, pods)
+        )
     if harm:
         raise Refused(f"pod {name} is not evicted: {harm}", code="eviction_unsafe", hint="fix that first")
     for budget in reader.find(BUDGETS, spec.namespace):

@@ -19,7 +19,7 @@ DEPLOYMENT, STATEFUL_SET = "Deployment", "StatefulSet"
 OBJECT_NAME = re.compile(r"[a-z0-9]([a-z0-9.-]*[a-z0-9])?")
 _KINDS = {kind.lower(): kind for kind in (DEPLOYMENT, STATEFUL_SET)}
 _REQUIRED = ("cluster", "context", "namespace", "workload_kind", "name")
-_OPTIONAL = ("container", "uid", "resource_version", "controller_mode", "quorum", "stable_s")
+_OPTIONAL = ("container", "uid", "resource_version", "controller_mode", "quorum", "stable_s", "active")
 
 
 class KubernetesSpec(Record):
@@ -35,6 +35,7 @@ class KubernetesSpec(Record):
     resource_version: str = ""
     quorum: int | None = None
     stable_s: float = 10.0
+    active: int | None = None  # with this many pods ready, others that run are standbys
 
     substrate: ClassVar[str] = "kubernetes"
     capabilities: ClassVar[Capabilities] = Capabilities(
@@ -97,6 +98,8 @@ def _value(findings: Findings, field: str, node: Node) -> Any:
     label = f"kubernetes {field}"
     if field == "quorum":
         return whole(findings, label, node, 0, KubernetesSpec.capabilities.replicas_max)
+    if field == "active":
+        return whole(findings, label, node, 1, KubernetesSpec.capabilities.replicas_max)
     if field == "stable_s":
         return number(findings, label, node, 0, 3_600)
     if field == "controller_mode":

@@ -9,15 +9,16 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.kubernetes.disruption import fewest_ready
 from fleetwarden.adapters.substrates.kubernetes.objects import FIELD_MANAGER, ContainerStatus, Pod, Workload, micros
-from fleetwarden.adapters.substrates.kubernetes.repair import why_not_evict
+from fleetwarden.adapters.substrates.kubernetes.repair import why_not_automatically, why_not_evict
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
-from fleetwarden.adapters.substrates.status import roll_up
+from fleetwarden.adapters.substrates.status import STANDBY, roll_up
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
-from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.identifiers import SECOND, Micros
 
 __all__ = ["last_exit", "observation", "pod_status", "replica"]
 
+NEVER_READY: Micros = 600 * SECOND  # the default progress deadline
 _STARTING = ("", "ContainerCreating", "PodInitializing")
 _SIDE_EFFECTS: Mapping[str, tuple[str, ...]] = dict.fromkeys(
     (Kind.RESTART, Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK), ("files outside persistent volumes are lost",)
@@ -28,7 +29,7 @@ def observation(service: Service, workload: Workload, pods: Sequence[Pod], at: M
     spec, total = spec_of(service), workload.spec.replicas
     container, stalled = workload.container(spec.container), _stalled(workload)
     replicas = tuple(
-        _with_prognosis(replica(pod, workload, container, stalled), spec, workload, pod, pods) for pod in pods
+        _with_prognosis(replica(pod, workload, container, stalled), spec, workload, pod, pods, at) for pod in pods
     )
     presence, stop_key, stopped_from = _presence(service, workload)
     if total:
@@ -69,11 +70,16 @@ def _others(managers: Sequence[str]) -> str:
 
 
 def _with_prognosis(
-    found: ObservedInstance, spec: KubernetesSpec, workload: Workload, pod: Pod, pods: Sequence[Pod]
+    found: ObservedInstance, spec: KubernetesSpec, workload: Workload, pod: Pod, pods: Sequence[Pod], at: Micros
 ) -> ObservedInstance:
+    since = None if pod.ready else pod.running_since
+    if since is not None and spec.active is not None and sum(each.ready for each in pods) >= spec.active:
+        return replace(found, status=InstanceStatus.UNKNOWN, detail=STANDBY, unready=False)
+    if since is not None and found.status is InstanceStatus.STARTING and at - since > NEVER_READY:
+        return replace(found, incurable=True, detail="running for over 10 min, and never ready")
     if not pod.lost_readiness:
         return replace(found, incurable=True) if found.status is InstanceStatus.DOWN or pod.unschedulable else found
-    harm = why_not_evict(spec, workload, pod, pods)
+    harm = why_not_evict(spec, workload, pod, pods) or why_not_automatically(workload, pod, pods)
     return replace(found, incurable=True, detail=f"{found.detail}, and {harm}") if harm else found
 
 
@@ -102,6 +108,8 @@ def _status(workload: Workload, replicas: Sequence[ObservedInstance], stalled: s
     status, detail = ServiceStatus.DEGRADED, ""
     if replicas:
         status, detail = roll_up(replicas, total=len(replicas), wanted=total, presence=Presence.STARTED)
+    if any(each.unready for each in replicas) and all(each.status is not InstanceStatus.UP for each in replicas):
+        status = ServiceStatus.DOWN  # the replacement of an evicted pod ends no outage until it is ready
     progress = ""
     if workload.rolling_out:
         progress = f"rollout stalled: {stalled}" if stalled else "rollout in progress"

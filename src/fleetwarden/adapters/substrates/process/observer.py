@@ -143,6 +143,9 @@ class ProcessObserver:
         oldest = at
         for slot in inventory.counted:
             instance, read_at = self._instance(service, _with_own_check(service, spec, inventory, slot), slot, at)
+            if instance.status is InstanceStatus.DOWN and self._check_in_doubt(service, spec, inventory, slot):
+                detail = f"{instance.detail}; the edited health check has never passed, so check it"
+                instance = msgspec.structs.replace(instance, incurable=True, detail=detail)
             first.append(instance)
             further += self._others(slot)
             oldest = min(oldest, read_at)
@@ -173,6 +176,16 @@ class ProcessObserver:
             withheld=inventory.revisions.withheld,
             since=self._status_since(service.name, status, oldest),
         )
+
+    def _check_in_doubt(self, service: Service, spec: ProcessSpec, inventory: Inventory, slot: SlotView) -> bool:
+        """Whether a process that this plane never saw healthy fails only an edited check that has never passed."""
+        if slot.leader is None or slot.record is None or self._monitor.history(slot.leader.id).was_well:
+            return False
+        revision = revisions.revision_of(slot.record)
+        stored = revisions.stored_in(inventory).get(revision)
+        known = None if stored is None else stored.health
+        edited = known is not None and known.target != spec.health.target
+        return edited and revision == declared(service, service.version)
 
     def _instance(
         self, service: Service, spec: ProcessSpec, slot: SlotView, at: Micros
