@@ -12,7 +12,9 @@ from enum import Enum, StrEnum, auto
 from fleetwarden.domain.identifiers import Micros, rfc3339
 from fleetwarden.domain.records import Record
 
-__all__ = ["CAUSES", "Block", "Cause", "CauseInfo", "Disposition"]
+__all__ = ["CAUSES", "ON_REQUEST_ONLY", "Block", "Cause", "CauseInfo", "Disposition"]
+
+ON_REQUEST_ONLY = "on_request_only"  # the code of an actuator's refusal that does not apply to an operator
 
 
 class Cause(StrEnum):
@@ -41,6 +43,7 @@ class Cause(StrEnum):
     ROLLBACK = auto()
     DRIFT = auto()
     INCURABLE = auto()
+    ON_REQUEST = auto()
     UNKNOWN_OUTCOME = auto()
     NOT_READY = auto()
     UNSUPPORTED = auto()
@@ -141,6 +144,7 @@ CAUSES: Mapping[Cause, CauseInfo] = {
         condition="the external change is adopted or reverted", command="fleetwarden reassert {service}"
     ),
     Cause.INCURABLE: CauseInfo(condition="the reported cause is removed, which no restart can do"),
+    Cause.ON_REQUEST: CauseInfo(condition="an operator requests it", command=f"{_PROPOSE} --reason …"),
     Cause.UNKNOWN_OUTCOME: CauseInfo(
         condition="the outcome of {ref} is settled", command="fleetwarden recover settle {ref} --as … --reason …"
     ),

@@ -379,6 +379,13 @@ def plane_is_unhealthy(fleet):
     return troubles.clear
 
 
+@scenario(Cause.ON_REQUEST)
+def job_has_failed(fleet):
+    fleet.start()
+    fleet.substrate.refusal = lambda request, _: None if request.is_manual else "on_request_only: it is a job"
+    fleet.crash()
+
+
 @scenario(Cause.UNSUPPORTED)
 def substrate_cannot_restart(fleet):
     fleet.start()

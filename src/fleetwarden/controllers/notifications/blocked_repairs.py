@@ -117,7 +117,7 @@ def _left_alone(status: ReconcileStatus | None) -> bool:
     """Whether replicas have failed that the plane will not repair, even if others still serve."""
     block = None if status is None else status.block
     refused = block is not None and (block.cause, block.kind) == (Cause.UNSUPPORTED, Kind.RESTART)
-    return refused or (block is not None and block.cause is Cause.INCURABLE)
+    return refused or (block is not None and block.cause in (Cause.INCURABLE, Cause.ON_REQUEST))
 
 
 def _ours(service: Service) -> bool:

@@ -34,7 +34,7 @@ from fleetwarden.controllers.runtime.preview import preview_transaction
 from fleetwarden.controllers.runtime.reports import keep_report
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Evidence, Kind, LeaseFence, Source
-from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.blocks import ON_REQUEST_ONLY, Block, Cause
 from fleetwarden.domain.fleet import DesiredState, Fleet, Mode, ObservedService, Presence, Service
 from fleetwarden.domain.health import trouble
 from fleetwarden.domain.identifiers import JsonValue, Micros, plain
@@ -652,6 +652,8 @@ def _more_urgent(first: Block | None, second: Block | None) -> bool:
 
 def _status(service: str, code: str, reason: str, at: Micros, kind: str = "") -> ReconcileStatus:
     cause = _CAUSES.get(code)
+    if reason.startswith(prefix := f"{ON_REQUEST_ONLY}: "):
+        cause, reason = Cause.ON_REQUEST, reason.removeprefix(prefix)
     block = None if cause is None else Block(cause=cause, reason=reason, service=service, kind=kind)
     return ReconcileStatus(code=code, reason=reason, kind=kind, at=at, block=block)
 

@@ -165,7 +165,7 @@ def _repair(service: Service, observed: ObservedService, bad: list[ObservedInsta
     if (grace_s := service.capabilities.self_healing_s) and (
         observed.since is None or observed.observed_at - observed.since < grace_s * SECOND
     ):
-        reason = f"{service.substrate} gets {grace_s:g} s to recover by itself{_because(observed)}"
+        reason = f"{service.substrate} gets {grace_s:g} s to recover by itself before a restart{_because(observed)}"
         return NoAction(code="self_healing", reason=reason)
     singly = service.capabilities.async_rollout and service.capabilities.replica_restart  # or else it is a rollout
     if len(bad) == 1 or (bad and (singly or len(bad) < len(observed.instances))):

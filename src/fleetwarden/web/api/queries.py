@@ -178,10 +178,13 @@ def hint_from(request: Request) -> str:
     return _text("source", given["source"]) if "source" in given else ""
 
 
-def hint_parameter() -> dict[str, Any]:
-    """Return the OpenAPI parameters for `hint_from`."""
-    text = {"type": "string", "pattern": NAME_PATTERN}
+def hint_parameter(*, used: bool) -> dict[str, Any]:
+    """Return the OpenAPI parameters for `hint_from`. Only a hint that is `used` has to be a valid name."""
+    text: dict[str, Any] = {"type": "string", "pattern": NAME_PATTERN}
     description = "Name of the sender, if the payload does not identify it."
+    if not used:
+        text = {"type": "string", "minLength": 1, "maxLength": TEXT_MAX, "pattern": TEXT_PATTERN}
+        description = "Accepted, but the name in the path takes precedence."
     return {
         "parameters": [{"name": "source", "in": "query", "required": False, "schema": text, "description": description}]
     }

@@ -96,7 +96,7 @@ class EventsFirst:
         return rest[1:] if rest[0] == "/" and len(rest) > 1 and "/" not in rest[1:] else None
 
 
-@router.post("/events", status_code=202, response_model=Taken, openapi_extra=ANY_BODY | hint_parameter())
+@router.post("/events", status_code=202, response_model=Taken, openapi_extra=ANY_BODY | hint_parameter(used=True))
 async def take_events(request: Request, plane: Plane) -> Response:
     """Ingest alerts. The format is detected from the body or given by `?source=`. 202 after the commit.
 
@@ -105,7 +105,9 @@ async def take_events(request: Request, plane: Plane) -> Response:
     return await _taken(request, plane, "")
 
 
-@router.post("/events/{source}", status_code=202, response_model=Taken, openapi_extra=ANY_BODY)
+@router.post(
+    "/events/{source}", status_code=202, response_model=Taken, openapi_extra=ANY_BODY | hint_parameter(used=False)
+)
 async def take_events_of(request: Request, plane: Plane, source: Named) -> Response:
     """Ingest alerts from a source named in events.yml. 202 after the commit.
 

@@ -38,6 +38,18 @@ def test_an_awaited_job_is_reported_and_rerun_only_on_request(bench, rig):
     assert (bench.see(service).status, converge(service, bench.see(service)).code) == ("up", "as_declared")
 
 
+@pytest.mark.parametrize(
+    ("others", "label", "rerun"), [("always", "", False), ("no", "", True), ("always", "false", True)]
+)
+def test_a_short_run_without_the_restart_policy_of_its_project_is_a_job(bench, rig, others, label, rerun):
+    init = {"command": ["sh", "-c", "echo run; exit 1"], "labels": {"fleetwarden.job": label}}
+    service = bench.service()
+    bench.see(service)
+    stack(rig, "up", "--detach", web=init, db={"restart": others, "stop_grace_period": "1s"})
+    eventually(lambda: bench.see(service).status == "down")
+    assert repair(bench, service).code == ("" if rerun else "on_request_only")
+
+
 def test_the_retry_limit_of_a_restart_policy_is_respected(bench, rig):
     service = container(bench, "--restart=on-failure:5", script="echo run; exit 1")
     eventually(lambda: bench.see(service).status == "down")

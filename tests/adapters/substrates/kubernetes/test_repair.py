@@ -1,5 +1,6 @@
 """Repairs on a real cluster, failures that are left alone, and rollouts that would break a quorum or a budget."""
 
+import json
 import time
 
 import msgspec
@@ -123,6 +124,29 @@ def test_an_ordered_stateful_set_is_repaired_from_its_lowest_ordinal(bench, kube
     hang(bench, service, "web-0", "web-1")
     assert plan(bench, service).params == {"replica": "web-0"}
     refused(bench, bench.call(Kind.RESTART, service, replica="web-1"), "eviction_unsafe", "until web-0 is ready")
+    refused(bench, bench.call(Kind.RESTART, bench.declare(kind=STATEFUL, quorum=1)), "quorum_unsafe", "2 unready")
+    kube.kubectl("exec", "web-0", "--", "sh", "-c", "echo 1 >/tmp/index.html")
+    bench.at += 600 * SECOND
+    until(lambda: bench.see(service).ready == 1)
+    seen = bench.see(service)
+    assert seen.observed_at - seen.since >= 240 * SECOND, "most of web-1's wait has been served"
+
+
+def test_a_pod_that_only_a_readiness_gate_holds_is_not_evicted(bench, kube):
+    spec = workload_spec("web", 1)
+    spec["template"]["spec"]["readinessGates"] = [{"conditionType": "lb.example/registered"}]
+    kube.create(replicas=1, template=spec["template"], wait=False)
+    service, [pod] = bench.declare(), until(lambda: uids(kube))
+
+    def set_gate(status):
+        patch = {"status": {"conditions": [{"type": "lb.example/registered", "status": status}]}}
+        kube.kubectl("patch", "pod", pod, "--subresource=status", "--patch", json.dumps(patch))
+
+    set_gate("True")
+    until(lambda: bench.see(service).ready == 1)
+    time.sleep(1)  # the API keeps times in whole seconds
+    set_gate("False")
+    assert "lb.example/registered" in until(lambda: (need := plan(bench, service)).code == "incurable" and need).reason
 
 
 def test_a_restart_that_stops_every_pod_needs_an_operator_and_says_so(bench, kube):

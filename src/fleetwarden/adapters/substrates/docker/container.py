@@ -31,6 +31,7 @@ STOP_TIMEOUT_S = 10  # the engine's default
 UNFINISHED = "interrupted action"  # begins the detail of a replica that one left behind
 CRASH_LOOP_RESTARTS = 3
 CRASH_LOOP_UPTIME: Micros = 200 * SECOND  # shorter runs make three restarts in ten minutes
+JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
 
 
@@ -65,6 +66,7 @@ class Container(Record):
     started_at: Micros
     finished_at: Micros
     restart_count: int
+    restarts: bool  # it has a restart policy
     retries_max: int  # of the restart policy `on-failure:N`; otherwise 0
     stop_signal: int
     stop_timeout_s: int
@@ -108,6 +110,7 @@ class Container(Record):
             started_at=micros(state["StartedAt"]),
             finished_at=micros(state["FinishedAt"]),
             restart_count=body["RestartCount"],
+            restarts=(body["HostConfig"].get("RestartPolicy") or {}).get("Name", "") not in ("", "no"),
             retries_max=(body["HostConfig"].get("RestartPolicy") or {}).get("MaximumRetryCount", 0),
             stop_signal=_signal_number(config.get("StopSignal") or "TERM"),
             stop_timeout_s=int(timeout) if timeout.isdecimal() or timeout == "-1" else STOP_TIMEOUT_S,
@@ -140,6 +143,12 @@ class Container(Record):
     def unstarted(self) -> bool:
         """Whether the plane created it and has not started it."""
         return self.state == "created" and labels.ACTION in self.labels
+
+    @property
+    def ended_like_a_job(self) -> bool:
+        """Whether it ended after a short run, with no restart policy, health check or label that makes it a server."""
+        server = self.restarts or self.health or self.labels.get(labels.JOB) == "false"
+        return self.state == "exited" and not server and self.finished_at - self.started_at < JOB_RUN_MAX
 
     @property
     def identity(self) -> str:

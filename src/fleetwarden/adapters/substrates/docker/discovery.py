@@ -49,10 +49,17 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
     for name, needed in _dependencies(listed, names).items():
         entries[name]["depends_on"] = needed
     notes = {f"Skipped {spec.selector}: {reason}." for spec, reason in matching if spec not in chosen}
+    if unchecked := sorted({names[each] for entry in listed if (each := _unchecked(entry)) and each in names}):
+        notes.add(f"Without a health check, a hang goes unnoticed; add a health block to: {', '.join(unchecked)}.")
     pinned = {"DOCKER_CONTEXT": context} if (context := engine.connection.context) else {}
     return Discovery(
         services=tuple(entries.values()), notes=tuple(sorted(notes)), ids=ids, origin=origin, variables=pinned
     )
+
+
+def _unchecked(entry: Listed) -> DockerSpec | None:
+    running = entry.state == "running" and "health" not in entry.status
+    return labels.specs_of(entry.name, entry.labels or {})[-1] if running else None
 
 
 def _dependencies(listed: Sequence[Listed], names: Mapping[DockerSpec, str]) -> dict[str, list[str]]:

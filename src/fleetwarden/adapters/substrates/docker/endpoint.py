@@ -87,6 +87,7 @@ class Endpoint:
     def replica(self, container: Container, leftover: Container | None = None, *, acting: bool = False) -> Replica:
         cause = self.state.exit_cause(container, self.clock.now())
         job = any(spec in self._jobs for spec in labels.specs_of(container.name, container.labels))
+        job = job or (container.ended_like_a_job and self._others_restart(container))
         status, detail = container.status(cause, job=job)
         lost, cannot_start = followers.shared_namespaces(container, self._owners(container))
         on_request_only, restart_due = container.on_request_only(cause, job=job), ""
@@ -161,6 +162,13 @@ class Endpoint:
         """By shared namespace: its owner, or None if that was removed."""
         entries = {name: followers.owner_among(self.listed, owner) for name, owner in container.namespaces.items()}
         return {name: self.inventory.details(entry) if entry else None for name, entry in entries.items()}
+
+    def _others_restart(self, container: Container) -> bool:
+        """Whether its Compose project uses restart policies, so that its own lack of one is deliberate."""
+        key = f"{labels.COMPOSE}project"
+        project = container.labels.get(key)
+        others = (entry for entry in self.listed if project and (entry.labels or {}).get(key) == project)
+        return any(other and other.restarts for other in map(self.inventory.details, others))
 
     def _containers_of(self, spec: DockerSpec) -> list[Container]:
         service = f"{labels.COMPOSE}service"

@@ -12,6 +12,7 @@ from fleetwarden.adapters.substrates.docker.replicas import Replica
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.swarm import SwarmService, image_of
 from fleetwarden.domain.actions import ActionRequest, Kind, Revision
+from fleetwarden.domain.blocks import ON_REQUEST_ONLY
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
@@ -63,7 +64,7 @@ def check_containers(request: ActionRequest, spec: DockerSpec, endpoint: Endpoin
 
 def _on_request_only(request: ActionRequest, what: str, reason: str) -> Refused:
     command = f"fleetwarden action propose restart {request.target} --reason …"
-    return Refused(f"{what} is restarted only on request, because {reason}: {command}", code="on_request_only")
+    return Refused(f"{what} is restarted only on request, because {reason}: {command}", code=ON_REQUEST_ONLY)
 
 
 def check_other_healer(endpoint: Endpoint, replicas: Sequence[Replica]) -> None:

@@ -90,6 +90,8 @@ class KubernetesFleetObserver:
         known = self._failing.pop(observed.name, {})
         if not down:
             return None
-        keys = [f"{pod.identity} {pod.incurable}" for pod in down]  # the wait begins once it can help
+        keys = [pod.identity for pod in down] + [f"{pod.identity} {pod.incurable}" for pod in down]
         self._failing[observed.name] = since = {key: known.get(key, observed.observed_at) for key in keys}
-        return since[keys[0]]
+        # A pod that could not be repaired until now gets a fifth of the wait again: its cause may just have gone.
+        credit = int(0.8 * KubernetesSpec.capabilities.self_healing_s * SECOND)
+        return max(since[down[0].identity], since[f"{down[0].identity} {down[0].incurable}"] - credit)

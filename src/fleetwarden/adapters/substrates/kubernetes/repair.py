@@ -43,6 +43,9 @@ def why_not_evict(spec: KubernetesSpec, workload: Workload, pod: Pod, pods: Sequ
 
 def why_not_automatically(workload: Workload, pod: Pod, pods: Sequence[Pod]) -> str:
     """Why only an operator may evict this pod, which has lost readiness, or ""."""
+    if all(container.ready for container in pod.status.container_statuses):  # a readiness gate, or a lost node
+        ready = pod.condition("Ready")
+        return f"its containers are ready ({ready.reason}: {ready.message[:150]})"
     for other in pods:
         if _took_over(other, pod):
             return f"{other.metadata.name} became ready in its place, so it may be a standby (see kubernetes.active)"

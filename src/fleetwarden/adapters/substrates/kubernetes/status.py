@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from textwrap import shorten
 
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.kubernetes.disruption import fewest_ready
 from fleetwarden.adapters.substrates.kubernetes.objects import FIELD_MANAGER, ContainerStatus, Pod, Workload, micros
 from fleetwarden.adapters.substrates.kubernetes.repair import why_not_automatically, why_not_evict
-from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
+from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.status import STANDBY, roll_up
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
@@ -23,6 +24,10 @@ _STARTING = ("", "ContainerCreating", "PodInitializing")
 _SIDE_EFFECTS: Mapping[str, tuple[str, ...]] = dict.fromkeys(
     (Kind.RESTART, Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK), ("files outside persistent volumes are lost",)
 )
+_UNBLOCKING = {
+    kind: notes if kind == Kind.STOP else ("pods that are not ready may be deleted at once", *notes)
+    for kind, notes in _SIDE_EFFECTS.items()
+}
 
 
 def observation(service: Service, workload: Workload, pods: Sequence[Pod], at: Micros) -> ObservedService:
@@ -31,6 +36,7 @@ def observation(service: Service, workload: Workload, pods: Sequence[Pod], at: M
     replicas = tuple(
         _with_prognosis(replica(pod, workload, container, stalled), spec, workload, pod, pods, at) for pod in pods
     )
+    blocked = spec.workload_kind == STATEFUL_SET and not all(pod.ready for pod in pods)
     presence, stop_key, stopped_from = _presence(service, workload)
     if total:
         status, detail = _status(workload, replicas, stalled)
@@ -55,7 +61,7 @@ def observation(service: Service, workload: Workload, pods: Sequence[Pod], at: M
         writer=_others(workload.replica_managers),
         version_writer=_others(workload.image_managers(container)),
         ready_in_rollout=fewest_ready(spec, workload, pods),
-        side_effects=_SIDE_EFFECTS,
+        side_effects=_UNBLOCKING if blocked else _SIDE_EFFECTS,
         uid=workload.metadata.uid,
         generation=workload.metadata.generation,
         precondition=workload.metadata.resource_version,
@@ -124,7 +130,7 @@ def _status(workload: Workload, replicas: Sequence[ObservedInstance], stalled: s
 def replica(pod: Pod, workload: Workload, container: str, stalled: str = "") -> ObservedInstance:
     status, detail = pod_status(pod)
     if stalled and status is InstanceStatus.STARTING:
-        status, detail = InstanceStatus.DOWN, detail or stalled
+        status, detail = InstanceStatus.DOWN, detail or f"not ready in a stalled rollout ({stalled})"
     image = next((found.image for found in pod.spec.containers if found.name == container), "")
     if not (workload.rolling_out or workload.rollout_blocker):  # admission webhooks may rewrite a pod's image
         image = workload.spec.template.images.get(container, "")
@@ -158,8 +164,9 @@ def _failure(container: ContainerStatus) -> str:
         return ""
     waiting = container.state.waiting
     if waiting is not None and waiting.reason not in _STARTING:
-        return f"{waiting.reason} ({last_exit(container) or waiting.message[:150]})"
-    return last_exit(container)
+        return f"{waiting.reason} ({last_exit(container) or shorten(waiting.message, 300)})"
+    ended = last_exit(container)
+    return f"running, but not ready since a restart ({ended})" if ended and container.state.running else ended
 
 
 def last_exit(container: ContainerStatus) -> str:

@@ -78,7 +78,7 @@ def _encoded(observed: ObservedService) -> str:
     body = msgspec.to_builtins(msgspec.structs.replace(observed, observed_at=0))
     for item, fields in ((body, _NEWER), *((instance, _NEWER_OF_INSTANCE) for instance in body["instances"])):
         for field in fields:
-            if item[field] in ("", None, (), []) or item[field] is False:
+            if item[field] in ("", None, (), [], {}) or item[field] is False:
                 del item[field]
     return document("sight", body)
 
