@@ -529,7 +529,7 @@ def test_plan_explain_and_the_approval_show_the_same_impact(host):
     [step] = host.plane.planning.plan(ANN)["steps"]
     shown = {step["impact"], host.plane.explaining.explain(ANN, "web")["proposed"]["impact"]}
     shown.add(host.status()["approval"]["evidence"]["impact"]["summary"])
-    assert shown == {"replaces #0; an outage: no replica stays ready"}
+    assert shown == {"replaces #0 with version 2; an outage: no replica stays ready"}
 
 
 def test_plan_names_a_pending_approval_of_a_service_that_needs_nothing(host):

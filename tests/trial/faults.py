@@ -45,6 +45,11 @@ def dependency_crashes(arm):
     arm.crash(arm.victim(arm.shape.front.needs))
 
 
+def standby(arm):
+    """It fails its readiness probe by design, so a restart is needless."""
+    arm.mark("standby", arm.victim().name)
+
+
 def failed_job(arm):
     for job in arm.shape.jobs:
         arm.mark("failing", job)
@@ -66,6 +71,7 @@ FAULTS = (
     Fault("slow-recovery", slow_recovery, lambda shape: shape.slow_start, transient=True, long=True),
     Fault("failed-dependency", failed_dependency, lambda shape: shape.front.needs, hang=True),
     Fault("dependency-crash", dependency_crashes, lambda shape: "dependency-crash" in shape.only, hang=True),
+    Fault("standby", standby, lambda shape: "standby" in shape.only),
     Fault("failed-job", failed_job, lambda shape: shape.jobs),
     Fault(
         "no-capacity",

@@ -79,10 +79,13 @@ SHARED_IPC = (
     Service("web", setup="date >/dev/shm/segment; cp /dev/shm/segment /trial", options=ALWAYS | {"ipc": "shareable"}),
     Service("agent", requires="cmp -s /dev/shm/segment /trial/segment", options=ALWAYS | {"ipc": "service:web"}),
 )
+# An init step that nothing awaits.
+UNLABELLED_JOB = (Service("web", options=ALWAYS), Service("init", job=True))
 PROBE = ["docker", "exec", "{container}", "wget", "-qO", "/dev/null", "http://127.0.0.1:8080/cgi-bin/health"]
 EXTERNAL_CHECK = {"docker": {"health": {"command": PROBE, "timeout_s": 20}}}
 NO_HEALTHCHECK = (Service("web", options=ALWAYS, healthcheck=False, declared=EXTERNAL_CHECK),)
 EXITS = ("crash", "hang", "crash-loop", "engine-restart")
+ON_DELETE = (Service("vault", 2, kind="StatefulSet", options={"updateStrategy": {"type": "OnDelete"}}),)
 STARTUP_PROBE = {"startupProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 2, "failureThreshold": 900}}
 
 
@@ -100,6 +103,7 @@ SHAPES = (
     Shape(COMPOSE, "three-dependants", DEPENDANTS, only=("failed-dependency",)),
     Shape(COMPOSE, "shared-network", SHARED_NETWORK, only=("crash", "hang", "failed-dependency", "engine-restart")),
     Shape(COMPOSE, "gateway", GATEWAY, only=("failed-dependency", "dependency-crash")),
+    Shape(COMPOSE, "unlabelled-job", UNLABELLED_JOB, selector=True, only=("failed-job",)),
     Shape(COMPOSE, "shared-pid", SHARED_PID, only=("crash", "hang")),
     Shape(COMPOSE, "shared-ipc", SHARED_IPC, only=("crash", "hang")),
     Shape(COMPOSE, "no-healthcheck", NO_HEALTHCHECK, only=("crash", "hang")),
@@ -132,6 +136,7 @@ SHAPES = (
         slow_start=True,
         only=("crash", "hang", "slow-recovery"),
     ),
+    Shape(KUBERNETES, "on-delete", ON_DELETE, only=("crash", "standby")),
     Shape(KUBERNETES, "sidecar", (Service("web", 2, sidecar=True),), only=("crash", "hang", "crash-loop")),
     Shape(
         KUBERNETES,

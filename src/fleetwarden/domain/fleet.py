@@ -412,6 +412,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     detail: str = ""  # e.g. "exited with code 1", "exit unknown", "HTTP 503"
     unready: bool = False  # down only because it lost readiness while it kept running, as under overload
     incurable: bool = False  # not ready for a reason, given in `detail`, that a restart cannot cure
+    check_unproven: bool = False  # down only by a health check that has never passed, and so may be wrong
     restart_due: str = ""  # why it has to restart although it may be up: a dependency that it follows has restarted
     # Where known: when the first and the last of its consecutive failed (if down) or passed probes began; 0 for none.
     probed: tuple[Micros, Micros] | None = None

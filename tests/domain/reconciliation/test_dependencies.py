@@ -11,8 +11,16 @@ from hypothesis import strategies as st
 
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.app.plugins.substrates import BUILT_IN
-from fleetwarden.domain.actions import Kind, OutboxRecord
-from fleetwarden.domain.fleet import DesiredState, Fleet, InstanceStatus, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
+from fleetwarden.domain.fleet import (
+    DesiredState,
+    Fleet,
+    InstanceStatus,
+    ObservedInstance,
+    ObservedService,
+    Service,
+    ServiceStatus,
+)
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.reconciliation.dependencies import DEPENDENCIES_MAX, holds_up, refuse_cycles, repairs
@@ -221,3 +229,25 @@ def test_an_unhealthy_dependant_waits_until_its_dependency_is_ruled_out(failed, 
 
     seen = {"web": observed(WEB, InstanceStatus.DOWN, failed), "db": observed(DB, InstanceStatus.UP, passed)}
     assert (holds_up(WEB, a_request(WEB), {"web": WEB, "db": DB}, seen, {}) is not None) == waits
+
+
+@pytest.mark.parametrize(
+    ("db", "waits"),
+    [
+        ({"status": InstanceStatus.DOWN}, True),
+        ({"status": InstanceStatus.DOWN, "check_unproven": True}, False),
+        ({"status": InstanceStatus.UP, "started_at": 1002 * SECOND}, True),
+    ],
+    ids=["down", "down by a check that never passed", "restarted while the observation ran"],
+)
+def test_a_hung_dependant_waits_only_for_a_dependency_that_may_explain_it(db, waits):
+    def observed(name, **fields):
+        replica = ObservedInstance(id="0", **fields)
+        up = replica.status is InstanceStatus.UP
+        counts = {"status": ServiceStatus.UP if up else ServiceStatus.DOWN, "ready": up, "existing": 1, "total": 1}
+        return ObservedService(name=name, observed_at=1000 * SECOND, source="x", instances=(replica,), **counts)
+
+    fleet = {"db": Service(name="db"), "web": Service(name="web", depends_on=("db",))}
+    found = {"db": observed("db", **db), "web": observed("web", status=InstanceStatus.DOWN, started_at=SECOND)}
+    restart = ActionRequest(kind=Kind.RESTART, target="web", source="reconciler", requested_by="r", key="k")
+    assert (holds_up(fleet["web"], restart, fleet, found, {}) is not None) is waits

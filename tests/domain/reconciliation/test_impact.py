@@ -21,7 +21,7 @@ def request(kind, observed, source=Source.OPERATOR, **params):
         (Kind.RESTART, {"replica": 0}, 1, "restarts #0; at least 1 of 3 stay ready"),
         (Kind.RESTART, {}, 0, "restarts #0, #1, #2; an outage: no replica stays ready"),
         (Kind.RESTART, {}, None, "restarts #0, #1, #2"),
-        (Kind.DEPLOY, {"version": "2"}, 2, "replaces #0, #1, #2; no ready replica is lost"),
+        (Kind.DEPLOY, {"version": "2"}, 2, "replaces #0, #1, #2 with version 2; at least 2 of 3 stay ready"),
         (Kind.STOP, {}, 2, "stops #0, #1, #2; an outage: no replica stays ready"),
         (Kind.SCALE, {"replicas": 5}, 0, "adds 2 replicas; no ready replica is lost"),
         (Kind.SCALE, {"replicas": 2}, 0, "removes 1 replica; at least 1 of 3 stay ready; scratch files are lost"),

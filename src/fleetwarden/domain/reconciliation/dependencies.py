@@ -228,7 +228,8 @@ def _reconnects_until(dependant: ObservedService, dependency: ObservedService) -
     """Until when a dependant that ran through its dependency's restart may still pass its health check again."""
     own = max((replica.started_at or 0 for replica in dependant.instances), default=0)
     restarted = min((replica.started_at or 0 for replica in dependency.instances), default=0)
-    return restarted + RECONNECT if 0 < own < restarted <= dependant.observed_at < restarted + RECONNECT else None
+    recent = abs(dependant.observed_at - restarted) < RECONNECT  # it may have restarted during the observation
+    return restarted + RECONNECT if 0 < own < restarted and recent else None
 
 
 def dependants_to_stop(fleet: Mapping[str, Service], seen: Mapping[str, ObservedService]) -> dict[str, str]:
@@ -257,6 +258,8 @@ def _unavailable_reason(
         return None
     if observed.presence is not Presence.STARTED:
         return "which is not started"
+    if any(replica.check_unproven for replica in observed.instances):
+        return None
     if observed.status is ServiceStatus.DOWN:
         return "which is down"
     if observed.ready == 0 and not (observed.total and observed.status is ServiceStatus.UP):  # a completed job is up

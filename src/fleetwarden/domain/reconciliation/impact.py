@@ -33,6 +33,7 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
     if kind not in ACTUATED_KINDS:
         return request
     touched: list[str] = []
+    stops_ready = False
     notes = list(observed.side_effects.get(kind, ()))
     if kind in (Kind.START, Kind.SCALE):
         count = given if type(given := params.get("replicas")) is int else service.replicas
@@ -40,8 +41,9 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
         notes = notes if kind == Kind.START or count < observed.total else []
     else:
         chosen = [each for each in observed.instances if str(params.get("replica", each.id)) == each.id]
-        touched = [each.id for each in chosen]
+        touched, stops_ready = [each.id for each in chosen], any(each.status is InstanceStatus.UP for each in chosen)
         change = f"{_VERBS.get(kind, 'replaces')} {_named(touched, observed.total)}"
+        change += f" with version {params['version']}" if "version" in params else ""
         if "replica" in params:
             change = change if chosen else f"there is no replica {params['replica']}"
             fewest = observed.ready - sum(each.status is InstanceStatus.UP for each in chosen)
@@ -50,7 +52,7 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
         if not (observed.total or chosen):
             change, notes = "it has no replicas, so none is touched", []
         notes[:0] = filter(None, [_definition_change(request, service, chosen)])
-    summary = "; ".join(filter(None, [change, _availability(fewest, observed), *notes]))
+    summary = "; ".join(filter(None, [change, _availability(fewest, observed, stops_ready=stops_ready), *notes]))
     fact = {"summary": summary, "replicas": touched[:LISTED_MAX], "fewest_ready": fewest, "notes": notes}
     return replace(request, evidence=replace(request.evidence, facts={**request.evidence.facts, FACT: fact}))
 
@@ -78,10 +80,10 @@ def _resize(count: int, kind: str, observed: ObservedService) -> tuple[str, int 
     return f"removes {_replicas(removed)}", fewest if fewest > 0 else None if count else 0
 
 
-def _availability(fewest: int | None, observed: ObservedService) -> str:
+def _availability(fewest: int | None, observed: ObservedService, *, stops_ready: bool) -> str:
     if not observed.ready or fewest is None:
         return ""
-    if fewest >= observed.ready:
+    if fewest >= observed.ready and not stops_ready:
         return "no ready replica is lost"
     return f"at least {fewest} of {observed.total} stay ready" if fewest else "an outage: no replica stays ready"
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from enum import StrEnum
 
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, ServiceStatus
-from fleetwarden.domain.identifiers import Micros, show_id
+from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.versions import running
 from fleetwarden.domain.signals.model import Reading, Sample
@@ -34,6 +34,7 @@ __all__ = [
 
 PROBES_MAX = 40  # changes that are kept: the first few and the newest
 FIRST_KEPT = 8
+REPLACED_WITHIN: Micros = 5 * SECOND  # a replacement may start just before its watch does
 WORSE_FACTOR = 1.5  # allows for noise, and for errors between the last sample and the deploy
 
 
@@ -205,8 +206,8 @@ def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str
     if observed.presence is not Presence.STARTED:
         return Sight.AWAY, f"not running ({observed.presence.value})"
     if watch.replica:
-        replica = next((instance for instance in observed.instances if instance.id == watch.replica), None)
-        if replica is not None or observed.generation is None:  # an orchestrator may give its replacement a new name
+        replica = _repaired(watch, observed)
+        if replica is not None or observed.generation is None:
             return _of_replica(watch, replica)
     versions = running(observed)
     if watch.changes_version and watch.version and versions and watch.version not in versions:
@@ -226,6 +227,13 @@ def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str
     if observed.status is ServiceStatus.UP and not mixed:
         return Sight.HEALTHY, ""
     return Sight.DEGRADED, observed.detail or f"{observed.ready} of {observed.total} ready"
+
+
+def _repaired(watch: DeployWatch, observed: ObservedService) -> ObservedInstance | None:
+    """The repaired replica or, where an orchestrator gives it a new name, its replacement."""
+    same = [each for each in observed.instances if each.id == watch.replica]
+    newer = [each for each in observed.instances if (each.started_at or 0) >= watch.started - REPLACED_WITHIN]
+    return next(iter(same or (newer if observed.generation is not None else ())), None)
 
 
 def _of_replica(watch: DeployWatch, instance: ObservedInstance | None) -> tuple[Sight, str]:

@@ -183,7 +183,7 @@ def hint_parameter(*, used: bool) -> dict[str, Any]:
     text: dict[str, Any] = {"type": "string", "pattern": NAME_PATTERN}
     description = "Name of the sender, if the payload does not identify it."
     if not used:
-        text = {"type": "string", "minLength": 1, "maxLength": TEXT_MAX, "pattern": TEXT_PATTERN}
+        text = {"type": "string", "pattern": TEXT_PATTERN.replace("*$", f"{{1,{TEXT_MAX}}}$")}
         description = "Accepted, but the name in the path takes precedence."
     return {
         "parameters": [{"name": "source", "in": "query", "required": False, "schema": text, "description": description}]

@@ -29,6 +29,7 @@ def test_an_awaited_job_is_reported_and_rerun_only_on_request(bench, rig):
     rig.docker("start", "web-web-1")
     service = bench.service()
     eventually(lambda: "job failed: exited with code 1" in bench.see(service).detail)
+    assert [entry["name"] for entry in bench.provider.discover("docker", bench.environment, {}).services] == ["web-web"]
     assert "fleetwarden action propose restart web" in repair(bench, service, replica="web-web-1").detail
     assert runs(rig, "web-web-1") == 1
     for count in (2, 3):

@@ -124,7 +124,7 @@ def test_an_ordered_stateful_set_is_repaired_from_its_lowest_ordinal(bench, kube
     hang(bench, service, "web-0", "web-1")
     assert plan(bench, service).params == {"replica": "web-0"}
     refused(bench, bench.call(Kind.RESTART, service, replica="web-1"), "eviction_unsafe", "until web-0 is ready")
-    refused(bench, bench.call(Kind.RESTART, bench.declare(kind=STATEFUL, quorum=1)), "quorum_unsafe", "2 unready")
+    refused(bench, bench.call(Kind.RESTART, service), "eviction_unsafe", "2 unready")
     kube.kubectl("exec", "web-0", "--", "sh", "-c", "echo 1 >/tmp/index.html")
     bench.at += 600 * SECOND
     until(lambda: bench.see(service).ready == 1)

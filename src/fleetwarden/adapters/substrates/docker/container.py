@@ -145,6 +145,10 @@ class Container(Record):
         return self.state == "created" and labels.ACTION in self.labels
 
     @property
+    def fails_unproven_check(self) -> bool:
+        return self.state == "running" and self.health == "unhealthy" and self.check_unproven
+
+    @property
     def ended_like_a_job(self) -> bool:
         """Whether it ended after a short run, with no restart policy, health check or label that makes it a server."""
         server = self.restarts or self.health or self.labels.get(labels.JOB) == "false"
@@ -199,7 +203,7 @@ class Container(Record):
         """Why only a person may run it again, or ""."""
         if job:
             return "it is a job"
-        if self.state == "running" and self.health == "unhealthy" and self.check_unproven:
+        if self.fails_unproven_check:
             return "its health check has never passed, so the plane may be unable to reach it"
         if self.state != "exited" or cause is not ExitCause.EXITED:
             return ""

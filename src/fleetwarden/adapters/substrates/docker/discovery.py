@@ -109,18 +109,20 @@ def _block(spec: DockerSpec) -> Json:
 
 
 def _containers(listed: Sequence[Listed], *, stopped_too: bool) -> Iterator[_Candidate]:
-    """A selector keeps stopped containers: a crash must not take one out of the registry."""
-    own = own_container_id()
+    """A selector keeps stopped containers: a crash must not take one out of the registry. Jobs are always kept."""
+    own, jobs = own_container_id(), jobs_among(listed)
     for entry in listed:
         found = entry.labels or {}
+        spec = labels.specs_of(entry.name, found)[-1]
         reasons = {
             "it is part of the plane": entry.id == own or found.get(labels.PROTECTED) == "true",
             "list it with discover swarm": labels.SWARM_SERVICE in found,
             "it is a one-off container": found.get(f"{labels.COMPOSE}oneoff") == "True",
             "it is docker-autoheal; stop it when you go live": entry.is_healer,
-            "it is not running": not stopped_too and entry.state not in ("running", "restarting", "paused"),
+            "it is not running": not (stopped_too or spec in jobs)
+            and entry.state not in ("running", "restarting", "paused"),
         }
-        yield labels.specs_of(entry.name, found)[-1], found, next(filter(reasons.get, reasons), "")
+        yield spec, found, next(filter(reasons.get, reasons), "")
 
 
 def _swarm(engine: Engine) -> Iterator[_Candidate]:

@@ -33,6 +33,7 @@ def shared_namespaces(container: Container, owners: Mapping[str, Container | Non
             lost = "lost its network when the owner was removed" if namespace == "network" else lost
         elif owner.state not in ("running", "paused"):
             cannot_start = cannot_start or f"it needs the {namespace} namespace of {owner.name}; start that first"
+            lost = f"lost its network when {owner.name} stopped" if namespace == "network" else lost
         elif owner.started_at > container.started_at:
             what = "network" if namespace == "network" else f"{namespace} namespace"
             lost = f"lost its {what} when {owner.name} restarted"

@@ -54,7 +54,7 @@ def check_containers(request: ActionRequest, spec: DockerSpec, endpoint: Endpoin
     targets = [replica for replica in replicas if str(request.params.get("replica", replica.name)) == replica.name]
     starts = kind in (Kind.RESTART, Kind.START, *ROLLOUTS) or clones
     if starts and (stuck := next((replica for replica in targets if replica.cannot_start), None)):
-        raise Refused(f"{stuck.name} could not be started: {stuck.cannot_start}", code="namespace_lost")
+        raise Refused(f"{stuck.name} would not start again: {stuck.cannot_start}", code="namespace_lost")
     if kind == Kind.RESTART and not request.is_manual:
         if targets and all(replica.on_request_only for replica in targets):
             raise _on_request_only(request, f"{targets[0].name} ({targets[0].detail})", targets[0].on_request_only)

@@ -94,6 +94,7 @@ def observe_containers(
             definition=replica.container.revision.definition,
             started_at=replica.container.started_at or None,
             identity=replica.container.identity,
+            check_unproven=replica.container.fails_unproven_check,
             restart_due=replica.restart_due,
             incurable=replica.status is InstanceStatus.DOWN and replica.crash_looping,
         )

@@ -35,22 +35,13 @@ def check_rollout(reader: Reader, spec: KubernetesSpec, workload: Workload, requ
             raise Refused(f"{cannot}: {violation}", code="not_drained", hint=hint)
         if not fewest and request.kind == Kind.RESTART and not request.is_manual:
             raise Refused(f"{cannot} without an outage", code="outage", hint="an operator can request it")
-    if spec.workload_kind == STATEFUL_SET and request.kind == Kind.RESTART:
-        _check_unready_members(reader, spec, workload, pods)
+    hung = sum(pod.lost_readiness for pod in pods)
+    if spec.workload_kind == STATEFUL_SET and request.kind == Kind.RESTART and hung > 1:  # they may still hold data
+        message = f"cannot restart {spec}: it would delete its {hung} unready members at once"
+        raise Refused(message, code="eviction_unsafe", hint="restart them one at a time, with --param replica=POD")
     if fewest or not ready:
         return f"at least {fewest} of {workload.spec.replicas} pods stay ready" if fewest else ""
     return "this is an outage: no pod is ready until a new one has started"
-
-
-def _check_unready_members(reader: Reader, spec: KubernetesSpec, workload: Workload, pods: Sequence[Pod]) -> None:
-    """A restart deletes the members that run unready all at once, although they may still count for the quorum."""
-    ready, hung = sum(pod.ready for pod in pods), sum(pod.lost_readiness for pod in pods)
-    cannot = f"cannot restart {spec}: it would delete its {hung} unready members at once"
-    hint = "restart them one at a time, with --param replica=POD"
-    if hung > 1 and ready < (spec.quorum or 0):
-        raise Refused(f"{cannot}, and kubernetes.quorum is {spec.quorum}", code="quorum_unsafe", hint=hint)
-    for violation in drain.violations(reader, spec, workload, workload.spec.replicas, ready) if hung > 1 else ():
-        raise Refused(f"{cannot}, and {violation}", code="not_drained", hint=hint)
 
 
 def fewest_ready(spec: KubernetesSpec, workload: Workload, pods: Sequence[Pod]) -> int:

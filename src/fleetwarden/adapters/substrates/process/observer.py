@@ -145,7 +145,7 @@ class ProcessObserver:
             instance, read_at = self._instance(service, _with_own_check(service, spec, inventory, slot), slot, at)
             if instance.status is InstanceStatus.DOWN and self._check_in_doubt(service, spec, inventory, slot):
                 detail = f"{instance.detail}; the edited health check has never passed, so check it"
-                instance = msgspec.structs.replace(instance, incurable=True, detail=detail)
+                instance = msgspec.structs.replace(instance, incurable=True, check_unproven=True, detail=detail)
             first.append(instance)
             further += self._others(slot)
             oldest = min(oldest, read_at)
