@@ -17,7 +17,7 @@ from fleetwarden.controllers.observation.outages import page_severity
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
 from fleetwarden.domain.actions import Kind, LeaseFence
 from fleetwarden.domain.blocks import Block, Cause
-from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -92,7 +92,7 @@ class BlockedRepairs:
             service = services[name]
             row, observed, status = known.get(name), seen.get(name), statuses.get(name)
             down = observed is not None and (observed.status is ServiceStatus.DOWN or _left_alone(status))
-            if not _ours(service) or (observed is not None and observed.status is ServiceStatus.UP):
+            if not _ours(service, observed) or (observed is not None and observed.status is ServiceStatus.UP):
                 over += [] if row is None else [row]
             elif down and status is not None and status.block is not None and status.block.info.needs_person:
                 fresh = self._judged(row, name, status, now)
@@ -120,8 +120,10 @@ def _left_alone(status: ReconcileStatus | None) -> bool:
     return refused or (block is not None and block.cause in (Cause.INCURABLE, Cause.ON_REQUEST))
 
 
-def _ours(service: Service) -> bool:
+def _ours(service: Service, observed: ObservedService | None) -> bool:
     """Whether the plane is responsible for repairing the service."""
+    if service.count_as_found and observed is not None and observed.presence is Presence.STOPPED_BY_OTHER:
+        return False  # nothing declares that it has to run
     return service.desired is DesiredState.RUNNING and service.mode is not Mode.OBSERVE
 
 

@@ -195,3 +195,16 @@ def test_under_on_delete_only_an_operator_evicts_and_the_outage_lasts_until_a_po
     assert bench.see(service).status == "down"
     bench.at = (int(time.time()) + 700) * SECOND
     until(lambda: "never ready" in bench.see(service).detail)
+
+
+def test_no_pod_is_evicted_where_its_replacement_could_not_run(proxy, bench, kube):
+    kube.create(replicas=1, container=PROBED)
+    service, [pod] = bench.declare(), uids(kube)
+    hang(bench, service, pod)
+    proxy.before = lambda request: (200, {"spec": {"unschedulable": True}}) if "/nodes/" in request.path else None
+    call = bench.call(Kind.RESTART, service, replica=pod)
+    automatic = msgspec.structs.replace(call, request=msgspec.structs.replace(call.request, source=Source.RECONCILER))
+    assert "is cordoned" in bench.actuator.actuate(automatic).detail
+    kube.patch({"spec": {"template": {"spec": {"nodeSelector": {"pool": "absent"}}}}})
+    until(lambda: "finds no node" in plan(bench, service).reason)
+    assert pod in uids(kube)

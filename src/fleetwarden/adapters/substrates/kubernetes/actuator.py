@@ -126,6 +126,8 @@ class KubernetesActuator:
         assert call.observed is not None
         if all(seen.identity != pod.metadata.uid for seen in call.observed.instances):
             raise Refused(f"pod {pod.metadata.name} was replaced after it was checked", code="no_such_replica")
+        if not call.request.is_manual:
+            repair.check_node(reader.api, pod)
         self._check_deadline(call)
         repair.evict(reader.api, pod)
         detail = f"evicted pod {pod.metadata.name} of {call.service.spec}"

@@ -145,6 +145,7 @@ class Container(Fields):
 
 
 class _PodSpec(Fields):
+    node_name: str = ""
     containers: tuple[Container, ...] = ()
     init_containers: tuple[Container, ...] = ()
     resources: _Resources = msgspec.field(default_factory=_Resources)  # of the whole pod

@@ -6,6 +6,7 @@ missing capacity. Evicting such pods would only lose their progress or their pla
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Any
 
@@ -16,8 +17,9 @@ from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, Kubern
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.identifiers import SECOND, Micros
 
-__all__ = ["check_eviction", "evict", "why_not_automatically", "why_not_evict"]
+__all__ = ["check_eviction", "check_node", "evict", "why_not_automatically", "why_not_evict"]
 
+_NEEDS_ROOM = re.compile("Insufficient|Too many pods")  # which an eviction would free
 FAILOVER: Micros = 60 * SECOND
 
 
@@ -47,6 +49,8 @@ def why_not_automatically(workload: Workload, pod: Pod, pods: Sequence[Pod]) -> 
         ready = pod.condition("Ready")
         return f"its containers are ready ({ready.reason}: {ready.message[:150]})"
     for other in pods:
+        if other.unschedulable and not _NEEDS_ROOM.search(other.condition("PodScheduled").message):
+            return f"{other.metadata.name} finds no node, so a replacement might not either"
         if _took_over(other, pod):
             return f"{other.metadata.name} became ready in its place, so it may be a standby (see kubernetes.active)"
     if workload.spec.update_strategy is not None and workload.spec.update_strategy.type == "OnDelete":
@@ -87,6 +91,17 @@ def check_eviction(reader: Reader, spec: KubernetesSpec, workload: Workload, nam
                 hint="set its unhealthyPodEvictionPolicy to AlwaysAllow",
             )
     return pod
+
+
+def check_node(api: Api, pod: Pod) -> None:
+    """Refuse to evict from a cordoned node, since the pod could not return there. Not every role may read nodes."""
+    try:
+        node = api.request("GET", f"/api/v1/nodes/{pod.spec.node_name}").json()
+    except Refused:
+        return
+    if node.get("spec", {}).get("unschedulable"):
+        message = f"pod {pod.metadata.name} is not evicted: its node {pod.spec.node_name} is cordoned"
+        raise Refused(message, code="eviction_unsafe", hint="uncordon the node, or request the restart")
 
 
 def evict(api: Api, pod: Pod) -> None:
