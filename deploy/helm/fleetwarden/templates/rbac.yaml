@@ -38,6 +38,10 @@ rules:
   # The repair of a pod that stays unready.
   - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
   - {apiGroups: [""], resources: [events], verbs: [create]}
+  {{- if $rbac.clusterWide }}
+  # No pod is evicted from a cordoned node.
+  - {apiGroups: [""], resources: [nodes], verbs: [get]}
+  {{- end }}
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
