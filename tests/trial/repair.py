@@ -47,7 +47,8 @@ class RepairCase:
                 assert arm.journal() or outcome.fewest_ready < self.shape.size, "the fault had no effect"
             actions = plane.actions()
         (folder / "samples.txt").write_text(f"{alone}\n{managed}\n")
-        return Result(figures(alone, managed, actions), repair_harms(alone, managed, hang=self.fault.hang))
+        harms = repair_harms(alone, managed, hang=self.fault.hang, collateral=self.shape.collateral)
+        return Result(figures(alone, managed, actions), harms)
 
     def observe(self, arms):
         fault, sampler = self.fault, Sampler(arms, lambda arm: arm.sample())

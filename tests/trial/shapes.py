@@ -31,6 +31,7 @@ class Shape:
     quorum: int = 1  # replicas of the first service without which a request fails
     selector: bool = False  # adopted by a `discover` selector instead of the entries that `init --from` writes
     slow_start: bool = False  # its health check allows a long start
+    collateral: int = 0  # replicas that the kernel ends with the first service
     only: tuple[str, ...] = ()  # limits the faults, for a variant of another shape
 
     @property
@@ -104,7 +105,7 @@ SHAPES = (
     Shape(COMPOSE, "shared-network", SHARED_NETWORK, only=("crash", "hang", "failed-dependency", "engine-restart")),
     Shape(COMPOSE, "gateway", GATEWAY, only=("failed-dependency", "dependency-crash")),
     Shape(COMPOSE, "unlabelled-job", UNLABELLED_JOB, selector=True, only=("failed-job",)),
-    Shape(COMPOSE, "shared-pid", SHARED_PID, only=("crash", "hang")),
+    Shape(COMPOSE, "shared-pid", SHARED_PID, collateral=1, only=("crash", "hang")),
     Shape(COMPOSE, "shared-ipc", SHARED_IPC, only=("crash", "hang")),
     Shape(COMPOSE, "no-healthcheck", NO_HEALTHCHECK, only=("crash", "hang")),
     *map(restart_policy, ("no", "on-failure", "unless-stopped", "always")),

@@ -47,6 +47,12 @@ def test_only_a_difference_beyond_the_tolerance_is_harm(alone, managed, harms):
     assert repair_harms(alone, managed, hang=False) == harms
 
 
+def test_only_the_repair_of_a_hang_may_cost_the_replicas_that_share_its_processes():
+    assert repair_harms(outcome("2"), outcome("211113"), hang=True, collateral=1) == []
+    assert repair_harms(outcome("2"), outcome("200003"), hang=True, collateral=1) == ["fewer ready replicas"]
+    assert repair_harms(outcome("2"), outcome("211113"), hang=False, collateral=1) == ["fewer ready replicas"]
+
+
 def test_a_hang_must_be_repaired_although_the_platform_leaves_it():
     assert repair_harms(outcome("2"), outcome("2"), hang=True) == ["hang not repaired"]
     assert repair_harms(outcome("2"), outcome("223"), hang=True) == []

@@ -48,11 +48,13 @@ class Outcome:
         return self.times_s[short[-1] + 1] if short[-1] + 1 < len(self.samples) else None
 
 
-def repair_harms(alone, managed, *, hang):
+def repair_harms(alone, managed, *, hang, collateral=0):
+    """`collateral` replicas cannot survive the repair of a hang."""
     harms = []
     if managed.failed_requests > alone.failed_requests * REQUESTS_FACTOR + REQUESTS_SLACK:
         harms.append("more failed requests")
-    if sum(sample.ready < min(alone.fewest_ready, alone.size) for sample in managed.samples) > DIP_SAMPLES:
+    floor = min(alone.fewest_ready, alone.size) - (collateral if hang else 0)
+    if sum(sample.ready < floor for sample in managed.samples) > DIP_SAMPLES:
         harms.append("fewer ready replicas")
     if managed.disruptions > alone.disruptions:
         harms.append("needless restarts or job runs")
