@@ -237,8 +237,10 @@ def test_an_unhealthy_dependant_waits_until_its_dependency_is_ruled_out(failed, 
         ({"status": InstanceStatus.DOWN}, True),
         ({"status": InstanceStatus.DOWN, "check_unproven": True}, False),
         ({"status": InstanceStatus.UP, "started_at": 1002 * SECOND}, True),
+        ({"status": InstanceStatus.UP, "started_at": 800 * SECOND, "probed": (990 * SECOND, 999 * SECOND)}, True),
+        ({"status": InstanceStatus.UP, "started_at": 800 * SECOND, "probed": (900 * SECOND, 999 * SECOND)}, False),
     ],
-    ids=["down", "down by a check that never passed", "restarted while the observation ran"],
+    ids=["down", "down by a check that never passed", "restarted meanwhile", "started slowly", "long ready"],
 )
 def test_a_hung_dependant_waits_only_for_a_dependency_that_may_explain_it(db, waits):
     def observed(name, **fields):

@@ -39,6 +39,7 @@ __all__ = [
 DEPENDENCIES_MAX = 64
 ATTRIBUTION_MAX: Micros = 300 * SECOND  # a dependency that is probed less often delays a repair no longer
 RECONNECT: Micros = 60 * SECOND  # twice the default interval of a Docker health check
+START_MAX: Micros = 1800 * SECOND  # a later recovery is not that of a slow start
 _HELD = frozenset({Kind.START, Kind.RESTART, Kind.DEPLOY})
 _REPAIRS = frozenset({Kind.START, Kind.RESTART, Kind.DEPLOY, Kind.ROLLBACK, Kind.STOP})
 _RING_SHOWN_MAX = 6
@@ -228,8 +229,10 @@ def _reconnects_until(dependant: ObservedService, dependency: ObservedService) -
     """Until when a dependant that ran through its dependency's restart may still pass its health check again."""
     own = max((replica.started_at or 0 for replica in dependant.instances), default=0)
     restarted = min((replica.started_at or 0 for replica in dependency.instances), default=0)
-    recent = abs(dependant.observed_at - restarted) < RECONNECT  # it may have restarted during the observation
-    return restarted + RECONNECT if 0 < own < restarted and recent else None
+    passing = min((replica.probed[0] for replica in dependency.instances if replica.probed), default=0)
+    ready = max(restarted, min(passing, restarted + START_MAX))
+    recent = abs(dependant.observed_at - ready) < RECONNECT  # it may have restarted during the observation
+    return ready + RECONNECT if 0 < own < restarted and recent else None
 
 
 def dependants_to_stop(fleet: Mapping[str, Service], seen: Mapping[str, ObservedService]) -> dict[str, str]:

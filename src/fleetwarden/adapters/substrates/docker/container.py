@@ -7,6 +7,7 @@ import signal
 from collections.abc import Mapping
 from datetime import datetime
 from enum import StrEnum, auto
+from itertools import pairwise
 from typing import Any, Self
 
 from fleetwarden.adapters.substrates.docker import configuration, labels
@@ -277,4 +278,5 @@ def _probed(health: Mapping[str, Any], check: Mapping[str, Any]) -> tuple[Micros
         return last - (health["FailingStreak"] - 1) * (check.get("Interval") or 30 * 10**9) // 1000, last
     if results[-1]["ExitCode"]:
         return 0, 0
-    return max((micros(result["End"]) for result in results if result["ExitCode"]), default=0), last
+    recoveries = (micros(after["Start"]) for before, after in pairwise(results) if before["ExitCode"])
+    return max(recoveries, default=0), last
