@@ -51,6 +51,14 @@ def test_a_short_run_without_the_restart_policy_of_its_project_is_a_job(bench, r
     assert repair(bench, service).code == ("" if rerun else "on_request_only")
 
 
+def test_a_selector_keeps_a_dependency_that_is_between_two_runs(bench, rig):
+    stack(rig, "up", "--detach", db={}, web={"depends_on": ["db"], "stop_grace_period": "1s"})
+    eventually(lambda: rig.answers("web-db-1"))
+    rig.docker("stop", "web-db-1")
+    found = bench.provider.discover("docker", bench.environment, {"selector": "com.docker.compose.project"}).services
+    assert (rig.inspect(".State.ExitCode", "web-db-1"), found[1].get("depends_on")) == (["0"], ["web-db"])
+
+
 def test_the_retry_limit_of_a_restart_policy_is_respected(bench, rig):
     service = container(bench, "--restart=on-failure:5", script="echo run; exit 1")
     eventually(lambda: bench.see(service).status == "down")

@@ -46,7 +46,7 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
             name = f"{name[:54]}-{digest(spec.selector)[-8:]}".lstrip("._-")
         entries[name] = {"name": name, "docker": _block(spec) | connection}
         ids[name], names[spec] = f"{endpoint} {spec.selector}", name
-    for name, needed in _dependencies(listed, names).items():
+    for name, needed in _dependencies(listed, names, repeated=bool(terms)).items():
         entries[name]["depends_on"] = needed
     notes = {f"Skipped {spec.selector}: {reason}." for spec, reason in matching if spec not in chosen}
     if unchecked := sorted({names[each] for entry in listed if (each := _unchecked(entry)) and each in names}):
@@ -62,10 +62,10 @@ def _unchecked(entry: Listed) -> DockerSpec | None:
     return labels.specs_of(entry.name, entry.labels or {})[-1] if running else None
 
 
-def _dependencies(listed: Sequence[Listed], names: Mapping[DockerSpec, str]) -> dict[str, list[str]]:
+def _dependencies(listed: Sequence[Listed], names: Mapping[DockerSpec, str], *, repeated: bool) -> dict[str, list[str]]:
     """Compose's `depends_on` and shared networks, among the named workloads. Those that end are omitted."""
     specs = [(labels.specs_of(entry.name, entry.labels or {})[-1], entry) for entry in listed]
-    lasting = {spec for spec, entry in specs if not entry.status.startswith("Exited (0)")} - jobs_among(listed)
+    lasting = {spec for spec, entry in specs if not _has_ended(entry, patient=repeated)} - jobs_among(listed)
     needs: dict[str, list[str]] = {}
     for spec, entry in specs:
         declared = list(labels.dependencies(entry.labels or {}))
@@ -76,6 +76,11 @@ def _dependencies(listed: Sequence[Listed], names: Mapping[DockerSpec, str]) -> 
             needs[names[spec]] = sorted(needed.union(needs.get(names[spec], ())))[:DEPENDENCIES_MAX]
     cyclic = refuse_cycles(needs)  # labels from different versions of a file
     return {name: needed for name, needed in needs.items() if name not in cyclic}
+
+
+def _has_ended(entry: Listed, *, patient: bool) -> bool:
+    """A server also exits with 0 while it is restarted. A selector, which looks again, gives it a minute."""
+    return entry.status.startswith("Exited (0)") and not (patient and "second" in entry.status)
 
 
 def _origin(engine: Engine) -> str:
