@@ -67,11 +67,11 @@ def test_a_rollback_restores_the_whole_task_template_of_its_revision(bench, rig)
     assert bench.see(service).template == stable.definition
 
 
-def test_a_paused_update_is_not_resumed_and_swarm_heals_first(bench, rig):
+def test_a_paused_update_is_not_resumed_and_its_failed_task_is_left_to_swarm(bench, rig):
     service = swarm(bench, "--health-cmd=true", "--health-interval=1s", "--restart-delay=2s", replicas=3)
     assert bench.act(Kind.DEPLOY, service, version=rig.broken_image()).ok
     eventually(lambda: rig.inspect("with .UpdateStatus}}{{.State}}{{end", "web") == ["paused"])
-    eventually(lambda: converge(service, bench.see(service)).code == "self_healing")
+    eventually(lambda: converge(service, bench.see(service)).code == "incurable")
     assert bench.see(service).status == "degraded"
     assert bench.act(Kind.SCALE, service, replicas=4).code == "update_paused"
     eventually(
