@@ -31,6 +31,7 @@ from fleetwarden.domain.policy.circuit_breaker import (
     count_unhealthy,
     step,
 )
+from fleetwarden.domain.reconciliation.dependencies import may_be_collateral
 from fleetwarden.testing import a_service
 
 UP, DOWN, UNKNOWN, DEGRADED = ServiceStatus.UP, ServiceStatus.DOWN, ServiceStatus.UNKNOWN, ServiceStatus.DEGRADED
@@ -51,7 +52,7 @@ def seen(status: ServiceStatus, *names: str, presence: Presence = Presence.START
 def memory_of(services: Mapping[str, Service], *looks: tuple[int, dict[str, ObservedService]]) -> BreakerHistory:
     made = BreakerHistory()
     for at, look in looks:
-        made.look(services.values(), look, at)
+        made.look(services.values(), look, at, may_be_collateral)
     return made
 
 

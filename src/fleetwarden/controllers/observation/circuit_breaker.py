@@ -29,6 +29,7 @@ from fleetwarden.domain.policy.circuit_breaker import (
     group_scope,
     step,
 )
+from fleetwarden.domain.reconciliation.dependencies import may_be_collateral
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["FACT", "CircuitBreaker", "cleared", "describe_scope", "known_storms", "read_storms", "severity_in"]
@@ -62,7 +63,7 @@ class CircuitBreaker:
         changing = self._store.read(lambda tx: {name for name in down if _changing(tx, name, look.at)}) if down else ()
         with self._lock:
             observed = [services[name] for name in look.seen if name in services and name not in changing]
-            healthy = self._memory.look(observed, look.seen, look.at)
+            healthy = self._memory.look(observed, look.seen, look.at, may_be_collateral)
             if self._registry is not fleet.index:
                 self._registry = fleet.index
                 self._memory.keep(services.keys())

@@ -10,14 +10,13 @@ below that, or when an operator clears it.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 import msgspec
 
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
-from fleetwarden.domain.reconciliation.dependencies import may_be_collateral
 from fleetwarden.domain.records import Record
 
 __all__ = [
@@ -118,8 +117,17 @@ class BreakerHistory:
         failing = (name for name, observed in seen.items() if observed.status not in _WELL)
         return [name for name in failing if name in self._up and name not in self.fell]
 
-    def look(self, services: Iterable[Service], seen: Mapping[str, ObservedService], at: Micros) -> set[str]:
-        """Apply an observation and return the services that are up. Unobserved services are unchanged."""
+    def look(
+        self,
+        services: Iterable[Service],
+        seen: Mapping[str, ObservedService],
+        at: Micros,
+        collateral: Callable[[Service, Mapping[str, ObservedService]], bool] = lambda *_: False,
+    ) -> set[str]:
+        """Apply an observation and return the services that are up.
+
+        Unobserved services are unchanged, and so are those whose failure may be `collateral`.
+        """
         healthy: set[str] = set()
         for service in services:
             name, observed = service.name, seen.get(service.name)
@@ -133,7 +141,7 @@ class BreakerHistory:
                 self._up.add(name)
                 self.fell.pop(name, None)
             elif observed.presence is Presence.STARTED and name in self._up:
-                if not may_be_collateral(service, seen):
+                if not collateral(service, seen):
                     self.fell.setdefault(name, at)
             else:  # deliberately stopped, which is not a failure
                 self.fell.pop(name, None)

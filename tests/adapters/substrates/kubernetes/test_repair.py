@@ -205,6 +205,7 @@ def test_no_pod_is_evicted_where_its_replacement_could_not_run(proxy, bench, kub
     call = bench.call(Kind.RESTART, service, replica=pod)
     automatic = msgspec.structs.replace(call, request=msgspec.structs.replace(call.request, source=Source.RECONCILER))
     assert "is cordoned" in bench.actuator.actuate(automatic).detail
+    assert until(lambda: "is cordoned" in (need := plan(bench, service)).reason and need).code == "incurable"
     kube.patch({"spec": {"template": {"spec": {"nodeSelector": {"pool": "absent"}}}}})
     until(lambda: "finds no node" in plan(bench, service).reason)
     assert pod in uids(kube)

@@ -6,13 +6,17 @@ read from the API server.
 
 from __future__ import annotations
 
+import math
 import time
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 import msgspec
 
+from fleetwarden.adapters.substrates.kubernetes.objects import Pod
 from fleetwarden.adapters.substrates.kubernetes.readers import CachedReader, Clusters, Reader
+from fleetwarden.adapters.substrates.kubernetes.repair import is_cordoned
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.kubernetes.status import observation
 from fleetwarden.domain.errors import FleetError, Refused, Retryable
@@ -22,6 +26,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 __all__ = ["KubernetesFleetObserver"]
 
 FIRST_LIST_S = 6.0
+NODE_READ_S = 10.0  # how often the node of an unready pod is read
 # Cached readings are backdated by this much.  Otherwise another plane's write could look undone, and count as drift,
 # while its watch event is still on the way.
 WATCH_LAG_S = 2
@@ -36,6 +41,7 @@ class KubernetesFleetObserver:
     def __init__(self, clusters: Clusters) -> None:
         self._clusters = clusters
         self._failing: dict[str, dict[str, Micros]] = {}  # by service and pod: since when it has been down
+        self._nodes: dict[tuple[CachedReader, str], tuple[float, bool]] = {}  # when it was read, and if it is cordoned
 
     def observe(self, services: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
         groups: dict[CachedReader, list[Service]] = defaultdict(list)
@@ -75,12 +81,23 @@ class KubernetesFleetObserver:
         if service.version and not workload.container(spec.container):
             names = ", ".join(workload.spec.template.images)
             raise Refused(f"{spec} has several containers", hint=f"set kubernetes.container to one of {names}")
-        observed = observation(service, workload, reader.pods(spec, workload), at)
+        pods = reader.pods(spec, workload)
+        cordoned = {pod.spec.node_name for pod in pods if pod.lost_readiness and self._cordoned(cache, pod)}
+        observed = observation(service, workload, pods, at, cordoned)
         try:
             scalers = cache.scalers(spec)
         except FleetError:  # health is known all the same; the actuator refuses to scale
             scalers = None
         return msgspec.structs.replace(observed, scalers=scalers, since=self._failing_since(observed))
+
+    def _cordoned(self, cache: CachedReader, pod: Pod) -> bool:
+        key, now = (cache, pod.spec.node_name), time.monotonic()
+        read_at, cordoned = self._nodes.get(key, (-math.inf, False))
+        if now - read_at > NODE_READ_S:
+            with suppress(Retryable):  # the actuator checks again
+                cordoned = is_cordoned(cache.api, pod.spec.node_name)
+            self._nodes[key] = now, cordoned
+        return cordoned
 
     def _failing_since(self, observed: ObservedService) -> Micros | None:
         """Since when the pod that is next to be repaired, or else the first failed one, has been down."""

@@ -17,7 +17,7 @@ from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, Kubern
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.identifiers import SECOND, Micros
 
-__all__ = ["check_eviction", "check_node", "evict", "why_not_automatically", "why_not_evict"]
+__all__ = ["check_eviction", "check_node", "evict", "is_cordoned", "why_not_automatically", "why_not_evict"]
 
 _NEEDS_ROOM = re.compile("Insufficient|Too many pods")  # which an eviction would free
 FAILOVER: Micros = 60 * SECOND
@@ -93,13 +93,17 @@ def check_eviction(reader: Reader, spec: KubernetesSpec, workload: Workload, nam
     return pod
 
 
-def check_node(api: Api, pod: Pod) -> None:
-    """Refuse to evict from a cordoned node, since the pod could not return there. Not every role may read nodes."""
+def is_cordoned(api: Api, node: str) -> bool:
+    """False if the role may not read nodes. Raises Retryable."""
     try:
-        node = api.request("GET", f"/api/v1/nodes/{pod.spec.node_name}").json()
+        return bool(api.request("GET", f"/api/v1/nodes/{node}").json().get("spec", {}).get("unschedulable"))
     except Refused:
-        return
-    if node.get("spec", {}).get("unschedulable"):
+        return False
+
+
+def check_node(api: Api, pod: Pod) -> None:
+    """Refuse to evict from a cordoned node, since the pod could not return there."""
+    if is_cordoned(api, pod.spec.node_name):
         message = f"pod {pod.metadata.name} is not evicted: its node {pod.spec.node_name} is cordoned"
         raise Refused(message, code="eviction_unsafe", hint="uncordon the node, or request the restart")
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from textwrap import shorten
 
 from msgspec.structs import replace
@@ -30,11 +30,14 @@ _UNBLOCKING = {
 }
 
 
-def observation(service: Service, workload: Workload, pods: Sequence[Pod], at: Micros) -> ObservedService:
+def observation(
+    service: Service, workload: Workload, pods: Sequence[Pod], at: Micros, cordoned: Collection[str] = ()
+) -> ObservedService:
     spec, total = spec_of(service), workload.spec.replicas
     container, stalled = workload.container(spec.container), _stalled(workload)
     replicas = tuple(
-        _with_prognosis(replica(pod, workload, container, stalled), spec, workload, pod, pods, at) for pod in pods
+        _with_prognosis(replica(pod, workload, container, stalled), spec, workload, pod, pods, at, cordoned)
+        for pod in pods
     )
     blocked = spec.workload_kind == STATEFUL_SET and not all(pod.ready for pod in pods)
     presence, stop_key, stopped_from = _presence(service, workload)
@@ -76,7 +79,13 @@ def _others(managers: Sequence[str]) -> str:
 
 
 def _with_prognosis(
-    found: ObservedInstance, spec: KubernetesSpec, workload: Workload, pod: Pod, pods: Sequence[Pod], at: Micros
+    found: ObservedInstance,
+    spec: KubernetesSpec,
+    workload: Workload,
+    pod: Pod,
+    pods: Sequence[Pod],
+    at: Micros,
+    cordoned: Collection[str],
 ) -> ObservedInstance:
     since = None if pod.ready else pod.running_since
     if since is not None and spec.active is not None and sum(each.ready for each in pods) >= spec.active:
@@ -86,6 +95,8 @@ def _with_prognosis(
     if not pod.lost_readiness:
         return replace(found, incurable=True) if found.status is InstanceStatus.DOWN or pod.unschedulable else found
     harm = why_not_evict(spec, workload, pod, pods) or why_not_automatically(workload, pod, pods)
+    if not harm and pod.spec.node_name in cordoned:
+        harm = f"its node {pod.spec.node_name} is cordoned"
     return replace(found, incurable=True, detail=f"{found.detail}, and {harm}") if harm else found
 
 
