@@ -715,7 +715,12 @@ class Auditor:
 
     def _digest(self, request: str, digest: str, name: str) -> None:
         told = json.loads(request)
-        body = [told["kind"], told["target"], told.get("identity", {}), told.get("params", {})]
+        params = told.get("params", {})
+        if told["source"] == "autoscaler":  # its other parameters only explain the count
+            if params["direction"] != ("up" if params["replicas"] > params["from_replicas"] else "down"):
+                self.find(f"the parameters of {name} contradict each other")
+            params = {"replicas": params["replicas"]}
+        body = [told["kind"], told["target"], told.get("identity", {}), params]
         text = json.dumps(body, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
         if digest != "sha256:" + hashlib.sha256(text.encode()).hexdigest():
             self.find(f"the request of {name} is not what its digest names")

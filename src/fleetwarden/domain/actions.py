@@ -59,6 +59,7 @@ class Kind(StrEnum):
 ACTUATED_KINDS = frozenset({Kind.RESTART, Kind.SCALE, Kind.STOP, Kind.START, Kind.DEPLOY, Kind.ROLLBACK})
 OBSERVING_KINDS = frozenset({Kind.DIAGNOSE, Kind.NOTIFY, Kind.NOOP})  # change nothing
 KNOWN_KINDS = frozenset(Kind)
+_SCALE_REASONS = frozenset({"from_replicas", "direction", "signal", "value", "target"})  # params that only explain
 PROPOSALS = frozenset({Kind.INVESTIGATE, Kind.FAILURE_GAP})  # manual tasks: a grant means that someone took it on
 
 
@@ -123,7 +124,7 @@ class Revision(Record, gc=False):
 class ActionRequest(Record, gc=False):
     """A request to change one target.
 
-    `key` is the idempotency key. `params` contains only what the actuator reads. `identity` pins the exact target
+    `key` is the idempotency key. `params` contains what the actuator reads. `identity` pins the exact target
     (host, uid) and is set by the deployment, never by the caller. `revision` is what the actuator must run. It is
     named from the evidence whenever policy is evaluated, for the last time at commit 1.
     """
@@ -158,7 +159,10 @@ class ActionRequest(Record, gc=False):
 
     def digest(self) -> str:
         """Digest of kind, target, identity and params (decision 5). Approvals are bound to it."""
-        return digest([self.kind, self.target, self.identity, self.params])
+        params = self.params
+        if self.source == Source.AUTOSCALER:  # a newer sample must not void an approval
+            params = {name: value for name, value in params.items() if name not in _SCALE_REASONS}
+        return digest([self.kind, self.target, self.identity, params])
 
 
 class ActionDecision(Record, gc=False):

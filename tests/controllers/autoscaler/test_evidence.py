@@ -77,6 +77,21 @@ def test_a_decision_names_its_query_window_and_moment_and_the_text_is_kept_exact
     assert execution.evidence["before"]["scaling"]["evidence"] == evidence
 
 
+def test_the_parameters_explain_the_count_and_a_newer_sample_keeps_the_digest(bench: Bench) -> None:
+    world = Scaling(bench)
+    world.load(45)
+    world.tick()
+    [request] = [decision.request for decision in bench.decisions()]
+    assert {name: request.params[name] for name in ("direction", "signal", "value")} == {
+        "direction": "up",
+        "signal": "q",
+        "value": 45,
+    }
+    assert request.params["from_replicas"] < request.params["replicas"] and request.params["target"] > 0
+    assert msgspec.structs.replace(request, params={**request.params, "value": 46}).digest() == request.digest()
+    assert msgspec.structs.replace(request, params={**request.params, "replicas": 99}).digest() != request.digest()
+
+
 def test_what_is_not_decided_keeps_no_text(bench: Bench) -> None:
     world = Scaling(bench, policy=a_policy(Tier.FORBIDDEN))
     world.declared["q"] = WAITING

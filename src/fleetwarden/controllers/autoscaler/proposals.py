@@ -24,7 +24,7 @@ from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.reconciliation.impact import with_impact
 from fleetwarden.domain.reconciliation.planner import facts, identity
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.signals.model import Reading, Sample
+from fleetwarden.domain.signals.model import Aggregation, Reading, Sample
 from fleetwarden.ports.stores import Page, Store, Tx
 
 __all__ = ["ProposalBuilder", "Refusal", "ScaleCandidate"]
@@ -193,7 +193,7 @@ class ProposalBuilder:
         request = ActionRequest(
             kind=Kind.SCALE,
             target=service.name,
-            params={"replicas": mover.desired},
+            params=_params(mover),
             source=Source.AUTOSCALER,
             requested_by="autoscaler",
             reason=reason,
@@ -245,6 +245,23 @@ def _ledger(
 def _hold(verdicts: Verdicts, inputs: TickInputs, row: int, reason: Reason) -> None:
     verdicts.reason[row] = reason
     verdicts.desired[row] = inputs.columns.current[row]
+
+
+def _params(mover: ScaleCandidate) -> dict[str, JsonValue]:
+    """The count and what led to it. Of several signals, the one that needs the most replicas is named."""
+    direction = "up" if mover.desired > mover.current else "down"
+    params: dict[str, JsonValue] = {"replicas": mover.desired, "from_replicas": mover.current, "direction": direction}
+    samples = [
+        (each, target) for each, target in zip(mover.readings, mover.targets, strict=True) if isinstance(each, Sample)
+    ]
+    if samples:
+        sample, target = max(samples, key=lambda pair: _demand(pair[0], pair[1], mover.current))
+        params |= {"signal": sample.signal, "value": sample.value, "target": target}
+    return params
+
+
+def _demand(sample: Sample, target: float, replicas: int) -> float:
+    return sample.value / target * (1 if sample.aggregation is Aggregation.FLEET_TOTAL else replicas)
 
 
 def _summary(mover: ScaleCandidate) -> list[dict[str, JsonValue]]:
