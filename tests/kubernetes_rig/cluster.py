@@ -107,7 +107,7 @@ class Namespace:
         self.kubeconfig = folder / f"{self.name}.kubeconfig"
         self.environment = {"KUBECONFIG": str(self.kubeconfig)}
         self.apply("Namespace", self.name)
-        self.grant("rbac.mode=act")
+        self.grant("rbac.mode=act,rbac.readNodes=true")
         self.token = self.new_token()
         self.write_kubeconfig()
 

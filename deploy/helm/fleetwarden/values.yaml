@@ -10,6 +10,9 @@ rbac:
   mode: observe
   namespaces: []      # default: the release's namespace
   clusterWide: false  # one ClusterRole instead of a Role per namespace
+  # With mode act, a ClusterRole to read nodes, so that no pod is evicted from a cordoned one. Recommended.
+  # It is off by default, since an administrator of only a namespace could not install it.
+  readNodes: false
 
 # The contents of fleet.yml, policy.yml and so on, as text (--set-file config.fleet=fleet.yml) or as YAML.
 # A change is loaded without a restart once the kubelet has updated the volume.

@@ -275,12 +275,15 @@ def test_an_image_goes_to_the_named_container_only(bench, kube):
 
 def test_missing_permissions_are_named(bench, kube):
     kube.create(replicas=0)
+    service, acting = bench.declare(), {**kube.environment, "FLEET_ACTUATOR": "k8s"}
+    until(lambda: not bench.provider.diagnose([service], acting))
+    kube.delete(f"plane.{kube.name}.nodes", "ClusterRoleBinding")
+    assert "rbac.readNodes" in until(lambda: bench.provider.diagnose([service], acting))[0]
     kube.grant("rbac.mode=observe")
-    service = bench.declare()
     call = bench.call(Kind.SCALE, service, replicas=1)
     refused(bench, call, "missing_permission", 'cannot patch resource "deployments"', "grant it")
     assert not bench.provider.diagnose([service], kube.environment)
-    assert "rbac.mode" in bench.provider.diagnose([service], {**kube.environment, "FLEET_ACTUATOR": "k8s"})[0]
+    assert "rbac.mode" in bench.provider.diagnose([service], acting)[0]
     kube.apply(
         "Role",
         f"plane.{kube.name}",

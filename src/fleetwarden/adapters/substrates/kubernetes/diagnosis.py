@@ -9,7 +9,7 @@ from contextlib import closing
 from fleetwarden.adapters.substrates.kubernetes.api import Api, decode
 from fleetwarden.adapters.substrates.kubernetes.objects import BUDGETS, WORKLOADS
 from fleetwarden.adapters.substrates.kubernetes.readers import CachedReader, Clusters
-from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
+from fleetwarden.adapters.substrates.kubernetes.spec import spec_of
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.reconciliation.ownership import writer_conflict
@@ -42,14 +42,16 @@ def _problems(cache: CachedReader, service: Service, *, acting: bool) -> Iterato
         cache.find(BUDGETS, spec.namespace)
         if conflict := writer_conflict(service, cache.scalers(spec)):
             yield conflict
-        if acting and not _may_patch(cache.api, spec):
+        workload = {"resource": WORKLOADS[spec.workload_kind].plural, "namespace": spec.namespace, "name": spec.name}
+        if acting and not _may(cache.api, verb="patch", group="apps", **workload):
             yield f"no permission to patch {spec.workload_kind}s in {spec.namespace}; set the chart's rbac.mode to act"
+        elif acting and not _may(cache.api, verb="get", resource="nodes"):
+            yield "no permission to read nodes, so a pod may be evicted from a cordoned one; set rbac.readNodes"
     except FleetError as error:
         yield str(error)
 
 
-def _may_patch(api: Api, spec: KubernetesSpec) -> bool:
-    target = {"resource": WORKLOADS[spec.workload_kind].plural, "namespace": spec.namespace, "name": spec.name}
-    review = {"spec": {"resourceAttributes": {"verb": "patch", "group": "apps", **target}}}
+def _may(api: Api, **attributes: str) -> bool:
+    review = {"spec": {"resourceAttributes": attributes}}
     response = api.request("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", json=review)
     return bool(decode(response.content, dict).get("status", {}).get("allowed"))
