@@ -87,7 +87,8 @@ def test_the_parameters_explain_the_count_and_a_newer_sample_keeps_the_digest(be
         "signal": "q",
         "value": 45,
     }
-    assert request.params["from_replicas"] < request.params["replicas"] and request.params["target"] > 0
+    assert request.params["from_replicas"] < request.params["replicas"]
+    assert request.params["target"] > 0
     assert msgspec.structs.replace(request, params={**request.params, "value": 46}).digest() == request.digest()
     assert msgspec.structs.replace(request, params={**request.params, "replicas": 99}).digest() != request.digest()
 
